@@ -81,6 +81,8 @@ final class Parity {
             exports();
             nameServers();
         }
+        // Not while the consumer runs: it would commit these messages at some moment between two commands that show its lag.
+        shape("checkMsgSendRT -t " + topic + " -a 3");
         traces();
         offsets(topic, gone, stored);
         wrong(topic);
@@ -270,7 +272,6 @@ final class Parity {
         each("updateTopic -b " + env.address + " -t %s -r 1 -w 1");
         each("sendMessage -t %s -p hello -k key -c TagX");
         each("sendMessage -t %s -p hello -b " + env.broker + " -i 0");
-        shape("checkMsgSendRT -t " + topic + " -a 3");
         shape("sendMsgStatus -b " + env.broker + " -c 2");
     }
 
@@ -371,6 +372,8 @@ final class Parity {
             require(theirs.err.isEmpty(), "mqadmin failed: " + theirs.err);
             List<String> expected = masked(theirs.out, shapeOnly);
             List<String> found = masked(mine.out, shapeOnly);
+            // A broker samples rates and registers topics on timers. If one fired between the two commands, ours has seen the later state.
+            if (!expected.equals(found) && theirLine.equals(ourLine)) expected = masked(theirs(theirLine).out, shapeOnly);
             for (int i = 0; i < Math.max(expected.size(), found.size()); i++) {
                 String one = i < expected.size() ? expected.get(i) : "(no more)";
                 String other = i < found.size() ? found.get(i) : "(no more)";
