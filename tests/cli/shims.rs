@@ -214,3 +214,15 @@ fn files_of_others_are_not_replaced_unasked() {
     // Its own files are replaced without a question.
     assert_eq!(world.rmq(&["shims", "bin"]).status.code(), Some(0));
 }
+
+/// Compose files write the configuration of a broker before they start it.
+#[test]
+fn the_shell_of_the_image_writes_a_configuration_file() {
+    let world = World::without_cluster();
+    let script = r#"mkdir -p a/conf && sleep 0.01; echo old > a/conf/b.conf
+        echo -e "brokerName=x\nbrokerId=0">a/conf/b.conf && echo "note = a > b" >> a/conf/b.conf; echo done"#;
+    let output = world.command(&["sh", "-c", script]).current_dir(world.path()).output().unwrap();
+    assert_eq!(output.stdout, b"done\n", "{output:?}");
+    let written = std::fs::read_to_string(world.path().join("a/conf/b.conf")).unwrap();
+    assert_eq!(written, "brokerName=x\nbrokerId=0\nnote = a > b\n");
+}

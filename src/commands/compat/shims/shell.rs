@@ -2,16 +2,20 @@
 //! have, such as `sh mqbroker -n namesrv:9876` and `sh -c "cd ../bin && ./mqnamesrv"`.
 //!
 //! It knows simple commands with quotes and variables, separated by `;`, `&&` or line ends, and the built-in
-//! commands `cd`, `export`, `set` and `exec`. Anything else is an error.
+//! commands `cd`, `export`, `set`, `exec`, `sleep`, `mkdir` and `echo`. Only `echo` can write to a file, with
+//! `>` or `>>`. Anything else is an error.
 
 use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
+use std::fs::File;
+use std::io::Write;
 use std::iter::Peekable;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::str::Chars;
+use std::time::Duration;
 
 use super::scripts::is_script;
 use crate::commands::cli::common_args::GlobalArgs;
@@ -96,7 +100,8 @@ fn not_run(word: &str, error: &std::io::Error) -> CommandError {
 
 /// Runs the commands in `text` one after the other, until one fails.
 fn run_text(text: &str) -> CommandResult<ExitCode> {
-    let mut script = Script { rest: text.chars().peekable(), variables: BTreeMap::new() };
+    let mut script =
+        Script { rest: text.chars().peekable(), variables: BTreeMap::new(), output: None };
     while let Some(mut words) = script.next_command()? {
         let settings = words.iter().take_while(|word| setting(word).is_some()).count();
         let settings: Vec<String> = words.drain(..settings).collect();
@@ -115,6 +120,15 @@ fn run_text(text: &str) -> CommandResult<ExitCode> {
             }
             "export" => script.set(arguments),
             "set" => {}
+            "echo" => echo(arguments, script.output.take())?,
+            #[expect(clippy::disallowed_methods, reason = "the script asks for this pause")]
+            "sleep" => std::thread::sleep(seconds(&arguments.join(" "))?),
+            "mkdir" => {
+                for directory in arguments.iter().filter(|word| *word != "-p") {
+                    std::fs::create_dir_all(directory)
+                        .map_err(|error| CommandError::io(format!("mkdir {directory}"), &error))?;
+                }
+            }
             _ => {
                 let mut process = process(word, arguments);
                 process.envs(&script.variables);
@@ -131,6 +145,27 @@ fn run_text(text: &str) -> CommandResult<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Writes a line to `output`, or else to standard output. With `-e`, `\n` stands for a line end.
+fn echo(arguments: &[String], output: Option<File>) -> CommandResult {
+    let line = match arguments {
+        [option, words @ ..] if option == "-e" => words.join(" ").replace("\\n", "\n"),
+        words => words.join(" "),
+    };
+    match output {
+        Some(mut file) => {
+            writeln!(file, "{line}").map_err(|error| CommandError::io("echo", &error))
+        }
+        None => Cli::new(GlobalArgs::without_options()).out.bytes(&[line.as_bytes(), b"\n"]),
+    }
+}
+
+/// Reads the argument of `sleep`, such as `5`, `5s` or `0.5`.
+fn seconds(text: &str) -> CommandResult<Duration> {
+    let number = text.trim_end_matches('s').parse().ok();
+    let time = number.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    time.ok_or_else(|| CommandError::usage(format!("sleep needs seconds, found `{text}`")))
 }
 
 /// The process for a command.
@@ -155,6 +190,8 @@ struct Script<'t> {
     rest: Peekable<Chars<'t>>,
     /// Variables that the script has set.
     variables: BTreeMap<String, String>,
+    /// The file to which the current `echo` writes.
+    output: Option<File>,
 }
 
 impl Script<'_> {
@@ -185,10 +222,25 @@ impl Script<'_> {
                         return Ok(Some(words));
                     }
                 }
+                '>' if words.first().is_some_and(|word| word == "echo") => self.redirect()?,
+                '>' => return Err(unknown('>')),
                 next if next.is_whitespace() => drop(self.rest.next()),
                 _ => words.extend(self.next_word()?),
             }
         }
+    }
+
+    /// Reads `> FILE` or `>> FILE`, and opens the file.
+    fn redirect(&mut self) -> CommandResult {
+        self.rest.next();
+        let appends = self.rest.next_if_eq(&'>').is_some();
+        while self.rest.next_if_eq(&' ').is_some() {}
+        let [path] = &self.next_word()?[..] else { return Err(unknown('>')) };
+        let file =
+            File::options().write(true).create(true).append(appends).truncate(!appends).open(path);
+        self.output =
+            Some(file.map_err(|error| CommandError::io(format!("opening {path}"), &error))?);
+        Ok(())
     }
 
     /// Reads one word. A variable without quotes can have several words, or none.
@@ -196,7 +248,7 @@ impl Script<'_> {
         let mut words = Vec::new();
         let mut word = None::<String>;
         while let Some(&next) = self.rest.peek() {
-            if next.is_whitespace() || matches!(next, ';' | '&') {
+            if next.is_whitespace() || matches!(next, ';' | '&' | '>') {
                 break;
             }
             self.rest.next();
@@ -228,7 +280,7 @@ impl Script<'_> {
                         words.extend(word.replace(part.to_owned()));
                     }
                 }
-                '|' | '<' | '>' | '(' | ')' | '`' | '*' | '?' => return Err(unknown(next)),
+                '|' | '<' | '(' | ')' | '`' | '*' | '?' => return Err(unknown(next)),
                 _ => word.get_or_insert_default().push(next),
             }
         }
@@ -242,7 +294,10 @@ impl Script<'_> {
         while let Some(next) = self.rest.next() {
             match next {
                 '"' => return Ok(text),
-                '\\' => text.extend(self.rest.next()),
+                '\\' => match self.rest.next_if(|next| "$`\"\\\n".contains(*next)) {
+                    Some('\n') => {}
+                    escaped => text.push(escaped.unwrap_or('\\')),
+                },
                 '$' => text.push_str(&self.variable()?),
                 '`' => return Err(unknown('`')),
                 _ => text.push(next),
@@ -283,8 +338,11 @@ mod tests {
     fn commands(text: &str) -> Vec<Vec<String>> {
         let variables =
             [("A", "a"), ("TWO", "x y"), ("NONE", "")].map(|(n, v)| (n.to_owned(), v.to_owned()));
-        let mut script =
-            Script { rest: text.chars().peekable(), variables: BTreeMap::from(variables) };
+        let mut script = Script {
+            rest: text.chars().peekable(),
+            variables: BTreeMap::from(variables),
+            output: None,
+        };
         std::iter::from_fn(|| script.next_command().expect("known signs")).collect()
     }
 
@@ -306,7 +364,8 @@ mod tests {
         for text in
             ["a | b", "a > b", "a $(b)", "a `b`", "\"`b`\"", "a & b", "a ${b%c}", "\"a", "ls *"]
         {
-            let mut script = Script { rest: text.chars().peekable(), variables: BTreeMap::new() };
+            let mut script =
+                Script { rest: text.chars().peekable(), variables: BTreeMap::new(), output: None };
             assert!(script.next_command().is_err(), "{text}");
         }
     }
