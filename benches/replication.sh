@@ -1,5 +1,5 @@
 #!/bin/bash
-# What a slave costs its master, and how fast it catches up; rmq beside Apache's broker.
+# Measures what copies of messages cost, with a slave and in a group with failover; rmq beside Apache's broker.
 #
 #   replication.sh RMQ SENDS [APACHE]
 #
@@ -10,9 +10,9 @@
 # SPAN     seconds of each figure; 6
 # BEHIND   MiB a slave is behind when it is started to catch up; 1024
 #
-# For each kind, a SYNC_MASTER with one slave: 1 KiB messages over 4 connections with 64 on their way each, then one at a time; the latter also
-# to an ASYNC_MASTER without a slave, so that the difference is what the slave adds. Then the slave is stopped, BEHIND MiB are
-# sent, and it is started again: seconds from its start, and from when its log begins to grow, until it has all.
+# A master alone, a SYNC_MASTER with one slave and a group of three get the same loads: one message at a time, then 4 connections
+# with 64 messages in flight each. In between, the slave is stopped, BEHIND MiB are sent, and the slave is started again:
+# seconds from its start, and from when its log begins to grow, until it has all.
 set -euo pipefail
 [ $# -ge 2 ] || { sed -n '2,15p' "$0" | sed 's/^# \{0,1\}//'; exit 2; }
 rmq=$(realpath "$1") sends=$(realpath "$2") apache=${3-}
@@ -44,14 +44,18 @@ log_end() { # PORT
 }
 follows() { [ "$(log_end "$slave_port")" = "$(log_end "$master_port")" ]; }
 grows() { [ "$(log_end "$slave_port" || true)" -gt "$1" ] 2>/dev/null; }
-replicates() { [[ $("$sends" "127.0.0.1:$master_port" 1 1 10 1x) == *'{0: 1}'* ]]; }
+accepts() { [[ $("$sends" "127.0.0.1:$master_port" 1 1 10 1x) == *'{0: 1}'* ]]; }
+has_leader() { # sets master_port
+  master_port=$(HOME=$work "$rmq" mqadmin clusterList -n "127.0.0.1:$ns" 2>/dev/null | awk '$3 == "0" { sub(/.*:/, "", $4); print $4 }')
+  [ -n "$master_port" ]
+}
 since() { awk -v from="$1" -v to="$EPOCHREALTIME" 'BEGIN { printf "%.2f", to - from }'; }
-broker() { # KIND NAME PORT ROLE ID: sets started
+broker() { # KIND NAME PORT ROLE ID [SETTING]...: sets started
   local home=$work/$1-$2
   mkdir -p "$home"
   printf '%s\n' brokerClusterName=c brokerName=b "brokerId=$5" "brokerRole=$4" brokerIP1=127.0.0.1 brokerIP2=127.0.0.1 "namesrvAddr=127.0.0.1:$ns" \
     "listenPort=$3" diskMaxUsedSpaceRatio=95 "storePathRootDir=$home/store" "storePathCommitLog=$home/store/commitlog" \
-    "haMasterAddress=127.0.0.1:$((master_port + 1))" >"$home/broker.properties"
+    "haMasterAddress=127.0.0.1:$((master_port + 1))" "${@:6}" >"$home/broker.properties"
   if [ "$1" = rmq ]; then
     HOME=$home RMQ_RUN_DIR=$home/run "$rmq" broker -c "$home/broker.properties" >"$home/broker.log" 2>&1 &
   else
@@ -65,24 +69,45 @@ broker() { # KIND NAME PORT ROLE ID: sets started
   await 60 listens "$3"
 }
 
-measure() { # KIND
-  local kind=$1 master slave before began alone
-  local one="1 1 1024 $SPAN" many="4 64 1024 $SPAN"
-  master_port=$((20000 + RANDOM % 4000)) slave_port=$((24000 + RANDOM % 4000))
-  broker "$kind" alone "$master_port" ASYNC_MASTER 0
-  alone=$started
-  "$sends" "127.0.0.1:$master_port" $many >/dev/null # warm
-  echo "$kind one at a time, no slave:   $("$sends" "127.0.0.1:$master_port" $one)"
-  stop "$alone"
-  master_port=$((master_port - 8000)) slave_port=$((slave_port - 8000))
+load() { # TITLE CONNECTIONS WINDOW BYTES
+  sync -f "$work"
+  printf '%-42s %s\n' "$1:" "$("$sends" "127.0.0.1:$master_port" "${@:2}" "$SPAN")"
+}
+loads() { # TITLE
+  await 60 accepts
+  load "warm-up" 4 64 128 >/dev/null
+  load "$1, 1 KiB, one at a time" 1 1 1024
+  load "$1, 128 B" 4 64 128
+  load "$1, 1 KiB" 4 64 1024
+}
+
+alone() { # KIND
+  master_port=$((20000 + RANDOM % 4000))
+  broker "$1" alone "$master_port" ASYNC_MASTER 0
+  loads "$1 alone"
+  stop "$started"
+}
+
+group() { # KIND
+  local port=$((24000 + RANDOM % 3900)) members=() id
+  for id in 0 1 2; do
+    broker "$1" "n$id" $((port + 10 * id)) ASYNC_MASTER 0 enableDLegerCommitLog=true dLegerGroup=b "dLegerSelfId=n$id" \
+      "dLegerPeers=n0-127.0.0.1:$((port + 5));n1-127.0.0.1:$((port + 15));n2-127.0.0.1:$((port + 25))"
+    members+=("$started")
+  done
+  await 60 has_leader
+  loads "$1 group of 3"
+  stop "${members[@]}"
+}
+
+pair() { # KIND
+  local kind=$1 master slave before began
+  master_port=$((12000 + RANDOM % 4000)) slave_port=$((16010 + RANDOM % 3900))
   broker "$kind" master "$master_port" SYNC_MASTER 0
   master=$started
   broker "$kind" slave "$slave_port" SLAVE 1
   slave=$started
-  await 60 replicates
-  "$sends" "127.0.0.1:$master_port" $many >/dev/null # warm
-  echo "$kind one at a time, SYNC:       $("$sends" "127.0.0.1:$master_port" $one)"
-  echo "$kind 4 connections of 64, SYNC: $("$sends" "127.0.0.1:$master_port" $many)"
+  loads "$kind SYNC_MASTER"
   await 60 follows
   stop "$slave"
   before=$(log_end "$master_port")
@@ -95,7 +120,6 @@ measure() { # KIND
   await 120 follows
   echo "$kind catches up $((($(log_end "$master_port") - before) >> 20)) MiB: $(since "$began") s from its start, $(since "$grew") s from its first new byte"
   stop "$slave" "$master"
-  rm -rf "$work/$kind"-*
 }
 
 mkdir "$work/conf"
@@ -104,5 +128,9 @@ ns=$((28000 + RANDOM % 2000))
 HOME=$work "$rmq" namesrv --port "$ns" --bind 127.0.0.1 >"$work/namesrv.log" 2>&1 &
 pids+=($!)
 await 10 listens "$ns"
-measure rmq
-[ -z "$apache" ] || measure apache
+for kind in rmq ${apache:+apache}; do
+  for topology in alone pair group; do
+    "$topology" "$kind"
+    rm -rf "${work:?}/$kind"-*
+  done
+done

@@ -16,7 +16,7 @@ use super::administration::broker::{
 use super::administration::clients::ClientList;
 use super::administration::cluster::{
     health::ClusterHealth, list::ClusterList, node::NodeAdd, node::NodeRemove, node::NodeReplace,
-    transfer_leader::TransferLeader,
+    node::Recover, transfer_leader::TransferLeader,
 };
 use super::administration::context::{
     add::ContextAdd, list::ContextList, remove::ContextRemove, show::ContextShow,
@@ -128,6 +128,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<NodeAdd>                 ("cluster node add",         ""),
         command::<NodeRemove>              ("cluster node remove",      ""),
         command::<NodeReplace>             ("cluster node replace",     ""),
+        command::<Recover>                 ("cluster recover",          ""),
         command::<TopicCreate>             ("topic create",             "updateTopic"),
         view::<TopicList>                  ("topic list",               "topicList"),
         view::<TopicRoute>                 ("topic route",              "topicRoute"),

@@ -53,6 +53,7 @@ const WITHOUT: &[(&str, Ending, &str)] = &[
     ("store rebuild", Success, "it needs a store: store.rs"),
     ("store convert", Success, "it needs a store of Apache: tests/store/dledger.rs"),
     ("cluster transfer-leader", Success, "it needs a group: failover.rs"),
+    ("cluster recover", Success, "it needs a group: failover.rs"),
     ("cluster node add", Success, "it needs a group: failover.rs"),
     ("cluster node remove", Success, "it needs a group: failover.rs"),
     ("cluster node replace", Success, "it needs a group: failover.rs"),

@@ -1,21 +1,34 @@
 //! Tests the commands for groups of brokers with automatic failover.
 
-use crate::world::World;
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::world::{World, eventually};
+
+fn succeeds(world: &World, arguments: &[&str]) -> String {
+    let output = world.rmq(arguments);
+    assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("text")
+}
+
+fn json_rows(world: &World, arguments: &[&str]) -> Vec<Value> {
+    serde_json::from_str(&succeeds(world, &[arguments, &["-o", "json"]].concat())).expect("JSON")
+}
+
+/// The number of messages in `topic`.
+fn messages(world: &World, topic: &str) -> i64 {
+    let queues = json_rows(world, &["topic", "status", topic]);
+    queues.iter().map(|queue| queue["maxOffset"].as_i64().expect("an offset")).sum()
+}
 
 #[test]
 fn the_leader_and_the_members_of_a_group_change() {
     let world = World::without_cluster();
-    let run = |arguments: &[&str]| {
-        let output = world.rmq(arguments);
-        let error = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success(), "{arguments:?}: {error}");
-        String::from_utf8(output.stdout).expect("text")
-    };
-    let rows = |arguments: &[&str]| -> Vec<serde_json::Value> {
-        serde_json::from_str(&run(&[arguments, &["-o", "json"]].concat())).expect("JSON")
-    };
+    let run = |arguments: &[&str]| succeeds(&world, arguments);
+    let rows = |arguments: &[&str]| json_rows(&world, arguments);
     run(&["up", "--topology", "dledger"]);
-    let ids = |brokers: &[serde_json::Value]| -> Vec<i64> {
+    let ids = |brokers: &[Value]| -> Vec<i64> {
         brokers.iter().map(|broker| broker["brokerId"].as_i64().expect("an id")).collect()
     };
     assert_eq!(rows(&["cluster", "list"]).len(), 3);
@@ -39,4 +52,58 @@ fn the_leader_and_the_members_of_a_group_change() {
     let changed = rows(&["cluster", "node", "add", "RaftNode00", &member]);
     assert_eq!(changed[0]["after"], "n0,n1,n2");
     run(&["down", "--purge", "--yes"]);
+}
+
+#[test]
+fn deleted_messages_and_offsets_do_not_return_with_another_leader() {
+    let world = World::without_cluster();
+    let run = |line: &str| succeeds(&world, &line.split(' ').collect::<Vec<_>>());
+    run("up --topology dledger");
+    for topic in ["Deleted", "Kept"] {
+        run(&format!("produce {topic} old --count 8"));
+    }
+    run("consume Kept --group Readers --from first --count 8");
+    // A planned change gives the offsets to all members.
+    run("cluster transfer-leader RaftNode00 --to n1");
+    run("offset show Readers Kept");
+    run("group delete Readers --offsets --yes");
+    run("topic delete Deleted --yes");
+    run("produce Deleted new");
+    run("cluster transfer-leader RaftNode00 --to n2");
+    assert_eq!((messages(&world, "Deleted"), messages(&world, "Kept")), (1, 8));
+    run("group create Readers");
+    let shown = world.rmq(&["offset", "show", "Readers", "Kept"]);
+    assert!(String::from_utf8_lossy(&shown.stderr).contains("has no offsets"), "{shown:?}");
+    run("down --purge --yes");
+}
+
+#[test]
+fn an_operator_gives_up_a_member_that_does_not_return_after_a_power_cut() {
+    let world = World::without_cluster();
+    let run = |line: &str| succeeds(&world, &line.split(' ').collect::<Vec<_>>());
+    let recover =
+        || String::from_utf8(world.rmq(&["cluster", "recover", "RaftNode00"]).stderr).unwrap();
+    let until_it_says = |text: &str| {
+        eventually(|| Some(recover()).filter(|said| !said.contains(text)).map_or(Ok(()), Err));
+    };
+    run("up --topology dledger");
+    run("produce Orders paid --count 8");
+    until_it_says("has a master and needs no recovery");
+    for node in json_rows(&world, &["ps"]).iter().filter(|node| node["role"] == "broker") {
+        run(&format!("kill {}", node["node"].as_str().unwrap()));
+        // The journal now names an earlier start of the machine.
+        let path = Path::new(node["store"].as_str().unwrap()).join("group/state.json");
+        let mut state: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        state["complete"] = serde_json::json!({"InMemory": "before the power cut"});
+        std::fs::write(path, state.to_string()).unwrap();
+    }
+    run("start broker-n1");
+    until_it_says("no majority of the members");
+    run("start broker-n2");
+    until_it_says("Acknowledged messages that only n0 had on disk are lost");
+    let changed = json_rows(&world, &["cluster", "recover", "RaftNode00", "--yes"]);
+    assert_eq!(changed[0]["after"], "n1,n2");
+    run("produce Orders shipped");
+    eventually(|| Some(messages(&world, "Orders")).filter(|n| *n == 9).ok_or("not 9".to_owned()));
+    run("down --purge --yes");
 }

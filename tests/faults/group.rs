@@ -3,7 +3,7 @@
 //!
 //! - Members are killed, stopped and frozen, also several at a time, so that no majority is left.
 //! - Members lose unflushed data in power cuts, also all of them at once.
-//! - The store of a member is deleted.
+//! - The store of a member is deleted, or its disk is full or hangs.
 //! - The wall clocks of members are set an hour forward or back.
 //! - Another member is made the leader.
 //!
@@ -58,17 +58,21 @@ enum Fault {
     Power,
     PowerOfAll,
     EmptyStore,
+    FullDisk,
+    HangingDisk,
     Clock,
     Leader,
 }
 
-const FAULTS: [Fault; 8] = [
+const FAULTS: [Fault; 10] = [
     Fault::Kill,
     Fault::Stop,
     Fault::Freeze,
     Fault::Power,
     Fault::PowerOfAll,
     Fault::EmptyStore,
+    Fault::FullDisk,
+    Fault::HangingDisk,
     Fault::Clock,
     Fault::Leader,
 ];
@@ -113,6 +117,18 @@ struct Known {
     acknowledged: Mutex<Messages>,
     seen: Mutex<Messages>,
     stop: AtomicBool,
+}
+
+impl Known {
+    /// Waits until `count` more messages are acknowledged.
+    async fn until_more(&self, count: usize) {
+        let wanted = self.acknowledged.lock().len() + count;
+        let deadline = Instant::now() + PATIENCE;
+        while self.acknowledged.lock().len() < wanted {
+            assert!(Instant::now() < deadline, "the group accepts no messages");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
 }
 
 async fn produce(known: Arc<Known>, ports: Vec<u16>, queue: i32) {
@@ -186,7 +202,16 @@ struct Group {
     ports: Vec<u16>,
     admin: Admin,
     _names: Node,
-    _root: tempfile::TempDir,
+    root: tempfile::TempDir,
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.root.disable_cleanup(true);
+            println!("group: stores and logs are in {}", self.root.path().display());
+        }
+    }
 }
 
 impl Group {
@@ -219,6 +244,7 @@ impl Group {
                 "flushDiskType=SYNC_FLUSH".to_owned(),
                 format!("storePathRootDir={}", home.join("disk").join("store").display()),
                 "mappedFileSizeCommitLog=1048576".to_owned(),
+                "cleanFileForciblyEnable=false".to_owned(),
                 "maxHashSlotNum=5000".to_owned(),
                 "maxIndexNum=20000".to_owned(),
             ] {
@@ -230,7 +256,7 @@ impl Group {
         };
         let members = (0..MEMBERS).map(member).collect();
         let admin = Admin::new(NamesrvAddrs::parse(&namesrv).unwrap());
-        Self { members, ports: ports.to_vec(), admin, _names: names, _root: root }
+        Self { members, ports: ports.to_vec(), admin, _names: names, root }
     }
 
     /// Waits until all members have the same log, and have had it for a moment.
@@ -261,7 +287,7 @@ impl Group {
     }
 
     /// Causes a fault. Returns false if it is not possible now.
-    async fn cause(&mut self, fault: Fault, random: &mut StdRng) -> bool {
+    async fn cause(&mut self, fault: Fault, known: &Known, random: &mut StdRng) -> bool {
         let id = random.random_range(0..MEMBERS);
         let lasts = Duration::from_millis(random.random_range(0..3000));
         let is_quiet = self.members.iter().all(|member| member.back.is_none());
@@ -304,6 +330,9 @@ impl Group {
                 self.until_equal_enough(id).await;
                 return true;
             }
+            Fault::FullDisk | Fault::HangingDisk => {
+                return is_quiet && self.break_disk(fault, id, known).await;
+            }
             Fault::Clock => {
                 member.node.set_clock([-3600, 0, 3600][random.random_range(0..3)]);
                 return true;
@@ -317,6 +346,36 @@ impl Group {
         }
         self.members[id].back = Some(Instant::now() + lasts);
         true
+    }
+
+    /// Breaks the disk of member `id` until the others continue without it. Returns false if the member
+    /// has no disk of its own.
+    async fn break_disk(&self, fault: Fault, id: usize, known: &Known) -> bool {
+        let Some(disk) = &self.members[id].disk else { return false };
+        for member in 0..MEMBERS {
+            self.until_equal_enough(member).await;
+        }
+        let _repair = if fault == Fault::FullDisk { disk.fill() } else { disk.hang() };
+        self.leader_except(Some(id)).await;
+        known.until_more(5).await;
+        true
+    }
+
+    /// Waits until the name server lists all members, with a leader other than `except`. A member that
+    /// wrongly claims to lead is missing in this list.
+    async fn leader_except(&self, except: Option<usize>) -> usize {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let brokers = self.admin.all_brokers().await.unwrap();
+            let leader = brokers.iter().find(|broker| broker.is_master()).and_then(|leader| {
+                self.ports.iter().position(|port| leader.address == format!("127.0.0.1:{port}"))
+            });
+            match leader {
+                Some(id) if leader != except && brokers.len() == MEMBERS => return id,
+                _ => assert!(Instant::now() < deadline, "{except:?} is not replaced: {brokers:?}"),
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
     }
 
     /// Waits until member `id` has what the others have now.
@@ -356,6 +415,10 @@ async fn run(seed: u64, length: Duration, can_mount: bool) {
         .collect();
     let mut random = StdRng::seed_from_u64(seed);
     let mut done: BTreeMap<Fault, usize> = BTreeMap::new();
+    // Even a short run breaks the disk of a leader.
+    for fault in [Fault::HangingDisk, Fault::FullDisk] {
+        group.break_disk(fault, group.leader_except(None).await, &known).await;
+    }
     let began = Instant::now();
     while began.elapsed() < length {
         tokio::time::sleep(Duration::from_millis(random.random_range(0..700))).await;
@@ -366,20 +429,14 @@ async fn run(seed: u64, length: Duration, can_mount: bool) {
             }
         }
         let fault = FAULTS[random.random_range(0..FAULTS.len())];
-        if group.cause(fault, &mut random).await {
+        if group.cause(fault, &known, &mut random).await {
             *done.entry(fault).or_default() += 1;
         }
     }
     for member in group.members.iter_mut().filter(|member| member.back.is_some()) {
         member.come_back();
     }
-    // The group accepts messages again.
-    let before = known.acknowledged.lock().len();
-    let deadline = Instant::now() + PATIENCE;
-    while known.acknowledged.lock().len() < before + 100 {
-        assert!(Instant::now() < deadline, "the group accepts no messages");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    known.until_more(100).await;
     known.stop.store(true, Ordering::Relaxed);
     for client in clients {
         client.await.unwrap();

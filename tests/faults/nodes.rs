@@ -73,7 +73,10 @@ impl Node {
 
     /// Sets the node's wall clock to `ahead` seconds ahead of the real time.
     pub fn set_clock(&self, ahead: i64) {
-        std::fs::write(self.clock(), format!("{ahead:+}\n")).unwrap();
+        // The node must never read a file that is written in part.
+        let new = self.home.join("clock.new");
+        std::fs::write(&new, format!("{ahead:+}\n")).unwrap();
+        std::fs::rename(new, self.clock()).unwrap();
     }
 
     pub fn signal(&mut self, signal: Signal) {

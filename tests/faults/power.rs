@@ -66,10 +66,39 @@ impl Disk {
         run(Command::new("sync").arg("-f").arg(&self.mount_point)).unwrap();
     }
 
+    /// Makes all writes wait, until the result is dropped.
+    pub fn hang(&self) -> Repair<'_> {
+        run(Command::new("fsfreeze").arg("--freeze").arg(&self.mount_point)).unwrap();
+        Repair(Box::new(|| {
+            run(Command::new("fsfreeze").arg("--unfreeze").arg(&self.mount_point)).unwrap()
+        }))
+    }
+
+    /// Takes all free space, until the result is dropped.
+    pub fn fill(&self) -> Repair<'_> {
+        let filler = self.mount_point.join("filler");
+        // ext4 keeps what it could allocate.
+        run(Command::new("fallocate").args(["-l", &SIZE.to_string()]).arg(&filler)).unwrap_err();
+        Repair(Box::new(move || {
+            std::fs::remove_file(&filler).unwrap();
+            // Otherwise the next power cut restores the file.
+            self.flush();
+        }))
+    }
+
     /// Drops all data that is not on disk yet. No process may have open files in the file system.
     pub fn cut_power(&self) {
         let abort = run(Command::new("mount").args(["-o", "remount,abort"]).arg(&self.mount_point));
         abort.and_then(|()| self.unmount()).and_then(|()| self.mount()).unwrap();
+    }
+}
+
+/// Ends a fault of a disk when it is dropped, also after a panic.
+pub struct Repair<'d>(Box<dyn Fn() + 'd>);
+
+impl Drop for Repair<'_> {
+    fn drop(&mut self) {
+        self.0();
     }
 }
 

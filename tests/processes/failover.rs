@@ -26,6 +26,7 @@ use tokio::runtime::Runtime;
 
 use crate::support::connection::Peer;
 use crate::support::node_process::{self, NodeProcess, free_ports};
+use crate::support::waiting::eventually;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const QUEUES: i32 = 4;
@@ -70,6 +71,19 @@ impl Group {
         member
     }
 
+    /// Waits until the name server knows a leader other than `old`. Returns its address.
+    fn leader_after(&self, old: Option<&String>) -> String {
+        let (runtime, client) = (Runtime::new().unwrap(), Client::new(Arc::new(NoRequests)));
+        let find = || runtime.block_on(leader(&client, &self.namesrv));
+        eventually("a leader is registered", || find().filter(|found| Some(found) != old))
+    }
+
+    fn signal(&self, port: u16, signal: Signal) {
+        let member = self.ports.iter().position(|known| *known == port).unwrap();
+        let pid = self.brokers[member].as_ref().unwrap().0.id().cast_signed();
+        kill(Pid::from_raw(pid), signal).unwrap();
+    }
+
     pub fn run(&mut self, member: usize) {
         let home = self.home.path().join(format!("n{member}"));
         let flush = std::env::var("RMQ_FAILOVER_FLUSH").unwrap_or("ASYNC_FLUSH".to_owned());
@@ -109,6 +123,7 @@ pub fn port_of(address: &str) -> u16 {
 struct Sent {
     /// Queue, offset and body of the acknowledged messages.
     acknowledged: Mutex<Vec<(i32, i64, String)>>,
+    /// When the last acknowledged message was sent.
     last: Mutex<Option<Instant>>,
     stop: AtomicBool,
 }
@@ -118,8 +133,7 @@ pub fn pause(runtime: &Runtime, ms: u64) {
     runtime.block_on(async { tokio::time::sleep(Duration::from_millis(ms)).await });
 }
 
-/// Sends a message to the broker at `address`. Returns its queue offset if it was accepted.
-pub async fn send(client: &Client, address: &str, queue: i32, body: &str) -> Option<i64> {
+fn message(queue: i32, body: &str) -> Request {
     let header = SendMessageHeader {
         producer_group: "P".into(),
         topic: "Failover".into(),
@@ -129,7 +143,18 @@ pub async fn send(client: &Client, address: &str, queue: i32, body: &str) -> Opt
         properties: Some(format!("UNIQ_KEY\u{1}{body}").into()),
         ..SendMessageHeader::default()
     };
-    let request = Request::short(RequestCode::SendMessageV2, &header).with_body(body.to_owned());
+    Request::short(RequestCode::SendMessageV2, &header).with_body(body.to_owned())
+}
+
+/// The bodies of the messages that the broker at `address` serves from a queue.
+fn bodies(address: &str, queue: i32) -> Vec<String> {
+    let messages = Peer::local(port_of(address)).read_queue("Failover", queue);
+    messages.iter().map(|m| String::from_utf8_lossy(&m.body).into_owned()).collect()
+}
+
+/// Sends a message to the broker at `address`. Returns its queue offset if it was accepted.
+pub async fn send(client: &Client, address: &str, queue: i32, body: &str) -> Option<i64> {
+    let request = message(queue, body);
     let answer = client.call(address, &request, Duration::from_secs(1)).await.ok()?;
     let reply: SendMessageReply = answer.header().ok().filter(|_| answer.code == 0)?;
     Some(reply.queue_offset.0)
@@ -146,9 +171,10 @@ async fn produce(sent: Arc<Sent>, client: Arc<Client>, namesrv: String, queue: i
         };
         number += 1;
         let body = format!("{queue}-{number:09}");
+        let began = Instant::now();
         match send(&client, to, queue, &body).await {
             Some(offset) => {
-                *sent.last.lock() = Some(Instant::now());
+                *sent.last.lock() = Some(began);
                 sent.acknowledged.lock().push((queue, offset, body));
             }
             None => address = None,
@@ -172,7 +198,7 @@ fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
         if let Some(last) = *sent.last.lock()
             && last > moment
         {
-            return last - moment;
+            return moment.elapsed();
         }
         assert!(moment.elapsed() < PATIENCE, "no message is accepted");
         pause(&runtime, 1);
@@ -198,13 +224,8 @@ fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
         gaps[gaps.len() - 1]
     );
 
-    let mut peer = Peer::local(port_of(&find().expect("a leader")));
-    let stored: Vec<Vec<String>> = (0..QUEUES)
-        .map(|queue| {
-            let messages = peer.read_queue("Failover", queue);
-            messages.iter().map(|m| String::from_utf8_lossy(&m.body).into_owned()).collect()
-        })
-        .collect();
+    let leader = group.leader_after(None);
+    let stored: Vec<Vec<String>> = (0..QUEUES).map(|queue| bodies(&leader, queue)).collect();
     for (queue, offset, body) in &*sent.acknowledged.lock() {
         let there = stored[*queue as usize].get(*offset as usize);
         assert_eq!(there, Some(body), "queue {queue} offset {offset}");
@@ -220,27 +241,44 @@ fn a_leader_that_stops_passes_messages_on_until_producers_know_the_next() {
     let group = Group::start();
     let runtime = Runtime::new().unwrap();
     let client = Client::new(Arc::new(NoRequests));
-    let began = Instant::now();
-    let next_leader = |old: Option<&String>| loop {
-        let found = runtime.block_on(leader(&client, &group.namesrv));
-        match found.filter(|found| Some(found) != old) {
-            Some(found) => return found,
-            None => assert!(began.elapsed() < PATIENCE, "no leader is registered"),
-        }
-        pause(&runtime, 10);
-    };
-    let old = next_leader(None);
+    let old = group.leader_after(None);
     let drain = Request::bare(RequestCode::UpdateBrokerConfig).with_body("drainSeconds=3600");
     assert_eq!(Peer::local(port_of(&old)).ask(&drain).code, 0);
-    while runtime.block_on(send(&client, &old, 0, "first")).is_none() {
-        assert!(began.elapsed() < PATIENCE, "no message is accepted");
-    }
-    let member = group.ports.iter().position(|port| *port == port_of(&old)).unwrap();
-    let pid = group.brokers[member].as_ref().unwrap().0.id().cast_signed();
-    kill(Pid::from_raw(pid), Signal::SIGTERM).unwrap();
-    next_leader(Some(&old));
+    eventually("a message is accepted", || runtime.block_on(send(&client, &old, 0, "first")));
+    group.signal(port_of(&old), Signal::SIGTERM);
+    group.leader_after(Some(&old));
     for number in 0..100 {
         let sent = runtime.block_on(send(&client, &old, 0, &number.to_string()));
         assert!(sent.is_some(), "message {number} was refused");
     }
+}
+
+#[test]
+fn nobody_consumes_what_a_leader_without_a_majority_has_written() {
+    const SERVICE_NOT_AVAILABLE: i32 = 14;
+    let mut group = Group::start();
+    let send = |to: &str, body: &str| Peer::local(port_of(to)).ask(&message(0, body)).code;
+    let old = group.leader_after(None);
+    assert_eq!(send(&old, "committed"), 0);
+    // New members vote only when they have caught up.
+    for member in 0..3 {
+        let log = group.home.path().join(format!("n{member}/store/group/state.json"));
+        let votes =
+            || std::fs::read_to_string(&log).ok().filter(|state| state.contains("InMemory"));
+        eventually("all members vote", votes);
+    }
+    let others = group.ports.clone().into_iter().filter(|port| *port != port_of(&old));
+    let others: Vec<usize> = others.map(|port| group.kill(port)).collect();
+    assert_eq!(send(&old, "written, but not committed"), SERVICE_NOT_AVAILABLE);
+    assert_eq!(send(&old, "refused"), SERVICE_NOT_AVAILABLE);
+    assert_eq!(bodies(&old, 0), ["committed"]);
+
+    // The others continue without it.
+    group.signal(port_of(&old), Signal::SIGSTOP);
+    others.into_iter().for_each(|member| group.run(member));
+    let new = group.leader_after(Some(&old));
+    assert_eq!(send(&new, "of the next leader"), 0);
+    group.signal(port_of(&old), Signal::SIGCONT);
+    let served = eventually("it follows", || Some(bodies(&old, 0)).filter(|all| all.len() > 1));
+    assert_eq!(served, ["committed", "of the next leader"]);
 }

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
@@ -20,6 +20,7 @@ use rmq::engine::remoting::frame::Request;
 
 use crate::support::connection::Peer;
 use crate::support::node_process::{self, NodeProcess, free_port};
+use crate::support::waiting::until;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const PRODUCERS: usize = 4;
@@ -104,14 +105,6 @@ impl Broker {
         let mut command = node_process::broker(outside, port, &store, &settings);
         command.env("RMQ_LOG", "off").stdout(Stdio::null());
         Self { process: NodeProcess::spawn(&mut command).listening(port, PATIENCE), port }
-    }
-}
-
-fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::yield_now();
     }
 }
 

@@ -122,7 +122,7 @@ fn a_master_becomes_a_group_and_its_members_change_under_load() {
     let group = BrokerName::from(NAME);
     let admin = Admin::new(NamesrvAddrs::parse(&nodes.namesrv).unwrap());
     let change = |add: Option<String>, remove: Option<String>| {
-        let header = ChangeMembersHeader { add, remove };
+        let header = ChangeMembersHeader { add, remove, lost: None };
         let began = Instant::now();
         loop {
             match runtime.block_on(admin.change_members(&group, &header)) {

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use rmq::engine::protocol::message::record::Record;
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::store::{
-    AppendStatus, CleaningRules, DiskSpace, FlushMode, Moment, ReadLimits, RefusedReason, Store,
-    StoreConfig, StoreError,
+    AppendStatus, CleaningRules, Disk, DiskSpace, FlushMode, Moment, ReadLimits, RefusedReason,
+    Store, StoreConfig, StoreError,
 };
 use rmq::engine::util::clock::TimestampMs;
 
@@ -374,6 +374,10 @@ fn an_index_without_room_is_rebuilt_at_the_next_start() {
     assert!(setup.store.index_failed());
     assert_eq!(setup.store.max_offset("T", QueueId(0)), QueueOffset(1));
     setup.store.close().unwrap();
+    // On a real disk, a write through the mapping would end the process with SIGBUS.
+    let dir = setup.config.root_dir.join("index");
+    let file = dir.join(&setup.disk.list(&dir).unwrap()[0].name);
+    assert!(setup.disk.read(&file).unwrap().unwrap().iter().all(|byte| *byte == 0));
     let store = setup.reopen();
     let found = store.query_index("T", "key", 32, TimestampMs(0), TimestampMs(i64::MAX));
     assert_eq!(found.records.len(), 1);

@@ -358,6 +358,28 @@ fn records_behind_a_stretch_of_zeros_are_kept_aside() {
     assert!(second[kept.len()..].iter().all(|byte| *byte == 0));
 }
 
+/// A power cut can restore the files of a deleted queue, and tear its last unit.
+#[test]
+fn a_deleted_queue_that_returns_with_a_torn_unit_stays_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = small_config(dir.path());
+    let store = open(config.clone());
+    append(&store, &config, &[Message::new("T", 0, "deleted")]);
+    store.close().unwrap();
+    drop(store);
+    let path = dir.path().join("consumequeue/T/0/00000000000000000000");
+    let mut units = std::fs::read(&path).unwrap();
+    let store = open(config.clone());
+    store.delete_topic("T").unwrap();
+    store.close().unwrap();
+    drop(store);
+    units[24..32].fill(1);
+    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+    std::fs::write(path, units).unwrap();
+    std::fs::write(dir.path().join("abort"), "").unwrap();
+    assert_eq!(open(config).max_offset("T", QueueId(0)), QueueOffset(0));
+}
+
 #[test]
 fn a_handle_of_a_deleted_topic_leads_nowhere() {
     let dir = tempfile::tempdir().unwrap();

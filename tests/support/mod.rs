@@ -12,3 +12,4 @@ pub mod connection;
 pub mod node_process;
 pub mod random_input;
 pub mod stores;
+pub mod waiting;

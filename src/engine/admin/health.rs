@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::cluster::{group_place, log_end};
 use super::servers::BrokerAt;
+use super::view::GroupPlace;
 use super::{Admin, for_all};
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::route::TopicRouteData;
@@ -37,6 +38,8 @@ pub struct BrokerHealth {
     /// For slaves: bytes of the commit log that the master had a moment ago and the slave lacks.
     /// Null for masters.
     pub behind_bytes: Option<i64>,
+    /// Place of the broker in a group with automatic failover; null for other brokers.
+    pub group: Option<GroupPlace>,
     /// The problem; null if the broker is healthy.
     pub problem: Option<String>,
 }
@@ -68,11 +71,13 @@ impl Admin {
     /// Checks one broker. `master` is the end of its master's commit log. It is `None` if there is
     /// no master, and `Some(None)` if the master does not answer.
     async fn health(&self, broker: BrokerAt, master: Option<Option<i64>>) -> BrokerHealth {
-        let (behind_bytes, problem) = match self.broker_runtime(&broker.address, None).await {
+        let figures = self.broker_runtime(&broker.address, None).await;
+        let group = figures.as_ref().ok().and_then(group_place);
+        let (behind_bytes, problem) = match figures {
             Err(error) => (None, Some(error.to_string())),
             Ok(figures) if broker.is_master() => {
                 let problem = self.why_not_written(&broker, &figures).await;
-                (None, problem.or_else(|| silent_members(&figures)))
+                (None, problem.or_else(|| silent_members(group.as_ref()?)))
             }
             Ok(figures) => match master {
                 None => (None, Some("its master is not registered".to_owned())),
@@ -92,6 +97,7 @@ impl Admin {
             broker_id: broker.id,
             address: broker.address,
             behind_bytes,
+            group,
             problem,
         }
     }
@@ -125,8 +131,8 @@ impl Admin {
 }
 
 /// The members of a group that do not answer its leader.
-fn silent_members(figures: &Figures) -> Option<String> {
-    let silent = group_place(figures)?.silent;
+fn silent_members(group: &GroupPlace) -> Option<String> {
+    let silent = &group.silent;
     (!silent.is_empty()).then(|| format!("{} of its group do not answer", silent.join(", ")))
 }
 

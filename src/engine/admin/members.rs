@@ -30,6 +30,13 @@ impl Admin {
         self.ask_leader(group, RequestCode::ChangeGroupMembers, change).await
     }
 
+    /// Tells the member at `address` not to wait for the members `lost` after a power cut.
+    pub async fn declare_lost(&self, address: &str, lost: &[String]) -> Result<()> {
+        let header = ChangeMembersHeader { lost: Some(lost.join(",")), ..Default::default() };
+        let request = Request::new(RequestCode::ChangeGroupMembers, &header);
+        self.session().ask(address, None, &request).await.map(drop)
+    }
+
     async fn ask_leader<'h, A: for<'a> Header<'a>>(
         &self,
         group: &BrokerName,

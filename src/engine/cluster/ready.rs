@@ -59,12 +59,16 @@ impl Clusters {
         if !health::listens(listens, PROBE).await {
             return Ok(Some(format!("nothing listens on {listens}")));
         }
+        let running = self.running()?;
         if let Some(broker) = &node.broker_name {
+            // A group may need the members that are started next to elect a leader.
+            let is_down = |other| self.process_of(plan, other, &running).is_none();
+            let lacks_members = node.broker_id.is_none() && plan.of_role(Role::Broker).any(is_down);
             let seat = Seat {
                 broker,
                 id: node.broker_id,
                 address: &node.address,
-                writable: node.writable,
+                writable: node.writable && !lacks_members,
             };
             for namesrv in plan.of_role(Role::Namesrv) {
                 let gap = health::registration_gap(client, &namesrv.address, &seat, PROBE).await;
@@ -74,7 +78,7 @@ impl Clusters {
             }
         }
         // Writing the run record is the last step of a node's start.
-        match self.process_of(plan, node, &self.running()?) {
+        match self.process_of(plan, node, &running) {
             Some((_, NodeState::Up)) => Ok(None),
             _ => Ok(Some(format!(
                 "it has not created its run record in {}",

@@ -5,7 +5,7 @@
 //!
 //! If the members without doubt are no majority, because several machines lost power or the group is
 //! new, nobody can be elected. Then the member with the most complete log may lead, as soon as all
-//! members answer.
+//! members answer, except those that an operator has declared lost.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -54,7 +54,9 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
             members = newest.members.clone();
             continue;
         }
-        let is_everyone = answers.len() == peers.len();
+        let has_answered = |id: &MemberId| answers.iter().any(|answer| answer.member == *id);
+        let is_everyone =
+            peers.keys().all(|id| has_answered(id) || member.lost.lock().contains(id));
         let sure = answers.iter().filter(|answer| answer.doubt == Doubt::None).count();
         let result = if member.doubt() == Doubt::LostVote {
             // So many that each majority with this member contains one of them.
@@ -135,20 +137,19 @@ async fn lead_if_most_complete(
     let rank = |one: &Progress| (one.last, one.log_end, u64::MAX - one.member);
     let best =
         others.iter().fold(&now, |best, one| if rank(one) > rank(best) { one } else { best });
-    tracing::info!(
-        best = best.member,
-        last = ?best.last,
-        "too few members are sure of their log: the most complete may lead"
-    );
-    member.set_doubt(Doubt::VotesFrom(best.last));
+    if now.doubt != Doubt::VotesFrom(best.last) {
+        tracing::info!(
+            best = best.member,
+            last = ?best.last,
+            "too few members are sure of their log: the most complete may lead"
+        );
+        member.set_doubt(Doubt::VotesFrom(best.last));
+    }
     if best.member != now.member {
         return Ok(());
     }
-    if best.last.is_none() && !member.storage.has_older_messages() {
-        return member.found(members).await;
-    }
     if best.last.is_none() {
-        member.found_on_messages(members).await?;
+        member.found(members).await?;
     }
     member.campaign().await;
     Ok(())

@@ -3,9 +3,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
-use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,9 +12,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::{mpsc, watch};
 
+use super::local::{Confirmation, Scope, Work};
 use super::member::Member;
 use super::types::{Change, MemberId, Piece, Types};
-use crate::engine::protocol::names::PhysicalOffset;
 
 /// Number of proposals that wait for a majority at a time. Pieces that are written meanwhile become
 /// one proposal.
@@ -27,17 +25,6 @@ const RETRY: Duration = Duration::from_millis(10);
 const MAJORITY_CHECK: Duration = Duration::from_millis(200);
 /// Pause between checks whether dispatch has caught up.
 const DISPATCH_CHECK: Duration = Duration::from_millis(2);
-
-/// What the leader has to do.
-#[derive(Debug)]
-pub enum Work {
-    /// The append thread has written this part of the commit log: propose it.
-    Written(Range<PhysicalOffset>),
-    /// Settings have changed: propose them.
-    SettingsChanged,
-    /// Report when everything before is committed. If it is not, the sender is dropped.
-    Confirm(SyncSender<()>),
-}
 
 /// What the leader has to do, oldest first.
 pub type ToDo = mpsc::UnboundedReceiver<Work>;
@@ -84,8 +71,7 @@ pub async fn run(member: Arc<Member>, mut to_do: ToDo, leadership: watch::Sender
 /// A proposal that waits for a majority.
 struct Proposal {
     result: openraft::type_config::alias::OneshotReceiverOf<Types, ClientWriteResult<Types>>,
-    /// Is told when the proposal is committed.
-    waiting: Option<SyncSender<()>>,
+    confirm: Option<Confirmation>,
 }
 
 /// Accepts messages, and proposes what is written, until another member leads or the others do not
@@ -158,16 +144,15 @@ async fn until_replaced(member: &Member, term: u64) {
 
 async fn propose_all(member: &Member, term: u64, to_do: &mut ToDo) -> io::Result<()> {
     let mut proposals: VecDeque<Proposal> = VecDeque::new();
-    let mut waiting = VecDeque::from([Work::SettingsChanged]);
+    let mut waiting = VecDeque::from([Work::Settings(Scope::All)]);
     loop {
         let has_room = proposals.len() < WINDOW;
         tokio::select! {
             biased;
             Some(result) = first(&mut proposals) => {
                 result?;
-                if let Some(waiting) = proposals.pop_front().and_then(|proposal| proposal.waiting) {
-                    // Nobody waits any more after a timeout.
-                    let _ = waiting.try_send(());
+                if let Some(confirm) = proposals.pop_front().and_then(|proposal| proposal.confirm) {
+                    confirm();
                 }
             }
             work = to_do.recv(), if waiting.is_empty() => {
@@ -185,11 +170,10 @@ async fn propose_all(member: &Member, term: u64, to_do: &mut ToDo) -> io::Result
     }
 }
 
-/// Adds `work`. Several written parts become one, and so do several changes of settings.
+/// Adds `work`. Several written parts become one.
 fn add(waiting: &mut VecDeque<Work>, work: Work) {
     match (waiting.back_mut(), work) {
         (Some(Work::Written(last)), Work::Written(more)) => last.end = more.end,
-        (Some(Work::SettingsChanged), Work::SettingsChanged) => {}
         (_, work) => waiting.push_back(work),
     }
 }
@@ -223,12 +207,12 @@ async fn propose(
             }
             Change::Piece(piece)
         }
-        Work::SettingsChanged => Change::Settings(member.storage.settings.all(false)),
-        Work::Confirm(sender) => {
-            confirm = Some(sender);
+        Work::Settings(scope) => Change::Settings(member.storage.settings.encode(scope).await),
+        Work::Confirm(report) => {
+            confirm = Some(report);
             Change::Nothing
         }
     };
     let result = member.propose(term, change).await?;
-    Ok(Proposal { result, waiting: confirm })
+    Ok(Proposal { result, confirm })
 }

@@ -1,17 +1,41 @@
 //! What consensus changes on this member: its commit log, and the settings that all members have in
 //! common.
 //!
-//! An entry contains all settings, not only what has changed. So the newest entry is enough for a new
-//! member. Each leader proposes its settings when it begins to lead, and before old entries are
-//! removed.
+//! Most entries with settings contain only changes. Each leader proposes all of its settings when it
+//! begins to lead, which undoes the changes that an earlier leader could not commit. It does so again
+//! before old entries are removed, for members that join later.
 
 use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::GroupLog;
+
+/// What the leader has to do.
+pub enum Work {
+    /// The append thread has written this part of the commit log: propose it.
+    Written(Range<PhysicalOffset>),
+    /// Propose these settings.
+    Settings(Scope),
+    /// Report when everything before is committed.
+    Confirm(Confirmation),
+}
+
+/// Is called after a commit, or dropped if the leader stops leading before.
+pub type Confirmation = Box<dyn FnOnce() + Send>;
+
+/// Which settings an entry contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    All,
+    /// Those that have changed since the last entry with `All` or `Changed`.
+    Changed,
+    /// The offsets that consumers and delayed messages have reached.
+    Progress,
+}
 
 /// A commit log that belongs to a group.
 ///
@@ -62,11 +86,11 @@ pub trait LocalLog: Send + Sync + 'static {
 
 /// The settings of a group: topics, consumer groups and accounts.
 pub trait LocalSettings: Send + Sync + 'static {
-    /// All settings. `with_progress` adds what consumers and delayed messages have reached.
-    fn all(&self, with_progress: bool) -> Vec<u8>;
+    /// The content of an entry.
+    fn encode(&self, scope: Scope) -> BoxFuture<'_, Vec<u8>>;
 
-    /// Replaces the settings with those of the leader.
-    fn adopt(&self, content: &[u8]);
+    /// Applies and saves the content of an entry of another leader.
+    fn adopt(&self, content: Vec<u8>) -> BoxFuture<'_, ()>;
 }
 
 impl LocalLog for GroupLog {

@@ -45,7 +45,7 @@ impl Machine {
         let journal = storage.journal.lock();
         let (removed, start) = (journal.removed(), journal.removed_end());
         let snapshot = removed.map(|last| snapshot_at(last, journal.membership_at(removed), start));
-        let (applied, end) = journal.applied()?;
+        let (applied, end) = journal.applied();
         let membership = journal.membership_at(applied);
         drop(journal);
         storage.log.commit(end);
@@ -54,9 +54,9 @@ impl Machine {
 
     /// Adopts the settings of an entry, unless this member has proposed it: then it may have newer
     /// ones already.
-    fn adopt(&self, id: LogId, content: &[u8]) {
+    async fn adopt(&self, id: LogId, content: Vec<u8>) {
         if self.storage.led.load(Ordering::Acquire) != id.leader_id.term {
-            self.storage.settings.adopt(content);
+            self.storage.settings.adopt(content).await;
         }
         // Without this note, they are adopted again after a restart.
         if let Err(error) = self.storage.journal.lock().set_applied(id) {
@@ -101,10 +101,17 @@ impl RaftStateMachine<Types> for Machine {
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(id), membership);
                 }
-                EntryPayload::Normal(Change::Settings(content)) => self.adopt(id, &content),
+                EntryPayload::Normal(Change::Settings(content)) => {
+                    // Settings can delete the messages before them.
+                    if let Some(end) = end.take() {
+                        self.storage.log.commit(end);
+                    }
+                    self.adopt(id, content).await;
+                }
                 EntryPayload::Blank | EntryPayload::Normal(Change::Nothing) => {}
             }
             self.applied = Some(id);
+            self.storage.applied.store(id.index, Ordering::Relaxed);
             responders.extend(responder);
         }
         if let Some(end) = end {

@@ -8,15 +8,17 @@ use std::time::Duration;
 
 use openraft::async_runtime::{Instant, WatchReceiver};
 use openraft::impls::ProgressResponder;
-use openraft::raft::{ClientWriteResult, SnapshotResponse, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, ClientWriteResult, SnapshotResponse, VoteRequest};
 use openraft::storage::{Snapshot, SnapshotMeta};
 use openraft::type_config::alias::{OneshotReceiverOf, SnapshotMetaOf};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{BasicNode, Config, EntryPayload, Membership, Raft, ServerState, SnapshotPolicy};
 use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
 
 use super::doubt::{Doubt, Progress};
 use super::journal::Complete;
+use super::local::{Scope, Work};
 use super::machine::{LogStart, Machine};
 use super::network::Network;
 use super::peers::{Dial, Request, Response};
@@ -24,8 +26,8 @@ use super::storage::{LogStore, Storage};
 use super::types::{Change, Entry, LogId, MemberId, StoredMembership, Types, Vote};
 use crate::engine::store::FlushMode;
 
-/// Number of entries that a restart applies again at most, in normal operation.
-const MAX_UNSAVED: u64 = 1_000_000;
+/// Longest time that the removal of old entries waits until the settings are committed.
+const CONFIRMATION: Duration = Duration::from_secs(10);
 /// Why a member takes no messages of the group.
 const OTHER_MESSAGES: &str =
     "this member has messages that the group does not have: give it an empty store";
@@ -55,6 +57,8 @@ pub struct Member {
     /// Journal and commit log.
     pub storage: Arc<Storage>,
     doubt: Mutex<Doubt>,
+    /// Members that an operator has declared lost: this member does not wait for them (`catch_up.rs`).
+    pub lost: Mutex<BTreeSet<MemberId>>,
 }
 
 impl Member {
@@ -74,6 +78,8 @@ impl Member {
             max_in_snapshot_log_to_keep: 0,
             purge_batch_size: 1,
             max_payload_entries: 1024,
+            // A follower continues to store entries while it saves large settings.
+            state_machine_channel_size: Some(1 << 16),
             broadcast_submitted_on_append: Some(true),
             enable_pre_vote: Some(true),
             enable_elect: doubt == Doubt::None,
@@ -88,7 +94,12 @@ impl Member {
         let log = LogStore(storage.clone());
         let network = Network { dial, storage: storage.clone() };
         let raft = Raft::new(storage.member, config, network, log, machine).await;
-        Ok(Self { raft: raft.map_err(io::Error::other)?, storage, doubt: Mutex::new(doubt) })
+        Ok(Self {
+            raft: raft.map_err(io::Error::other)?,
+            storage,
+            doubt: Mutex::new(doubt),
+            lost: Mutex::default(),
+        })
     }
 
     /// Whether this member may vote.
@@ -168,18 +179,15 @@ impl Member {
         Ok(result)
     }
 
-    /// Removes the entries of deleted commit log files from the journal.
-    pub async fn clean(&self) {
+    /// Removes the entries of deleted commit log files from the journal. `to_do` is the work of this
+    /// member as a leader.
+    pub async fn clean(&self, to_do: &mpsc::UnboundedSender<Work>) {
         let applied = self.raft.metrics().borrow_watched().last_applied;
         let start = self.storage.log.start();
         let has_old = {
             let mut journal = self.storage.journal.lock();
-            // A restart applies only what follows. Rarely written, since all members wait for it.
-            let saved = journal.applied().ok().and_then(|(saved, _)| saved);
-            let is_far = |applied: &LogId| {
-                applied.index > saved.map_or(0, |saved| saved.index) + MAX_UNSAVED
-            };
-            if let Some(applied) = applied.filter(is_far)
+            // A restart applies only what follows.
+            if let Some(applied) = applied
                 && let Err(error) = journal.set_applied(applied)
             {
                 tracing::warn!(%error, "the journal cannot be written");
@@ -187,7 +195,7 @@ impl Member {
             start > journal.removed_end()
                 && journal.last_before(start).is_ok_and(|last| last.is_some())
         };
-        if has_old && let Err(error) = self.remove_old().await {
+        if has_old && let Err(error) = self.remove_old(to_do).await {
             tracing::warn!(%error, "old entries stay in the journal");
         }
     }
@@ -202,44 +210,42 @@ impl Member {
         }));
     }
 
-    async fn remove_old(&self) -> io::Result<()> {
+    async fn remove_old(&self, to_do: &mpsc::UnboundedSender<Work>) -> io::Result<()> {
         if self.raft.is_leader() {
             // New members only get the entries that stay.
-            let settings = Change::Settings(self.storage.settings.all(false));
-            self.raft.client_write(settings).await.map_err(io::Error::other)?;
+            let (sender, confirmed) = oneshot::channel();
+            drop(to_do.send(Work::Settings(Scope::All)));
+            drop(to_do.send(Work::Confirm(Box::new(move || _ = sender.send(())))));
+            tokio::time::timeout(CONFIRMATION, confirmed).await?.map_err(io::Error::other)?;
         }
         self.raft.trigger().snapshot().await.map_err(io::Error::other)
     }
 
-    /// Founds the group with these members, unless this member already belongs to one. All members
-    /// may do so at the same time, with the same list.
+    /// Founds the group: gives this member, which has no entries, the first one. Messages that it has
+    /// already become the snapshot with which the log of the group begins.
+    ///
+    /// The library's `initialize` refuses a member that has voted. A founder that lost its first entry
+    /// in a power cut could then never try again.
     pub async fn found(&self, members: &BTreeMap<MemberId, String>) -> io::Result<()> {
-        if self.raft.is_initialized().await.map_err(io::Error::other)? {
-            return Ok(());
-        }
-        let members: BTreeMap<MemberId, BasicNode> =
-            members.iter().map(|(id, address)| (*id, BasicNode::new(address))).collect();
-        match self.raft.initialize(members).await {
-            Ok(()) => Ok(()),
-            // Another member has founded it in the meantime.
-            Err(_) if self.raft.is_initialized().await.unwrap_or(false) => Ok(()),
-            Err(error) => Err(io::Error::other(error)),
-        }
-    }
-
-    /// Founds the group with the messages that this member has already. They are the snapshot with
-    /// which the log of the group begins.
-    pub async fn found_on_messages(&self, members: &BTreeMap<MemberId, String>) -> io::Result<()> {
         let first = LogId { leader_id: CommittedLeaderId { term: 0 }, index: 0 };
         let nodes: BTreeMap<MemberId, BasicNode> =
             members.iter().map(|(id, address)| (*id, BasicNode::new(address))).collect();
         let voters: BTreeSet<MemberId> = members.keys().copied().collect();
         let membership = Membership::new(vec![voters], nodes).map_err(io::Error::other)?;
-        let last_membership = StoredMembership::new(Some(first), membership);
-        let meta = SnapshotMeta { last_log_id: Some(first), last_membership };
-        // Nobody leads in term 0: no member has this number.
-        let nobody = Vote::new_committed(0, MemberId::MAX);
-        self.install(nobody, meta, LogStart(self.storage.log.end())).await?;
+        // The entry comes from a leader that does not exist: no member has this number.
+        let term = self.storage.journal.lock().vote().map_or(0, |vote| vote.leader_id.term + 1);
+        let vote = Vote::new_committed(term, MemberId::MAX);
+        if self.storage.has_older_messages() {
+            let last_membership = StoredMembership::new(Some(first), membership);
+            let meta = SnapshotMeta { last_log_id: Some(first), last_membership };
+            self.install(vote, meta, LogStart(self.storage.log.end())).await?;
+        } else {
+            let entries =
+                vec![Entry { log_id: first, payload: EntryPayload::Membership(membership) }];
+            let request =
+                AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
+            self.raft.append_entries(request).await.map_err(io::Error::other)?;
+        }
         Ok(())
     }
 
@@ -382,9 +388,6 @@ fn reconcile(storage: &Storage) -> io::Result<()> {
     if journal.log_end() > end {
         let last = journal.last_before(end)?.map(|(id, _)| id).or(journal.removed());
         tracing::warn!(log_end = %end, ?last, "the commit log lacks the newest entries");
-        if journal.applied()?.0 > last {
-            journal.set_complete(Complete::Unknown)?;
-        }
         journal.truncate_after(last)?;
     }
     storage.log.cut(journal.log_end())

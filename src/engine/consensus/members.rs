@@ -8,6 +8,7 @@ use openraft::async_runtime::{Instant, WatchReceiver};
 use openraft::{BasicNode, ChangeMembers};
 
 use super::doubt::Doubt;
+use super::local::Scope;
 use super::member::Member;
 use super::peers::{Peer, Request, Response};
 use super::types::{Change, MemberId};
@@ -65,7 +66,9 @@ impl Member {
     /// If this member leads: the voting follower that has the most entries and lacks at most
     /// [`MAX_LAG`] of them. With `among`, only these members count.
     pub fn most_complete_follower(&self, among: Option<&[MemberId]>) -> Option<MemberId> {
-        let voters = self.voters();
+        let mut voters = self.voters();
+        // While few messages arrive, a dead member lacks no entries.
+        self.silent_members().iter().for_each(|id| _ = voters.remove(id));
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let last = metrics.last_log_index.unwrap_or_default();
@@ -93,7 +96,7 @@ impl Member {
             io::Error::other("no such member votes, or it lacks more than a few messages")
         })?;
         let handing_over = async {
-            let settings = Change::Settings(self.storage.settings.all(true));
+            let settings = Change::Settings(self.storage.settings.encode(Scope::Progress).await);
             self.raft.client_write(settings).await.map_err(io::Error::other)?;
             self.raft.trigger().transfer_leader(next).await.map_err(io::Error::other)?;
             let leads = self.raft.wait(Some(HAND_OVER));

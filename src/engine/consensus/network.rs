@@ -1,15 +1,19 @@
 //! Connects the transport between the members ([`Dial`] and [`Peer`]) with the Raft library.
 
+use std::future::ready;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use futures_util::stream::{BoxStream, Stream, StreamExt};
 use openraft::entry::RaftEntry;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend};
 use tokio::time::Instant;
@@ -19,11 +23,16 @@ use super::machine::LogStart;
 use super::peers::{Dial, Peer, Request, Response};
 use super::storage::Storage;
 use super::types::{LogId, MemberId, Types, Vote};
+use crate::engine::store::FlushMode;
 
-/// For this time after its last answer, a member is not told separately that entries are committed. It
-/// learns that with the next entries, or with the next sign of life of the leader. This saves half of the
-/// requests.
-const QUIET: Duration = Duration::from_millis(50);
+/// While entries follow each other closely, a member is told only this often which are committed. It
+/// then dispatches many messages at a time.
+const COMMIT_PERIOD: Duration = Duration::from_millis(10);
+/// Pause after a member has stored entries that a majority had before. The member then gets many
+/// entries in one request. If a faster member fails, sends wait for this long once.
+const SPARE_PAUSE: Duration = Duration::from_millis(2);
+/// A member that lacks more bytes than this catches up without pauses.
+const SPARE_LAG: i64 = 256 << 10;
 /// Longest time that a member may need to store entries.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -39,14 +48,8 @@ pub struct Network<D> {
 pub struct Link<P> {
     peer: P,
     storage: Arc<Storage>,
-    confirmed: Option<Confirmed>,
-}
-
-/// What the member has confirmed last on this connection.
-struct Confirmed {
-    vote: Vote,
-    last: Option<LogId>,
-    at: Instant,
+    /// The committed entry that the member was told last, and when.
+    told: Option<(Option<LogId>, Instant)>,
 }
 
 impl<D: Dial> RaftNetworkFactory<Types> for Network<D> {
@@ -54,13 +57,23 @@ impl<D: Dial> RaftNetworkFactory<Types> for Network<D> {
 
     async fn new_client(&mut self, target: MemberId, node: &BasicNode) -> Self::Network {
         let peer = self.dial.dial(target, &node.addr);
-        Link { peer, storage: self.storage.clone(), confirmed: None }
+        Link { peer, storage: self.storage.clone(), told: None }
     }
 }
 
 type Result<T> = std::result::Result<T, RPCError<Types>>;
 
 impl<P: Peer> Link<P> {
+    /// Whether the entry `last` was committed without this member, and the member is not far behind.
+    /// Never with `SYNC_FLUSH`, where the fastest disk changes from entry to entry.
+    fn is_spare(&self, last: LogId) -> bool {
+        let storage = &self.storage;
+        let is_near = |end| storage.log.end().since(end) < SPARE_LAG;
+        storage.flush == FlushMode::Async
+            && storage.applied.load(Ordering::Relaxed) >= last.index
+            && storage.journal.lock().end_after(last.index).is_ok_and(is_near)
+    }
+
     async fn call(&mut self, request: Request, timeout: Duration) -> Result<Response> {
         let answer = self.peer.call(request, timeout).await;
         match answer {
@@ -84,28 +97,43 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
 
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<Types>,
+        mut rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>> {
-        let (vote, last) =
-            (rpc.vote, rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id));
-        let knows_all = |known: &Confirmed| {
-            (known.vote, known.last) == (vote, last) && known.at.elapsed() < QUIET
-        };
-        if rpc.entries.is_empty() && self.confirmed.as_ref().is_some_and(knows_all) {
-            return Ok(AppendEntriesResponse::Success);
-        }
+        let last = rpc.entries.last().map(RaftEntry::log_id);
         let at = Instant::now();
+        match self.told.filter(|(_, when)| last.is_some() && at - *when < COMMIT_PERIOD) {
+            Some((committed, _)) => rpc.leader_commit = committed,
+            None => self.told = Some((rpc.leader_commit, at)),
+        }
         // The library allows too little time for a slow disk.
-        let timeout = if rpc.entries.is_empty() { option.hard_ttl() } else { APPEND_TIMEOUT };
+        let timeout = if last.is_some() { APPEND_TIMEOUT } else { option.hard_ttl() };
         match self.call(Request::Append(rpc), timeout).await? {
             Response::Append(answer) => {
-                let is_confirmed = matches!(answer, AppendEntriesResponse::Success);
-                self.confirmed = is_confirmed.then_some(Confirmed { vote, last, at });
+                if answer.is_success() && last.is_some_and(|last| self.is_spare(last)) {
+                    tokio::time::sleep(SPARE_PAUSE).await;
+                }
                 Ok(answer)
             }
             _ => Err(unexpected()),
         }
+    }
+
+    /// Leaves out the requests that only report a commit, which are half of all. The member learns of
+    /// the commit with the next entries, or with the next heartbeat.
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
+    {
+        // The first request can be a heartbeat, or ask where the log of the member ends.
+        let mut is_first = true;
+        let needed = requests
+            .filter(move |rpc| ready(std::mem::take(&mut is_first) || !rpc.entries.is_empty()));
+        stream_append_sequential(self, needed, option)
     }
 
     async fn vote(
@@ -148,6 +176,7 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
             }
         };
         let sent = tokio::select! {
+            biased;
             closed = cancel => return Err(StreamingError::Closed(closed)),
             sent = sending => sent,
         };

@@ -39,6 +39,8 @@ pub struct Storage {
     pub settings: Arc<dyn LocalSettings>,
     /// The latest term in which this member was elected since its start.
     pub led: AtomicU64,
+    /// Index of the last entry that was applied since the start.
+    pub applied: AtomicU64,
     /// Set when this member stops, so that it no longer waits for its disk.
     pub closing: AtomicBool,
     /// When an entry counts as stored.

@@ -13,7 +13,7 @@ use openraft::EntryPayload;
 
 use super::member::Member;
 use super::peers::{Dial, Peer, Request, Response};
-use super::types::{Change, MemberId, Piece, with_random};
+use super::types::{Change, MemberId, Piece};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
@@ -144,7 +144,7 @@ impl Router for MemberRouter {
             let (member, connection) = (self.member.clone(), connection.clone());
             tokio::spawn(async move {
                 let answer = match decode(frame.body_bytes()) {
-                    Ok(request) => with_random(member.answer(request)).await,
+                    Ok(request) => member.answer(request).await,
                     Err(error) => Response::Failed(error.to_string()),
                 };
                 let reply = match postcard::to_allocvec(&answer) {

@@ -205,6 +205,21 @@ fn brokers_that_clients_cannot_use() {
 }
 
 #[test]
+fn a_broker_that_is_being_emptied_says_what_it_still_holds() {
+    let mut facts = healthy();
+    facts.name_servers[0].known.as_mut().unwrap().unwritable = ["a".into(), "b".into()].into();
+    facts.groups = vec![group(&["{}"], "T:3:10")];
+    let (next, max) = (QueueOffset(5), QueueOffset(9));
+    told(&mut facts, 0).delays = vec![Delay { level: 3, next, max, due: None }];
+    told(&mut facts, 0).figures.0.insert("timerMessages".into(), "2".into());
+    let mut all = findings(&facts, |_| true);
+    all.retain(|finding| finding.code == "broker-not-writable");
+    let held: Vec<&str> = all.iter().map(|f| f.found.split_once("; ").unwrap().1).collect();
+    let on_a = "it still holds messages: 4 with a delay level, 2 with a delivery time, 7 for g";
+    assert_eq!(held, [on_a, "no group was found to be behind"]);
+}
+
+#[test]
 fn clocks_that_differ() {
     // Neither the fraction of a second that the broker omits nor the response time is a difference.
     for (boot, expected) in [

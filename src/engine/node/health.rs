@@ -24,11 +24,12 @@ const TOPIC_OF_EVERY_BROKER: &str = "SELF_TEST_TOPIC";
 pub struct Seat<'a> {
     /// `brokerName`.
     pub broker: &'a str,
-    /// `brokerId`; `None` for a member of a group, which must have a leader then.
+    /// `brokerId`; `None` for a member of a group.
     pub id: Option<i64>,
     /// Address of the broker, `ip:port`.
     pub address: &'a str,
-    /// Whether its topics must be writable. This is checked only for masters.
+    /// Whether its topics must be writable. This is checked for masters, and for groups, which need a
+    /// leader for it.
     pub writable: bool,
 }
 
@@ -85,7 +86,7 @@ pub async fn registration_gap(
             if !addresses.any(|address| address == who.address) {
                 return missing();
             }
-            if known(MASTER_ID).is_none() {
+            if who.writable && known(MASTER_ID).is_none() {
                 return Some(format!("the group {} has no leader yet", who.broker));
             }
             true

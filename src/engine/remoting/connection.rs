@@ -28,7 +28,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use super::frame::{Frame, FrameError, Reply, Request};
+use super::frame::{Frame, FrameError, HeaderForm, Reply, Request};
 use super::http::HttpService;
 use super::outbox::{Outbox, Writing};
 use super::socket::{self, SharedStream};
@@ -295,7 +295,7 @@ impl Connection {
     /// Sends a one-way request, which has no answer.
     pub fn send_oneway(&self, request: &Request) {
         let opaque = self.next_opaque.fetch_add(1, Ordering::Relaxed);
-        self.write(|out| out.extend_from_slice(&request.encode(opaque, true)));
+        self.write(|out| request.write(HeaderForm::Json, opaque, true, out));
     }
 
     /// Sends a request and waits for its answer.
@@ -308,7 +308,7 @@ impl Connection {
             return Err(CallError::Closed { address: self.peer.to_string() });
         }
         let _forget = Forget { connection: self, opaque };
-        self.write(|out| out.extend_from_slice(&request.encode(opaque, false)));
+        self.write(|out| request.write(HeaderForm::Json, opaque, false, out));
         match tokio::time::timeout(timeout, answered).await {
             Ok(Ok(frame)) => Ok(frame),
             Ok(Err(_)) => Err(CallError::Closed { address: self.peer.to_string() }),

@@ -502,6 +502,12 @@ impl Request {
     /// Like [`Request::encode`], with a header in `form`.
     pub fn encode_as(&self, form: HeaderForm, opaque: i32, oneway: bool) -> Vec<u8> {
         let mut out = Vec::with_capacity(256 + self.body.len());
+        self.write(form, opaque, oneway, &mut out);
+        out
+    }
+
+    /// Like [`Request::encode_as`], but appends the frame to `out`.
+    pub fn write(&self, form: HeaderForm, opaque: i32, oneway: bool, out: &mut Vec<u8>) {
         let flag = if oneway { FLAG_ONEWAY } else { 0 };
         let head = Head {
             form,
@@ -513,9 +519,8 @@ impl Request {
         };
         let fields: WriteFields<'_> =
             if self.fields.0.is_empty() { None } else { Some(&|sink| self.fields.write(sink)) };
-        head.write(&mut out, fields, self.body.len());
+        head.write(out, fields, self.body.len());
         out.extend_from_slice(&self.body);
-        out
     }
 }
 

@@ -541,8 +541,29 @@ impl Store {
 
     /// Deletes the queues of a topic. Its records stay in the log until their files expire.
     pub fn delete_topic(&self, topic: &str) -> Result<(), StoreError> {
-        let (log_min, log_end) = (self.min_physical_offset(), self.max_physical_offset());
-        self.queues.delete_topic(topic, log_min..log_end)
+        // In a group, other records may still replace those that are not committed.
+        self.queues.delete_topic(topic, self.log.min()..self.log.readable_end())
+    }
+
+    /// The deleted topics whose records the log may still contain, each with the offset before which
+    /// they are.
+    pub fn deleted_topics(&self) -> Vec<(TopicName, PhysicalOffset)> {
+        self.queues.deleted_topics.all()
+    }
+
+    /// On a follower in a group: deletes the messages of `topic` before `end`, as the leader did. The
+    /// topic may have been created again since. Nothing may be committed meanwhile. Blocks.
+    pub fn delete_messages(&self, topic: &str, end: PhysicalOffset) -> Result<(), StoreError> {
+        let deleted = &self.queues.deleted_topics;
+        if end <= self.log.min() || deleted.covers(topic, end.plus(-1)) {
+            return Ok(());
+        }
+        deleted.add(topic, end, self.log.min())?;
+        // If dispatch is stuck, the next start empties the queues.
+        match self.wait_for_dispatch(Duration::from_secs(60)) {
+            true => self.queues.clear_older(topic, end),
+            false => Ok(()),
+        }
     }
 
     /// First offset that the log still contains.

@@ -22,7 +22,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 ///
 /// A healthy master answers, accepts messages and has free disk space. A healthy slave has all
 /// messages that its master had a moment ago; LAG(bytes) is the amount of data that is missing. The
-/// exit code is 0 if all brokers are healthy, otherwise 1.
+/// exit code is 0 if all brokers are healthy, otherwise 1. -o wide also shows the member and term
+/// of a broker in a group with automatic failover.
 #[derive(Debug, clap::Args)]
 pub struct ClusterHealth {
     /// Check only this cluster
@@ -106,6 +107,9 @@ impl View for HealthRow {
                 if r.0.problem.is_none() { "ok" } else { "unhealthy" }.to_owned()
             }),
             Column::number("LAG(bytes)", |r| or_dash(r.0.behind_bytes)),
+            Column::text("MEMBER", |r: &Self| or_dash(r.0.group.as_ref().map(|g| &g.member)))
+                .wide(),
+            Column::number("TERM", |r: &Self| or_dash(r.0.group.as_ref().map(|g| g.term))).wide(),
             Column::text("PROBLEM", |r| or_dash(r.0.problem.as_ref())),
         ]
     }

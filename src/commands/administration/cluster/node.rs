@@ -1,13 +1,17 @@
-//! `rmq cluster node`: change the members of a group with automatic failover, while it runs.
+//! `rmq cluster node` and `rmq cluster recover`: change the members of a group with automatic failover.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::ChangeRow;
+use crate::commands::output::changes::{ChangeRow, conclude};
 use crate::commands::output::progress::Bar;
 use crate::engine::admin::Admin;
+use crate::engine::admin::view::BrokerRow;
+use crate::engine::client::error::ClientError;
+use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::headers::members::ChangeMembersHeader;
 use crate::engine::protocol::names::BrokerName;
 
@@ -65,6 +69,19 @@ pub struct NodeReplace {
     new: String,
 }
 
+/// Let a group without a leader continue without its missing members
+///
+/// With ASYNC_FLUSH, a group waits for all members after a power cut, because any of them may be
+/// the only one with the newest messages. Use this command if a member will not return. The others
+/// elect a leader and remove the missing members. Acknowledged messages that only these had on disk
+/// are lost. A majority of the members must run.
+#[derive(Debug, clap::Args)]
+pub struct Recover {
+    /// Name of the brokers in the group (brokerName)
+    #[arg(value_name = "GROUP")]
+    group: String,
+}
+
 impl Command for NodeAdd {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq cluster node add RaftNode00 n3-10.0.0.4:40911",
@@ -102,12 +119,75 @@ impl Command for NodeReplace {
     }
 }
 
+impl Command for Recover {
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq cluster recover RaftNode00", "rmq cluster recover RaftNode00 --yes -o json"];
+    const EXITS: &'static [Kind] = EXITS;
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let group = BrokerName::from(self.group.as_str());
+        let lost = cli.with_admin(async |admin| {
+            let mut brokers = admin.cluster_list().await?;
+            brokers.retain(|row| row.broker_name == group);
+            let lost = missing_members(&group, &brokers)?;
+            let names = lost.join(" and ");
+            cli.confirm(&format!(
+                "Remove {names} from {group}? Acknowledged messages that only {names} had on disk are lost."
+            ))?;
+            for running in brokers.iter().filter(|row| row.group.is_some()) {
+                admin.declare_lost(&running.address, &lost).await?;
+            }
+            let began = Instant::now();
+            while members(&admin, &group).await?.1.is_none() {
+                if began.elapsed() > STALLED {
+                    return Err(CommandError::failed("the members have not elected a leader")
+                        .hint("see their logs; they must reach each other"));
+                }
+                tokio::time::sleep(LOOK_AGAIN).await;
+            }
+            Ok(lost)
+        })?;
+        change(cli, &group, &lost.iter().map(|member| removing(member)).collect::<Vec<_>>())
+    }
+}
+
+/// The members that are not among `brokers`. Fails unless the group needs to lose them, and can.
+fn missing_members(group: &BrokerName, brokers: &[BrokerRow]) -> CommandResult<Vec<String>> {
+    if brokers.is_empty() {
+        return Err(ClientError::NoBroker { broker: group.clone() }.into());
+    }
+    // A member that refuses to answer is not missing.
+    let errors = brokers.iter().map(|row| (row.address.as_str(), row.error.as_ref()));
+    conclude(
+        "members did not return their state",
+        errors.filter(|(_, error)| error.is_some_and(|error| !error.unreachable)),
+    )?;
+    if brokers.iter().any(|row| row.broker_id == MASTER_ID && row.error.is_none()) {
+        return Err(CommandError::failed(format!("{group} has a master and needs no recovery"))
+            .hint("rmq cluster node remove removes a member without a loss"));
+    }
+    let running: Vec<_> = brokers.iter().filter_map(|row| row.group.as_ref()).collect();
+    let all: BTreeSet<&String> = running.iter().flat_map(|place| &place.members).collect();
+    let is_missing = |name: &&String| running.iter().all(|place| place.member != **name);
+    let missing: Vec<String> = all.iter().copied().filter(is_missing).cloned().collect();
+    if missing.len() * 2 >= all.len() {
+        return Err(CommandError::failed(format!("no majority of the members of {group} runs"))
+            .hint("start more members, or start the most complete one as a single master"));
+    }
+    if missing.is_empty() {
+        return Err(CommandError::failed(format!("all members of {group} run"))
+            .hint("they elect a leader as soon as they reach each other; see their logs"));
+    }
+    Ok(missing)
+}
+
 fn adding(node: &str) -> ChangeMembersHeader {
-    ChangeMembersHeader { add: Some(node.to_owned()), remove: None }
+    ChangeMembersHeader { add: Some(node.to_owned()), ..Default::default() }
 }
 
 fn removing(node: &str) -> ChangeMembersHeader {
-    ChangeMembersHeader { add: None, remove: Some(node.to_owned()) }
+    ChangeMembersHeader { remove: Some(node.to_owned()), ..Default::default() }
 }
 
 /// Makes the changes one after the other, and shows the members before and after.
@@ -156,7 +236,8 @@ async fn make(
 /// The address of the leader, and the members that it knows.
 async fn members(admin: &Admin, group: &BrokerName) -> CommandResult<(String, Option<String>)> {
     let brokers = admin.cluster_list().await?;
-    let leader = brokers.into_iter().find(|row| row.broker_name == *group && row.broker_id == 0);
+    let leader =
+        brokers.into_iter().find(|row| row.broker_name == *group && row.broker_id == MASTER_ID);
     let members = leader.as_ref().and_then(|row| Some(row.group.as_ref()?.members.join(",")));
     Ok((leader.map(|row| row.address).unwrap_or_default(), members))
 }

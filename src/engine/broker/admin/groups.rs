@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{check_master, check_queues};
 use crate::engine::broker::Broker;
-use crate::engine::broker::peers::group::settings::confirm;
+use crate::engine::broker::peers::group::settings::{confirm, share};
 use crate::engine::broker::topics::settings::Settings;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
@@ -55,6 +55,7 @@ pub fn delete(
     confirm(broker)?;
     if header.remove_offset {
         broker.offsets.remove_group(&group);
+        share(broker, |changed| changed.without_offsets.insert(group.to_string()))?;
     }
     if broker.config().auto_delete_unused_stats {
         broker.stats.forget_group(&group);

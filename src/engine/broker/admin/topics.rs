@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{check_master, check_queues};
 use crate::engine::broker::Broker;
-use crate::engine::broker::peers::group::settings::confirm;
+use crate::engine::broker::peers::group::settings::{confirm, share};
 use crate::engine::broker::topics::settings::Settings;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::lists::TopicList;
@@ -99,6 +99,7 @@ pub fn delete(
     if let Err(error) = broker.store.delete_topic(&topic) {
         tracing::error!(%topic, %error, "the queues of a deleted topic are still there");
     }
+    share(broker, |changed| changed.topics.insert(topic.to_string()))?;
     if broker.config().auto_delete_unused_stats {
         broker.stats.forget_topic(&topic);
     }

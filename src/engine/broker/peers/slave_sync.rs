@@ -32,9 +32,10 @@ use crate::engine::remoting::frame::Request;
 
 /// Pause between two rounds.
 const PERIOD: Duration = Duration::from_secs(10);
-/// Pause after a round in which a table could not be copied. In a group, it is the pause between all
-/// rounds, because each member may lead a moment later.
+/// Pause after a round in which a table could not be copied.
 const RETRY: Duration = Duration::from_secs(1);
+/// Pause between two rounds in a group, where each member may lead a moment later.
+const GROUP_PERIOD: Duration = Duration::from_millis(800);
 /// Timeout for each table.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -73,8 +74,11 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
                 round = copy_all(&broker, &address, &mut delay_progress) => round,
                 _ = stop.wait_for(|stop| *stop) => return,
             };
-            let is_in_group = broker.config().enable_dleger_commit_log;
-            pause = if round.is_ok() && !is_in_group { PERIOD } else { RETRY };
+            if broker.config().enable_dleger_commit_log {
+                pause = GROUP_PERIOD;
+            } else if round.is_err() {
+                pause = RETRY;
+            }
             let words = round.err().map(|error| error.to_string());
             if let Some(error) = words.as_ref().filter(|_| words != told) {
                 tracing::warn!(master = address, error, "the master's tables are not copied");

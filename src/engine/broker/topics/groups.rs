@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::settings::{Settings, Snapshot};
-use super::versioned_table::{ChangeListener, VersionedTable};
+use super::versioned_table::VersionedTable;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::groups::subscription_group::{
@@ -75,9 +75,9 @@ impl Groups {
         self.table.adopt(SubscriptionGroupConfig::from_file(table))
     }
 
-    /// Calls `listener` after each change that this broker makes.
-    pub fn on_change(&self, listener: ChangeListener) {
-        self.table.on_change(listener);
+    /// The table, for sharing its changes with the other members of a group.
+    pub fn table(&self) -> &VersionedTable<SubscriptionGroupConfig> {
+        &self.table
     }
 
     /// Whether `subscriptionGroup.json` lacks new groups.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use self::settings::{Settings, Snapshot};
 use self::system_topics::{PERM_READ_WRITE, SystemTopics, plain_topic};
-use self::versioned_table::{ChangeListener, VersionedTable};
+use self::versioned_table::VersionedTable;
 use super::config::BrokerConfig;
 use super::peers::register::Wake;
 use crate::engine::protocol::bodies::data_version::DataVersion;
@@ -150,9 +150,9 @@ impl Topics {
         adopted
     }
 
-    /// Calls `listener` after each change that this broker makes.
-    pub fn on_change(&self, listener: ChangeListener) {
-        self.table.on_change(listener);
+    /// The table, for sharing its changes with the other members of a group.
+    pub fn table(&self) -> &VersionedTable<TopicConfig> {
+        &self.table
     }
 
     /// Whether `topics.json` lacks new topics.

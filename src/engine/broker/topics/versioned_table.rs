@@ -11,6 +11,7 @@
 //!   from the file or the master, the numbers are lowered to the limit.
 
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -46,8 +47,9 @@ pub struct VersionedTable<V: Settings> {
     changed: OnceLock<ChangeListener>,
 }
 
-/// Is called after each change, but not when the table of another broker is adopted.
-pub type ChangeListener = Box<dyn Fn() + Send + Sync>;
+/// Is called with the name of each entry that was added, changed or removed, before readers see the
+/// change. Must not use the table. Is not called when the table of another broker is adopted.
+pub type ChangeListener = Box<dyn Fn(&str) + Send + Sync>;
 
 impl<V: Settings> VersionedTable<V> {
     /// Loads the file. Entries of `built_in` are used if the file has none with the same name.
@@ -94,6 +96,14 @@ impl<V: Settings> VersionedTable<V> {
         self.state.read().clone()
     }
 
+    /// The entries with these names, as far as they exist.
+    pub fn part(&self, names: &BTreeSet<String>) -> Snapshot<V> {
+        let state = self.state.read();
+        let found = names.iter().filter_map(|name| state.entries.get_key_value(name.as_str()));
+        let entries = found.map(|(name, value)| (name.clone(), value.clone())).collect();
+        Snapshot { version: state.version, entries }
+    }
+
     /// Version of the whole table.
     pub fn version(&self) -> DataVersion {
         self.state.read().version
@@ -102,6 +112,22 @@ impl<V: Settings> VersionedTable<V> {
     /// Stores `value` under `name`. Returns it with the new version of the table.
     pub fn put(&self, name: V::Name, value: V) -> Snapshot<V> {
         self.add(|_| vec![(name, value)])
+    }
+
+    /// Stores those entries of another broker that differ from this table, with one write.
+    pub fn put_all(&self, theirs: Vec<(V::Name, V)>) {
+        self.add(|own| {
+            let theirs = theirs.into_iter().map(|(name, value)| (name, value.within_limits()));
+            let differs = |(name, value): &(V::Name, V)| {
+                own.get(name.borrow()).is_none_or(|own| **own != *value)
+            };
+            theirs.filter(differs).collect()
+        });
+    }
+
+    /// Removes the entries for whose names `keep` returns false.
+    pub fn retain(&self, keep: impl Fn(&str) -> bool) {
+        self.change(|entries| entries.extract_if(|name, _| !keep(name.borrow())).count() > 0);
     }
 
     /// Removes `name`. Returns false if it does not exist.
@@ -169,12 +195,10 @@ impl<V: Settings> VersionedTable<V> {
             after.entries.extend(added.entries.clone());
             self.save(&mut recent, &after);
         }
-        {
-            let mut state = self.state.write();
-            state.version = added.version;
-            state.entries.extend(added.entries.clone());
-        }
-        self.tell_change();
+        let mut state = self.state.write();
+        state.version = added.version;
+        state.entries.extend(added.entries.clone());
+        self.tell_changes(added.entries.keys());
         added
     }
 
@@ -188,14 +212,20 @@ impl<V: Settings> VersionedTable<V> {
         }
         after.version = after.version.next();
         self.save(&mut recent, &after);
-        *self.state.write() = after;
-        self.tell_change();
+        let mut state = self.state.write();
+        let (old, new) = (&state.entries, &after.entries);
+        let is_changed = |name: &&V::Name| old.get::<V::Name>(name) != new.get::<V::Name>(name);
+        self.tell_changes(old.keys().chain(new.keys()).filter(is_changed));
+        *state = after;
         true
     }
 
-    fn tell_change(&self) {
+    fn tell_changes<'n>(&self, names: impl Iterator<Item = &'n V::Name>)
+    where
+        V::Name: 'n,
+    {
         if let Some(changed) = self.changed.get() {
-            changed();
+            names.for_each(|name| changed(name.borrow()));
         }
     }
 

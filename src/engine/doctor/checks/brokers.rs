@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{bytes, span};
-use crate::engine::doctor::facts::{Broker, Facts};
+use super::{bytes, listed, span};
+use crate::engine::doctor::facts::{Broker, Facts, Told};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::names::BrokerName;
@@ -97,7 +97,10 @@ pub(in crate::engine::doctor) fn not_writable(facts: &Facts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.masters() {
         let name = &broker.at.name;
-        let hit = |found| Hit::new(Severity::Error, name, found).with("BROKER", name);
+        let hit = |reason| {
+            let found = format!("{reason}; {}", remaining(facts, name, told));
+            Hit::new(Severity::Error, name, found).with("BROKER", name)
+        };
         let permission = told.setting("brokerPermission", 6);
         if permission & i64::from(PERM_WRITE) == 0 {
             hits.push(hit(format!("brokerPermission is {permission}")));
@@ -108,6 +111,27 @@ pub(in crate::engine::doctor) fn not_writable(facts: &Facts) -> Vec<Hit> {
         }
     }
     hits
+}
+
+/// Describes what consumers would miss if the broker were removed now.
+fn remaining(facts: &Facts, name: &BrokerName, told: &Told) -> String {
+    let unconsumed = facts.groups.iter().map(|group| {
+        let here = group.backlog().filter(|(queue, _)| queue.broker_name == *name);
+        (here.map(|(_, lag)| lag).fold(0, i64::saturating_add), format!("for {}", group.group))
+    });
+    let delayed = told.delays.iter().map(|delay| delay.max.since(delay.next).max(0));
+    let waiting = [
+        (delayed.fold(0, i64::saturating_add), "with a delay level".to_owned()),
+        (told.figures.number("timerMessages").unwrap_or(0), "with a delivery time".to_owned()),
+        (told.half.as_ref().map_or(0, |half| half.waiting), "in transactions".to_owned()),
+    ];
+    let counts = waiting.into_iter().chain(unconsumed).filter(|(count, _)| *count > 0);
+    let counts: Vec<String> = counts.map(|(count, kind)| format!("{count} {kind}")).collect();
+    if counts.is_empty() {
+        "no group was found to be behind".to_owned()
+    } else {
+        format!("it still holds messages: {}", listed(&counts))
+    }
 }
 
 pub(in crate::engine::doctor) fn clock_skew(facts: &Facts) -> Vec<Hit> {

@@ -18,7 +18,7 @@ const FULL: i32 = 1000;
 
 impl Group {
     /// Queues with unconsumed messages, and the number of these messages.
-    fn backlog(&self) -> impl Iterator<Item = (&MessageQueue, i64)> {
+    pub(super) fn backlog(&self) -> impl Iterator<Item = (&MessageQueue, i64)> {
         let lags = self
             .queues
             .iter()

@@ -65,7 +65,7 @@ pub(in crate::engine::doctor) fn members_silent(facts: &Facts) -> Vec<Hit> {
         }
         let (silent, all) = (group.silent.len(), group.members.len());
         let found = format!(
-            "{} do not answer the leader {}; {} of {all} members are left (term {})",
+            "no answer from {} to the leader {}; {} of {all} members are left (term {})",
             group.silent.join(", "),
             group.member,
             all - silent.min(all),

@@ -26,6 +26,8 @@ header! {
         add: Option<String> = "add",
         /// The member to remove.
         remove: Option<String> = "remove",
+        /// Members for which the receiver must not wait after a power cut, separated by commas.
+        lost: Option<String> = "lost",
     }
 }
 

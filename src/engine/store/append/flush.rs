@@ -40,6 +40,12 @@ impl Waiting {
         self.since
     }
 
+    /// Reports that the records are stored. Unlike [`Waiting::done`], this may write the answers to
+    /// the socket, which saves waking another thread.
+    pub fn stored(mut self) {
+        self.sink.done(&self.results);
+    }
+
     /// Reports the results with `status`.
     pub fn done(mut self, status: AppendStatus) {
         for result in &mut self.results {

@@ -1,9 +1,13 @@
 //! Creates the next commit log file in advance on a separate thread, so that the append thread does
 //! not have to wait when a file is full.
+//!
+//! While the log grows, this thread also reserves the disk space of the whole next file. To allocate
+//! space, a file system may have to read from a disk that is busy with flushes. On the append thread,
+//! that takes long enough for waiting sends to be refused as busy.
 
 use std::sync::Arc;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::space::{FreeSpace, RESERVE_STEP};
 use crate::engine::protocol::names::PhysicalOffset;
@@ -26,6 +30,8 @@ pub struct NextFile {
 #[derive(Default)]
 struct Inner {
     wanted: Option<PhysicalOffset>,
+    /// Whether the space of the whole `ready` file is to be reserved.
+    wants_space: bool,
     making: bool,
     ready: Option<Arc<Segment>>,
     stop: bool,
@@ -61,29 +67,45 @@ impl NextFile {
         self.changed.notify_all();
     }
 
+    /// Requests disk space for the whole next file, without blocking.
+    pub fn request_space(&self) {
+        self.inner.lock().wants_space = true;
+        self.changed.notify_all();
+    }
+
     /// Creates requested files until [`NextFile::stop`] is called.
     pub fn run(&self) {
         let mut inner = self.inner.lock();
         while !inner.stop {
-            let Some(base) = inner.wanted.take() else {
-                self.changed.wait(&mut inner);
-                continue;
-            };
             inner.making = true;
-            drop(inner);
-            let made = self.log.segments.make(base);
-            if let Ok(segment) = &made
-                && self.space.left_for_log(segment.dir()) / AMPLE > RESERVE_STEP
+            if let Some(base) = inner.wanted.take() {
+                inner.ready = MutexGuard::unlocked(&mut inner, || self.make(base));
+            } else if std::mem::take(&mut inner.wants_space)
+                && let Some(ready) = inner.ready.clone()
             {
-                // Errors are ignored: the append thread reserves the space again when it needs it.
-                let _ = segment.file.reserve(0, RESERVE_STEP.min(segment.len));
+                MutexGuard::unlocked(&mut inner, || self.reserve(&ready, ready.len));
+            } else {
+                inner.making = false;
+                self.changed.notify_all();
+                self.changed.wait(&mut inner);
             }
-            inner = self.inner.lock();
-            inner.making = false;
-            inner.ready = made
-                .inspect_err(|error| tracing::warn!(%error, "making the next commit log file"))
-                .ok();
-            self.changed.notify_all();
+        }
+        inner.making = false;
+        self.changed.notify_all();
+    }
+
+    fn make(&self, base: PhysicalOffset) -> Option<Arc<Segment>> {
+        let made = self.log.segments.make(base);
+        made.inspect(|segment| self.reserve(segment, RESERVE_STEP))
+            .inspect_err(|error| tracing::warn!(%error, "making the next commit log file"))
+            .ok()
+    }
+
+    /// Reserves the first `len` bytes of `segment`, if the disk has ample space.
+    fn reserve(&self, segment: &Segment, len: u64) {
+        if self.space.left_for_log(segment.dir()) / AMPLE > len {
+            // Errors are ignored: the append thread reserves the space again when it needs it.
+            let _ = segment.file.reserve(0, len.min(segment.len));
         }
     }
 

@@ -9,10 +9,12 @@ use crate::engine::store::disk::{Disk, DiskSpace};
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::log::CommitLog;
 use crate::engine::store::threads::wakeup::Wakeup;
+use crate::engine::util::platform;
 
 /// Disk space for the log is reserved in steps of up to this many bytes. A file of 1 GiB takes 16
-/// calls of some tens of microseconds each.
-pub const RESERVE_STEP: u64 = 64 << 20;
+/// calls of some tens of microseconds each. Without `fallocate`, sends wait while a step is filled
+/// with zeros, so the steps are smaller.
+pub const RESERVE_STEP: u64 = if platform::RESERVES_BY_WRITING { 1 << 20 } else { 64 << 20 };
 
 /// Bytes to reserve at once if the log may grow by `room` bytes. Steps get smaller as the disk
 /// fills up, so that little space is reserved without being used.

@@ -16,6 +16,7 @@ use crate::engine::store::error::{IoContext, StoreError, is_no_space};
 use crate::engine::store::log::CommitLog;
 use crate::engine::store::log::segments::Segment;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::platform;
 
 /// Writes at the end of the log.
 pub struct LogWriter {
@@ -113,6 +114,11 @@ impl LogWriter {
             Err(_) => segment.file.reserve(at, need).map(|()| need)?,
         };
         self.reserved_to = from.plus(reserved as i64);
+        // Not before the middle of the file, so that a short log takes little space.
+        let is_middle = at > 0 && (at..at + reserved).contains(&(segment.len / 2));
+        if is_middle && !platform::RESERVES_BY_WRITING {
+            self.next_file.request_space();
+        }
         Ok(())
     }
 

@@ -26,7 +26,7 @@ use crate::engine::util::platform;
 pub struct DirEntry {
     /// Name without the path. Bytes that are not UTF-8 are replaced.
     pub name: String,
-    /// File size in bytes.
+    /// Size of a file in bytes.
     pub len: u64,
     /// Whether it is a folder.
     pub is_dir: bool,
@@ -270,11 +270,16 @@ impl Disk for OsDisk {
         let mut list = Vec::new();
         for entry in entries {
             let entry = entry?;
-            let meta = fs::metadata(entry.path())?;
+            // Folders need no further call to the system. Links are followed.
+            let meta = match entry.file_type()? {
+                kind if kind.is_dir() => None,
+                kind if kind.is_symlink() => Some(fs::metadata(entry.path())?),
+                _ => Some(entry.metadata()?),
+            };
             list.push(DirEntry {
                 name: entry.file_name().to_string_lossy().into_owned(),
-                len: meta.len(),
-                is_dir: meta.is_dir(),
+                len: meta.as_ref().map_or(0, fs::Metadata::len),
+                is_dir: meta.is_none_or(|meta| meta.is_dir()),
             });
         }
         list.sort_by(|a, b| a.name.cmp(&b.name));

@@ -23,6 +23,10 @@ use crate::engine::util::platform;
 /// Number of entries for which disk space is reserved at once: 1.25 MiB.
 const RESERVE_ENTRIES: u32 = 1 << 16;
 
+/// A write through the mapping needs disk space for the whole part of the file that Linux caches as
+/// one unit (a folio). Such a part has at most this many bytes.
+const FOLIO: u64 = 2 << 20;
+
 /// Number of slots that are read together before entries are added to them.
 const TOUCHED_AHEAD: usize = 16;
 
@@ -84,11 +88,10 @@ impl IndexFile {
     ) -> Result<Self, StoreError> {
         let len = usize::try_from(shape.file_len()).unwrap_or(usize::MAX);
         let region = file.map_write(len).or_io("map", &path)?;
-        let mut header = region
-            .bytes()
-            .first_chunk::<INDEX_HEADER_LEN>()
-            .map(IndexHeader::decode)
-            .unwrap_or_default();
+        // Not read through the mapping: on tmpfs, even that needs space.
+        let mut bytes = [0; INDEX_HEADER_LEN];
+        file.read_at(&mut bytes, 0).or_io("read", &path)?;
+        let mut header = IndexHeader::decode(&bytes);
         if header.entry_count <= 0 {
             header = IndexHeader { slot_count: 0, entry_count: 1, ..inherited };
         }
@@ -152,6 +155,12 @@ impl IndexFile {
         let mut inner = self.inner.write();
         let room = (self.shape.entries as usize).saturating_sub(inner.header.entry_count as usize);
         let keys = &keys[..keys.len().min(room)];
+        if keys.is_empty() {
+            return Ok(0);
+        }
+        // Before header and slots are touched.
+        let first = inner.header.entry_count as u32;
+        self.reserve(&mut inner, first)?;
         let result = keys.chunks(TOUCHED_AHEAD).try_for_each(|some| {
             // The slots are spread over the whole file: reading several in a row lets their cache
             // misses overlap.
@@ -206,7 +215,9 @@ impl IndexFile {
             return Ok(());
         }
         let reserve = |from: usize, to: usize| {
-            self.file.reserve(from as u64, (to - from) as u64).or_io("reserve room in", &self.path)
+            let from = from as u64 / FOLIO * FOLIO;
+            let to = (to as u64).next_multiple_of(FOLIO).min(self.shape.file_len());
+            self.file.reserve(from, to - from).or_io("reserve room in", &self.path)
         };
         if inner.reserved == 0 {
             reserve(0, layout::index_slot_at(self.shape.slots))?;
@@ -229,6 +240,10 @@ impl IndexFile {
     ) {
         let inner = self.inner.read();
         let count = inner.header.entry_count;
+        if count <= 1 {
+            // The slots may have no disk space yet.
+            return;
+        }
         let bytes = inner.region.bytes();
         let slot = key_hash.unsigned_abs() % self.shape.slots;
         let mut number = int_at(bytes, layout::index_slot_at(slot));

@@ -90,7 +90,7 @@ impl CommitLog {
     }
 
     /// End of the records that consumers can see.
-    fn readable_end(&self) -> PhysicalOffset {
+    pub fn readable_end(&self) -> PhysicalOffset {
         self.written().min(self.committed())
     }
 

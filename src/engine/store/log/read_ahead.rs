@@ -27,6 +27,8 @@ pub struct Chunk {
     segment: Option<Arc<Segment>>,
     /// Contains the data in the range `first..end`.
     buffer: Vec<u8>,
+    /// Bytes that stay free before the data: [`ROOM`] if the chunk is read in advance, otherwise 0.
+    room: usize,
     first: usize,
     end: usize,
     /// Log offset of the first byte of data.
@@ -53,11 +55,12 @@ impl Chunk {
         self.segment = None;
         let known = usize::try_from(limit.since(at)).unwrap_or(0);
         let want = CHUNK.min(known).max(least);
-        if self.buffer.len() < ROOM + want {
-            self.buffer = vec![0; ROOM + want];
+        let room = self.room;
+        if self.buffer.len() < room + want {
+            self.buffer = vec![0; room + want];
         }
-        let read = log.read(segment, at, &mut self.buffer[ROOM..ROOM + want])?;
-        (self.first, self.end, self.start) = (ROOM, ROOM + read, at);
+        let read = log.read(segment, at, &mut self.buffer[room..room + want])?;
+        (self.first, self.end, self.start) = (room, room + read, at);
         self.segment = Some(segment.clone());
         Ok(())
     }
@@ -170,6 +173,7 @@ fn read(
             asked = ask(log, asked.max(at), limit.min(at.plus(AHEAD)));
         }
         let Some(segment) = log.segments.find(at) else { return };
+        chunk.room = ROOM;
         let result = chunk.read(log, &segment, (at, limit), 0);
         at = chunk.behind();
         let ends = result.is_err();

@@ -23,7 +23,7 @@ use self::queue::{FileRange, Queue};
 use self::removal::Removal;
 use self::unwritten::Unwritten;
 use super::extension::ExtFiles;
-use super::scan::QueueScan;
+use super::scan::{QueueScan, is_held};
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 use crate::engine::store::disk::open_files::OpenFiles;
 use crate::engine::store::disk::{Disk, DiskFile};
@@ -471,8 +471,7 @@ impl QueueFiles {
 
     /// Sets the start of the queue to the first unit whose record the log still contains.
     pub fn correct_min(&self, queue: &Queue, log_min: PhysicalOffset) -> Result<(), StoreError> {
-        let held = |unit: &Unit| !unit.is_blank() && unit.physical_offset >= log_min;
-        let min = self.first_where(queue, held)?;
+        let min = self.first_where(queue, |unit| is_held(unit, log_min))?;
         queue.set_min(min);
         self.remove_old_extensions(queue)
     }

@@ -132,6 +132,11 @@ impl Queues {
             .try_for_each(|queue| self.files.clear(queue))
     }
 
+    /// Calls [`Queues::clear_older`] for all deleted topics.
+    pub fn clear_deleted(&self) -> Result<(), StoreError> {
+        self.deleted_topics.all().iter().try_for_each(|(topic, end)| self.clear_older(topic, *end))
+    }
+
     /// Every queue.
     pub fn all(&self) -> Vec<Arc<Queue>> {
         self.table.read().values().flat_map(|queues| queues.values().cloned()).collect()

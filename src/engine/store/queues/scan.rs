@@ -15,6 +15,8 @@ use crate::engine::store::layout::{UNIT_LEN, Unit};
 /// Bytes of the first read in a file; most queues are shorter. A multiple of both the unit length
 /// and the page size, since file systems report unwritten ranges in whole pages.
 const FIRST_CHUNK: usize = 1024 * UNIT_LEN;
+/// Smallest range that file systems report as written, in bytes.
+const PAGE: usize = 4096;
 /// Bytes of each further read.
 const CHUNK: usize = 4 * FIRST_CHUNK;
 
@@ -57,6 +59,10 @@ impl<'a> QueueScan<'a> {
         if first == files_end {
             return Ok(Found::default());
         }
+        let is_one_file = files_end == first + self.file_size && self.file_size > PAGE as u64;
+        if is_one_file && !self.has_data(first + PAGE as u64)? {
+            return self.read_short(first, log_min);
+        }
         let back = if thorough { 3 * self.file_size } else { self.file_size };
         let mut start = first.max(files_end.saturating_sub(back));
         while start > first && !self.unit_at(start)?.is_written() {
@@ -69,6 +75,24 @@ impl<'a> QueueScan<'a> {
         leftovers |= files_end > self.base_of(end) + self.file_size;
         let min = if last.is_some() { self.first_held(first, end, log_min)? } else { first };
         Ok(Found { first, files_end, end, last, min, leftovers })
+    }
+
+    /// Scans a queue that has data only in the first page of its only file, like most queues of a broker
+    /// with very many. Longer reads would fill the page cache with zeros.
+    fn read_short(&mut self, first: u64, log_min: PhysicalOffset) -> Result<Found, StoreError> {
+        let mut page = [0; PAGE.next_multiple_of(UNIT_LEN)];
+        self.read(first, &mut page[..PAGE])?;
+        let units = || Unit::decode_all(&page).take_while(Unit::is_written);
+        let written = units().count() * UNIT_LEN;
+        let gone = units().take_while(|unit| !is_held(unit, log_min)).count() * UNIT_LEN;
+        Ok(Found {
+            first,
+            files_end: first + self.file_size,
+            end: first + written as u64,
+            last: units().last(),
+            min: first + gone as u64,
+            leftovers: has_non_zero(&page[written..]),
+        })
     }
 
     /// Start of the first file and end of the last one. Fails if a file has a wrong name or size,
@@ -145,8 +169,8 @@ impl<'a> QueueScan<'a> {
                 written += UNIT_LEN;
             }
             if written < len {
-                let leftovers = chunk[written..len].iter().any(|byte| *byte != 0)
-                    || self.has_data(at + len as u64)?;
+                let leftovers =
+                    has_non_zero(&chunk[written..len]) || self.has_data(at + len as u64)?;
                 return Ok((at + written as u64, last, leftovers));
             }
             at += len as u64;
@@ -176,7 +200,7 @@ impl<'a> QueueScan<'a> {
         let mut middle = low;
         while low < high {
             let unit = self.unit_at(middle * UNIT_LEN as u64)?;
-            if !unit.is_blank() && unit.physical_offset >= log_min {
+            if is_held(&unit, log_min) {
                 high = middle;
             } else {
                 low = middle + 1;
@@ -216,4 +240,14 @@ impl<'a> QueueScan<'a> {
     fn base_of(&self, byte: u64) -> u64 {
         byte - byte % self.file_size
     }
+}
+
+/// Whether a log that begins at `log_min` contains the record of `unit`.
+pub fn is_held(unit: &Unit, log_min: PhysicalOffset) -> bool {
+    !unit.is_blank() && unit.physical_offset >= log_min
+}
+
+/// Has no branches, so that the compiler can process many bytes at a time.
+fn has_non_zero(bytes: &[u8]) -> bool {
+    bytes.iter().fold(0, |all, byte| all | byte) != 0
 }

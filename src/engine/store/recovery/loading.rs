@@ -60,9 +60,7 @@ pub fn load(disk: &Arc<dyn Disk>, config: &StoreConfig) -> Result<Loaded, StoreE
     if config.extend_consume_queues {
         queues.all().iter().try_for_each(|queue| queues.files.ext.check(queue))?;
     }
-    for (topic, end) in queues.deleted_topics.all() {
-        queues.clear_older(&topic, end)?;
-    }
+    queues.clear_deleted()?;
     last_units.retain(|last| last.queue.max() > QueueOffset(0));
     let (index, index_from) = if config.index_enabled {
         let shape = IndexShape::of(config);

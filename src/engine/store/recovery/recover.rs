@@ -95,6 +95,8 @@ impl Recovery<'_> {
             self.log.commit(self.queues.physical_end());
         }
         let done = if self.clean { self.after_clean_stop()? } else { self.after_crash()? };
+        // The last unit of a deleted queue may have seemed newer than the deletion, until it was cut off.
+        self.queues.clear_deleted()?;
         self.queues.resume();
         let tail = done.tail;
         if self.config.is_in_group {

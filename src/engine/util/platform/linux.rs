@@ -27,6 +27,9 @@ pub const UNKNOWN_PROCESS: &str = "a process this user cannot see";
 /// Whether changes in a writable mapping must be flushed before the file is flushed.
 pub const FLUSHES_MAPPINGS: bool = false;
 
+/// Whether [`reserve`] has to write the range, because the platform has no `fallocate`.
+pub const RESERVES_BY_WRITING: bool = false;
+
 /// Highest limit of open files that the system accepts for a process, if `getrlimit` does not tell it.
 pub const MAX_OPEN_FILES: Option<rlim_t> = None;
 

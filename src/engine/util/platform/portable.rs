@@ -29,6 +29,9 @@ pub const UNKNOWN_PROCESS: &str = "another process";
 /// it.
 pub const FLUSHES_MAPPINGS: bool = true;
 
+/// Whether [`reserve`] has to write the range, because the platform has no `fallocate`.
+pub const RESERVES_BY_WRITING: bool = true;
+
 /// Highest limit of open files that the system accepts for a process, if `getrlimit` does not tell it. On macOS, this is `OPEN_MAX`,
 /// although `getrlimit` reports that there is no limit (`setrlimit(2)`).
 pub const MAX_OPEN_FILES: Option<rlim_t> = Some(10_240);
@@ -100,7 +103,8 @@ pub fn zero(file: &File, mut at: u64, len: u64) -> io::Result<()> {
 /// First position from `at` on that contains data; `None` if there are only zeros up to the end.
 /// Reads the file, because `SEEK_DATA` skips data on macOS if `at` is not at its beginning.
 pub fn next_data(file: &File, mut at: u64) -> io::Result<Option<u64>> {
-    let mut chunk = vec![0; CHUNK as usize];
+    let zeros = vec![0; CHUNK as usize];
+    let mut chunk = zeros.clone();
     loop {
         let len = match file.read_at(&mut chunk, at) {
             Ok(0) => return Ok(None),
@@ -108,7 +112,10 @@ pub fn next_data(file: &File, mut at: u64) -> io::Result<Option<u64>> {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => return Err(error),
         };
-        if let Some(found) = chunk[..len].iter().position(|byte| *byte != 0) {
+        // Comparing slices is many times faster than searching, and a log file has up to 1 GiB of zeros.
+        if chunk[..len] != zeros[..len]
+            && let Some(found) = chunk[..len].iter().position(|byte| *byte != 0)
+        {
             return Ok(Some(at + found as u64));
         }
         at += len as u64;

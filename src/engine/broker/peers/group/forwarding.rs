@@ -12,6 +12,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::clients::relay::verbatim;
 use crate::engine::broker::requests::busy::{OVERLOAD, busy};
 use crate::engine::consensus::transport::CLIENT_REQUEST;
+use crate::engine::protocol::headers::members::ChangeMembersHeader;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
@@ -23,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 impl GroupPlace {
     /// The address of the leader for `request`, if another member has to handle it.
     pub fn leader_for(&self, request: &Frame) -> Option<String> {
-        if !is_for_leader(request.request_code()) {
+        if !is_for_leader(request) {
             return None;
         }
         let leader = self.leadership.borrow().leader?;
@@ -63,9 +64,14 @@ impl GroupPlace {
     }
 }
 
-/// Whether only the leader can handle requests with this code. Other requests for the leader come to it
+/// Whether only the leader can handle `request`. Other requests for the leader come to it
 /// by the route of the clients.
-fn is_for_leader(code: RequestCode) -> bool {
+fn is_for_leader(request: &Frame) -> bool {
+    let code = request.request_code();
+    if code == RequestCode::ChangeGroupMembers {
+        // The last known leader can be among the lost members.
+        return request.header::<ChangeMembersHeader>().is_ok_and(|change| change.lost.is_none());
+    }
     matches!(
         code,
         RequestCode::SendMessage
@@ -82,6 +88,5 @@ fn is_for_leader(code: RequestCode) -> bool {
             | RequestCode::DeleteAclConfig
             | RequestCode::UpdateGlobalWhiteAddrsConfig
             | RequestCode::TransferLeader
-            | RequestCode::ChangeGroupMembers
     )
 }

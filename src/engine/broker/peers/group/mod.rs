@@ -1,15 +1,13 @@
-//! A broker in a group: takes the role that the group gives it.
-//!
-//! The leader has broker id 0, and the member `nN` has id N + 1 while it follows, as in Apache. Each
-//! change of the role is registered with the name servers at once.
+//! Starts and stops the membership of a broker in a group with automatic failover.
 
+mod admission;
 pub mod forwarding;
 pub mod requests;
+mod role;
 pub mod settings;
 pub mod thread;
 
 use std::fs::Permissions;
-use std::net::{IpAddr, ToSocketAddrs};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -21,22 +19,21 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::Instant;
 
+use self::admission::MemberAddresses;
 use self::settings::BrokerSettings;
 use self::thread::{FlushThread, GroupThread};
 use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::config::rules::{GroupMember, member_id};
-use crate::engine::broker::config::{BrokerConfig, BrokerRole};
 use crate::engine::broker::start::error::{StartError, listen_address, not_bound};
-use crate::engine::broker::start::roles::RoleTasks;
 use crate::engine::consensus::catch_up;
 use crate::engine::consensus::journal::Journal;
-use crate::engine::consensus::leader::{self, Leadership, Work};
+use crate::engine::consensus::leader::{self, Leadership};
+use crate::engine::consensus::local::Work;
 use crate::engine::consensus::member::{Member, Timing};
 use crate::engine::consensus::storage::Storage;
 use crate::engine::consensus::transport::{Admission, MemberRouter, RemotingDial};
-use crate::engine::consensus::types::with_random;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{NoRequests, Router};
 use crate::engine::remoting::server::Server;
@@ -52,8 +49,6 @@ const IDLE: Duration = Duration::from_secs(120);
 const CLEANING: Duration = Duration::from_secs(10);
 /// Time between flushes of the journal with `ASYNC_FLUSH`.
 const FLUSHING: Duration = Duration::from_millis(500);
-/// Time after a change of the leader until it is surely registered with the name servers.
-const REGISTRATION: Duration = Duration::from_secs(1);
 /// Time between checks whether another member is preferred.
 const PREFERENCE: Duration = Duration::from_secs(1);
 /// Name of the port in errors.
@@ -64,7 +59,7 @@ const GROUP_PORT: &str = "port of dLegerPeers";
 pub struct GroupPlace {
     member: Arc<Member>,
     leadership: watch::Receiver<Leadership>,
-    to_do: UnboundedSender<Work>,
+    settings: Arc<BrokerSettings>,
     dial: RemotingDial,
     /// Passes requests of clients on to the leader.
     client: Arc<Client>,
@@ -94,7 +89,7 @@ impl GroupPlace {
     pub async fn hand_over(&self) -> bool {
         // The Raft library must be used on the thread of the group. A panic is already reported.
         let leaving = leave(self.member.clone());
-        self.runtime.spawn(with_random(leaving)).await.unwrap_or(false)
+        self.runtime.spawn(leaving).await.unwrap_or(false)
     }
 }
 
@@ -145,9 +140,13 @@ impl Membership {
         let joined = thread.handle().spawn(joining.join()).await.map_err(failed)?;
         let (place, server, tasks) = joined?;
         let member = place.member.clone();
-        let role =
-            keep_role(broker.clone(), follower_id, place.leadership.clone(), stop.subscribe());
-        tell_changes(broker, &place.to_do);
+        let role = role::keep(
+            broker.clone(),
+            member.clone(),
+            follower_id,
+            place.leadership.clone(),
+            stop.subscribe(),
+        );
         // The broker starts only once.
         drop(broker.group.set(place));
         Ok(Self { thread, member, server, tasks, role: tokio::spawn(role), stop })
@@ -158,10 +157,10 @@ impl Membership {
     pub async fn stop(mut self) -> Arc<Member> {
         // So clients hardly notice that this broker stops. A panic is already reported.
         let leaving = leave(self.member.clone());
-        drop(self.thread.handle().spawn(with_random(leaving)).await);
+        drop(self.thread.handle().spawn(leaving).await);
         self.stop.send_replace(true);
         self.tasks.shutdown().await;
-        with_random(self.member.stop()).await;
+        self.member.stop().await;
         if let Err(error) = self.role.await {
             tracing::error!(%error, "the tasks of the role ended badly");
         }
@@ -190,11 +189,13 @@ impl Joining {
         let (to_do, work) = mpsc::unbounded_channel();
         let written = to_do.clone();
         log.on_written(move |piece| drop(written.send(Work::Written(piece))));
+        let settings = BrokerSettings::watch(&broker, to_do.clone());
         let storage = Storage {
             member: group.id,
             journal: Mutex::new(journal),
             log,
-            settings: Arc::new(BrokerSettings(Arc::downgrade(&broker))),
+            settings: settings.clone(),
+            applied: AtomicU64::default(),
             led: AtomicU64::default(),
             closing: AtomicBool::default(),
             flush: broker.store.config().flush,
@@ -207,24 +208,27 @@ impl Joining {
         };
         let dial = RemotingDial(connect());
         let member = Member::start(storage, dial.clone(), Timing::default());
-        let member = Arc::new(with_random(member).await.map_err(failed)?);
+        let member = Arc::new(member.await.map_err(failed)?);
         let address = &group.members[&group.id];
         let port = address.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or(0);
         let address = listen_address(&config, port)?;
-        let admission = admission(&broker, &member, &group);
+        let mut tasks = JoinSet::new();
+        let members = Arc::<MemberAddresses>::default();
+        tasks
+            .spawn(members.clone().keep(group.members.values().cloned().collect(), member.clone()));
+        let admission = admission(&broker, members);
         let router = MemberRouter { member: member.clone(), admission, clients };
         let server = Server::bind_with(address, Arc::new(router), IDLE, tls).await;
         let server = server.map_err(|source| not_bound(GROUP_PORT, address, source))?;
-        let mut tasks = JoinSet::new();
-        tasks.spawn(with_random(catch_up::run(member.clone(), dial.clone(), group.members)));
-        tasks.spawn(clean(member.clone(), stop.clone()));
+        tasks.spawn(catch_up::run(member.clone(), dial.clone(), group.members));
+        tasks.spawn(clean(member.clone(), to_do, stop.clone()));
         if broker.store.config().flush == FlushMode::Async {
             tasks.spawn(flush(member.clone(), stop.clone()));
         }
         tasks.spawn(prefer(broker.clone(), member.clone(), stop));
         let (sender, leadership) = watch::channel(Leadership::default());
-        tasks.spawn(with_random(leader::run(member.clone(), work, sender)));
-        let place = GroupPlace { member, leadership, to_do, dial, client: connect(), runtime };
+        tasks.spawn(leader::run(member.clone(), work, sender));
+        let place = GroupPlace { member, leadership, settings, dial, client: connect(), runtime };
         Ok((place, server, tasks))
     }
 }
@@ -250,24 +254,10 @@ pub fn forget(config: &BrokerConfig) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Proposes changed settings to the group.
-fn tell_changes(broker: &Arc<Broker>, to_do: &UnboundedSender<Work>) {
-    let listener = || {
-        let to_do = to_do.clone();
-        // Without the group, nobody needs the settings.
-        Box::new(move || drop(to_do.send(Work::SettingsChanged)))
-    };
-    broker.topics.on_change(listener());
-    broker.groups.on_change(listener());
-    if let Some(acl) = &broker.acl {
-        acl.on_change(listener());
-    }
-}
-
 /// Removes old entries from the journal until `stop` is true.
-async fn clean(member: Arc<Member>, mut stop: watch::Receiver<bool>) {
+async fn clean(member: Arc<Member>, to_do: UnboundedSender<Work>, mut stop: watch::Receiver<bool>) {
     while tokio::time::timeout(CLEANING, stop.wait_for(|stop| *stop)).await.is_err() {
-        with_random(member.clean()).await;
+        member.clean(&to_do).await;
     }
 }
 
@@ -303,7 +293,7 @@ async fn prefer(broker: Arc<Broker>, member: Arc<Member>, mut stop: watch::Recei
         if (is_wanted && !is_unfit) || member.most_complete_follower(among).is_none() {
             continue;
         }
-        match with_random(member.hand_over(among)).await {
+        match member.hand_over(among).await {
             Ok(next) => tracing::info!(next, is_unfit, "another member has taken over"),
             Err(error) => tracing::warn!(%error, "no other member takes over"),
         }
@@ -316,77 +306,12 @@ fn failed(error: impl ToString) -> StartError {
 
 /// Only members of the group may send requests, by their addresses. With access control, they must
 /// sign them too.
-fn admission(broker: &Arc<Broker>, member: &Arc<Member>, group: &GroupMember) -> Admission {
-    let configured: Vec<String> = group.members.values().cloned().collect();
-    let known: Mutex<Vec<IpAddr>> = Mutex::default();
-    let (acl, member) = (broker.acl.clone(), member.clone());
+fn admission(broker: &Broker, members: Arc<MemberAddresses>) -> Admission {
+    let acl = broker.acl.clone();
     Box::new(move |frame, peer| {
-        let is_known = known.lock().contains(&peer);
-        if !is_known {
-            let added = member.members().into_values();
-            let addresses = configured.iter().cloned().chain(added);
-            let resolved = addresses.filter_map(|address| address.to_socket_addrs().ok());
-            let resolved: Vec<IpAddr> = resolved.flatten().map(|address| address.ip()).collect();
-            let is_member = resolved.contains(&peer);
-            *known.lock() = resolved;
-            if !is_member {
-                return Err(format!("{peer} is not the address of a member"));
-            }
+        if !members.contains(peer) {
+            return Err(format!("{peer} is not the address of a member"));
         }
         acl.as_ref().map_or(Ok(()), |acl| acl.check(frame, peer))
     })
-}
-
-/// Waits until `moment`, or forever if there is none.
-async fn until(moment: Option<Instant>) {
-    match moment {
-        Some(moment) => tokio::time::sleep_until(moment).await,
-        None => std::future::pending().await,
-    }
-}
-
-/// Runs the tasks of the current role until `stop` is true.
-async fn keep_role(
-    broker: Arc<Broker>,
-    follower_id: i64,
-    mut leadership: watch::Receiver<Leadership>,
-    mut stop: watch::Receiver<bool>,
-) {
-    let (mut is_leader, mut leader) = (false, None);
-    let mut registration_due = None;
-    let mut tasks = RoleTasks::start(&broker);
-    loop {
-        let now = *leadership.borrow_and_update();
-        if std::mem::replace(&mut leader, now.leader) != now.leader {
-            registration_due = Some(Instant::now() + REGISTRATION);
-        }
-        if now.is_mine != is_leader {
-            is_leader = now.is_mine;
-            tasks.stop().await;
-            let (role, broker_id) = match is_leader {
-                true => (BrokerRole::SyncMaster, 0),
-                false => (BrokerRole::Slave, follower_id),
-            };
-            broker.live_config.set_role(role, broker_id);
-            broker.new_topics.set_slave(!is_leader);
-            broker.registration.wake();
-            tracing::info!(
-                term = now.term,
-                ?role,
-                broker_id,
-                "the role of this broker has changed"
-            );
-            tasks = RoleTasks::start(&broker);
-        }
-        tokio::select! {
-            // The name servers tell a follower from which broker it copies.
-            () = until(registration_due) => {
-                registration_due = None;
-                broker.registration.wake();
-            }
-            changed = leadership.changed() => if changed.is_err() { break },
-            _ = stop.wait_for(|stop| *stop) => break,
-        }
-    }
-    tasks.stop().await;
 }

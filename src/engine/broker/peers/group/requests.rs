@@ -1,6 +1,7 @@
 //! Handles the requests of operators to a group: LEADERSHIP_TRANSFER (51005) lets another member lead,
-//! and CHANGE_GROUP_MEMBERS (51010) adds or removes a member.
+//! and CHANGE_GROUP_MEMBERS (51010) adds or removes a member, or declares members lost.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -9,7 +10,6 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::config::rules::{member_address, member_id};
 use crate::engine::consensus::members::Step;
 use crate::engine::consensus::peers::Dial;
-use crate::engine::consensus::types::with_random;
 use crate::engine::protocol::headers::members::{
     ChangeMembersHeader, ChangeMembersReply, TransferLeaderHeader, TransferLeaderReply,
 };
@@ -36,6 +36,8 @@ pub fn change_members(broker: &Arc<Broker>, connection: &Arc<Connection>, reques
         let header: ChangeMembersHeader = request.header()?;
         let new = header.add.map(|new| member_address(&new).ok_or_else(|| invalid(&new)));
         let (new, old) = (new.transpose()?, header.remove.map(|name| member(&name)).transpose()?);
+        let lost = header.lost.iter().flat_map(|names| names.split(','));
+        let lost: BTreeSet<u64> = lost.map(member).collect::<Result<_, _>>()?;
         Ok(async move {
             let step = match (new, old) {
                 (Some((id, address)), _) => {
@@ -43,7 +45,11 @@ pub fn change_members(broker: &Arc<Broker>, connection: &Arc<Connection>, reques
                     group.member.add(id, &address, &mut peer).await
                 }
                 (None, Some(id)) => group.member.remove(id).await,
-                (None, None) => Err(io::Error::other("no member is named")),
+                (None, None) if lost.is_empty() => Err(io::Error::other("no member is named")),
+                (None, None) => {
+                    *group.member.lost.lock() = lost;
+                    Ok(Step::Done)
+                }
             };
             let (is_done, behind_bytes) = match step.map_err(failed)? {
                 Step::Done => (true, None),
@@ -74,10 +80,10 @@ fn answer<F>(
         Err(refusal) => connection.reply(&request, &refusal),
         Ok(handling) => {
             let (connection, request) = (connection.clone(), request.for_answer());
-            runtime.spawn(with_random(async move {
+            runtime.spawn(async move {
                 let (Ok(reply) | Err(reply)) = handling.await;
                 connection.reply(&request, &reply);
-            }));
+            });
         }
     }
 }

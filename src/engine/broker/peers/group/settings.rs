@@ -1,87 +1,201 @@
 //! The settings that all members of a group have: topics, consumer groups and accounts.
 //!
-//! Each change is an entry of the group. The request that made it is answered when a majority has it. A
-//! topic that a send creates needs no such wait: its entry precedes the message, so that no member can
-//! have the message without the topic.
+//! The leader notes the names of changed settings, and proposes their current values as an entry. The
+//! request that made a change is answered when a majority has this entry. A topic that a send creates
+//! needs no such wait: its entry precedes the message, so that no member can have the message without
+//! the topic.
 
-use std::sync::Weak;
+use std::borrow::Borrow;
+use std::collections::BTreeSet;
+use std::error::Error;
 use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::task::spawn_blocking;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::topics::settings::Settings;
-use crate::engine::consensus::leader::Work;
-use crate::engine::consensus::local::LocalSettings;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::broker::topics::versioned_table::VersionedTable;
+use crate::engine::consensus::local::{LocalSettings, Scope, Work};
+use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::message::compression::{Compression, deflate};
+use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
 
 /// Longest time that a change waits for a majority.
 const CONFIRMATION: Duration = Duration::from_secs(3);
 
-/// The settings in an entry, with the bodies in which slaves request them.
-#[derive(Serialize, Deserialize)]
-struct Content {
-    topics: Vec<u8>,
-    groups: Vec<u8>,
-    /// Path and text of the account files, if access control is on.
-    accounts: Option<Vec<(String, String)>>,
-    progress: Option<Progress>,
+/// The settings that have changed since this broker last proposed any.
+#[derive(Default, PartialEq, Eq)]
+pub struct Changed {
+    /// Topics whose settings have changed, or whose messages were deleted.
+    pub topics: BTreeSet<String>,
+    pub groups: BTreeSet<String>,
+    /// Consumer groups whose offsets were deleted.
+    pub without_offsets: BTreeSet<String>,
+    pub accounts: bool,
 }
 
-/// What consumers and delayed messages have reached.
+/// The settings in an entry. Tables have the form in which slaves request them.
 #[derive(Serialize, Deserialize)]
-struct Progress {
-    offsets: Vec<u8>,
-    delay: Vec<u8>,
+enum Content {
+    Settings {
+        topics: TablePart,
+        groups: TablePart,
+        /// Deleted topics, each with the log offset before which its messages are deleted.
+        deleted: Vec<(String, PhysicalOffset)>,
+        without_offsets: BTreeSet<String>,
+        /// Path and text of account files.
+        accounts: Vec<(String, String)>,
+    },
+    Progress {
+        offsets: Vec<u8>,
+        delay: Vec<u8>,
+    },
+}
+
+/// Entries of a table.
+#[derive(Serialize, Deserialize)]
+struct TablePart {
+    /// The names that this part covers; `None` for all. A name without an entry was removed.
+    names: Option<BTreeSet<String>>,
+    entries: Vec<u8>,
+}
+
+impl TablePart {
+    fn of<V: Settings>(table: &VersionedTable<V>, names: Option<BTreeSet<String>>) -> Self {
+        let part = names.as_ref().map_or_else(|| table.snapshot(), |names| table.part(names));
+        Self { names, entries: V::to_file(&part).encode() }
+    }
+
+    fn covers(&self, name: &str) -> bool {
+        self.names.as_ref().is_none_or(|names| names.contains(name))
+    }
+
+    fn apply_to<V: Settings>(&self, table: &VersionedTable<V>) -> Result<(), BodyError> {
+        let (_, entries) = V::from_file(Body::decode(&self.entries)?);
+        // A removal copies the whole table, and most parts only add entries.
+        if self.names.as_ref().is_none_or(|names| names.len() > entries.len()) {
+            let kept: BTreeSet<&str> = entries.iter().map(|(name, _)| name.borrow()).collect();
+            table.retain(|name| kept.contains(name) || !self.covers(name));
+        }
+        table.put_all(entries);
+        Ok(())
+    }
 }
 
 /// The settings of a broker, for its group.
-pub struct BrokerSettings(pub Weak<Broker>);
+pub struct BrokerSettings {
+    broker: Weak<Broker>,
+    changed: Mutex<Changed>,
+    to_do: UnboundedSender<Work>,
+}
 
-impl LocalSettings for BrokerSettings {
-    fn all(&self, with_progress: bool) -> Vec<u8> {
-        let Some(broker) = self.0.upgrade() else { return Vec::new() };
-        let progress = || Progress {
-            offsets: broker.offsets.to_answer(),
-            delay: broker.delay.to_table().encode(),
+impl BrokerSettings {
+    /// Watches the settings of `broker`, and reports changes to `to_do`.
+    pub fn watch(broker: &Arc<Broker>, to_do: UnboundedSender<Work>) -> Arc<Self> {
+        let this =
+            Arc::new(Self { broker: Arc::downgrade(broker), changed: Mutex::default(), to_do });
+        let listener = |names: fn(&mut Changed) -> &mut BTreeSet<String>| {
+            let this = this.clone();
+            Box::new(move |name: &str| this.note(|changed| names(changed).insert(name.to_owned())))
         };
-        let content = Content {
-            topics: TopicConfig::to_file(&broker.topics.snapshot()).encode(),
-            groups: SubscriptionGroupConfig::to_file(&broker.groups.snapshot()).encode(),
-            accounts: broker.acl.as_ref().map(|acl| acl.files()),
-            progress: with_progress.then(progress),
-        };
-        // Only a failed allocation would be an error.
-        deflate(&postcard::to_allocvec(&content).unwrap_or_default())
+        broker.topics.table().on_change(listener(|changed| &mut changed.topics));
+        broker.groups.table().on_change(listener(|changed| &mut changed.groups));
+        if let Some(acl) = &broker.acl {
+            let this = this.clone();
+            acl.on_change(Box::new(move || this.note(|changed| changed.accounts = true)));
+        }
+        this
     }
 
-    fn adopt(&self, content: &[u8]) {
-        let Some(broker) = self.0.upgrade() else { return };
-        if let Err(error) = adopt(&broker, content) {
-            tracing::error!(error, "settings of the group cannot be read");
+    fn note<T>(&self, add: impl FnOnce(&mut Changed) -> T) {
+        let mut changed = self.changed.lock();
+        // Otherwise a proposal is due already. Sending fails only after this member has stopped.
+        if *changed == Changed::default() {
+            drop(self.to_do.send(Work::Settings(Scope::Changed)));
         }
+        add(&mut changed);
+    }
+
+    /// Runs `work` on a blocking thread: large tables would delay the heartbeats of the group.
+    async fn with_broker<T: Default + Send + 'static>(
+        &self,
+        work: impl FnOnce(&Broker) -> T + Send + 'static,
+    ) -> T {
+        let Some(broker) = self.broker.upgrade() else { return T::default() };
+        // A panic is already reported.
+        spawn_blocking(move || work(&broker)).await.unwrap_or_default()
     }
 }
 
-fn adopt(broker: &Broker, content: &[u8]) -> Result<(), String> {
-    let plain = Compression::Zlib.inflate(content).map_err(|error| error.to_string())?;
-    let content: Content = postcard::from_bytes(&plain).map_err(|error| error.to_string())?;
-    let unreadable = |error: crate::engine::protocol::bodies::BodyError| error.to_string();
-    broker.topics.adopt(Body::decode(&content.topics).map_err(unreadable)?);
-    broker.groups.adopt(Body::decode(&content.groups).map_err(unreadable)?);
-    if let (Some(acl), Some(files)) = (&broker.acl, &content.accounts) {
-        acl.adopt(files);
+impl LocalSettings for BrokerSettings {
+    fn encode(&self, scope: Scope) -> BoxFuture<'_, Vec<u8>> {
+        let changed = match scope {
+            Scope::All | Scope::Changed => std::mem::take(&mut *self.changed.lock()),
+            Scope::Progress => Changed::default(),
+        };
+        Box::pin(self.with_broker(move |broker| {
+            // Only a failed allocation would be an error.
+            deflate(&postcard::to_allocvec(&content(broker, scope, changed)).unwrap_or_default())
+        }))
     }
-    if let Some(progress) = &content.progress {
-        broker.offsets.adopt(Body::decode(&progress.offsets).map_err(unreadable)?);
-        // The log contains all deliveries that this progress counts: they are earlier entries.
-        broker.delay.adopt(Body::decode(&progress.delay).map_err(unreadable)?);
+
+    fn adopt(&self, content: Vec<u8>) -> BoxFuture<'_, ()> {
+        Box::pin(self.with_broker(move |broker| {
+            if let Err(error) = adopt(broker, &content) {
+                tracing::error!(%error, "settings of the group are not applied");
+            }
+        }))
+    }
+}
+
+fn content(broker: &Broker, scope: Scope, changed: Changed) -> Content {
+    if scope == Scope::Progress {
+        let (offsets, delay) = (broker.offsets.to_answer(), broker.delay.to_table().encode());
+        return Content::Progress { offsets, delay };
+    }
+    let is_part = scope == Scope::Changed;
+    let topics = TablePart::of(broker.topics.table(), is_part.then_some(changed.topics));
+    let deleted = broker.store.deleted_topics().into_iter();
+    let deleted = deleted.filter(|(topic, _)| topics.covers(topic));
+    let acl = broker.acl.as_ref().filter(|_| changed.accounts || !is_part);
+    Content::Settings {
+        deleted: deleted.map(|(topic, end)| (topic.to_string(), end)).collect(),
+        topics,
+        groups: TablePart::of(broker.groups.table(), is_part.then_some(changed.groups)),
+        without_offsets: changed.without_offsets,
+        accounts: acl.map(|acl| acl.files()).unwrap_or_default(),
+    }
+}
+
+fn adopt(broker: &Broker, content: &[u8]) -> Result<(), Box<dyn Error>> {
+    match postcard::from_bytes(&Compression::Zlib.inflate(content)?)? {
+        Content::Settings { topics, groups, deleted, without_offsets, accounts } => {
+            topics.apply_to(broker.topics.table())?;
+            groups.apply_to(broker.groups.table())?;
+            if let Some(acl) = broker.acl.as_ref().filter(|_| !accounts.is_empty()) {
+                acl.adopt(&accounts);
+            }
+            for group in &without_offsets {
+                broker.offsets.remove_group(group);
+                broker.offsets.save();
+            }
+            for (topic, end) in deleted {
+                broker.store.delete_messages(&topic, end)?;
+            }
+        }
+        Content::Progress { offsets, delay } => {
+            broker.offsets.adopt(Body::decode(&offsets)?);
+            // The log contains all deliveries that this progress counts: they are earlier entries.
+            broker.delay.adopt(Body::decode(&delay)?);
+        }
     }
     Ok(())
 }
@@ -90,9 +204,19 @@ fn adopt(broker: &Broker, content: &[u8]) -> Result<(), String> {
 pub fn confirm(broker: &Broker) -> Result<(), Reply> {
     let Some(group) = broker.group.get() else { return Ok(()) };
     let (sender, confirmed) = sync_channel(1);
-    drop(group.to_do.send(Work::Confirm(sender)));
+    // After the timeout, nobody receives the confirmation.
+    let report = Box::new(move || _ = sender.try_send(()));
+    drop(group.settings.to_do.send(Work::Confirm(report)));
     confirmed.recv_timeout(CONFIRMATION).map_err(|_| {
         let remark = "the group has not confirmed the change: whether it is made is unknown";
         Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
     })
+}
+
+/// In a group: lets the other members repeat a deletion that `add` notes, and waits like [`confirm`].
+pub fn share<T>(broker: &Broker, add: impl FnOnce(&mut Changed) -> T) -> Result<(), Reply> {
+    if let Some(group) = broker.group.get() {
+        group.settings.note(add);
+    }
+    confirm(broker)
 }

@@ -60,7 +60,7 @@ impl Uncommitted {
             let Some(Round { appended, waiting }) = self.next_before(end) else { return is_any };
             is_any = true;
             self.dispatch.add(appended);
-            waiting.into_iter().for_each(|waiting| waiting.done(AppendStatus::Stored));
+            waiting.into_iter().for_each(Waiting::stored);
         }
     }
 

@@ -1,10 +1,11 @@
 //! The types of the Raft library, as this module uses them.
 
+pub mod runtime;
+mod watch;
+
 use std::fmt;
 
 use bytes::Bytes;
-use openraft_rt::deterministic_rng::DeterministicRng;
-use openraft_rt_tokio::TokioRuntime;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::protocol::names::PhysicalOffset;
@@ -17,15 +18,8 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = openraft::BasicNode,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
-        // A simulation sets the seed of all random numbers.
-        AsyncRuntime = DeterministicRng<TokioRuntime>,
+        AsyncRuntime = runtime::Runtime,
 );
-
-/// Runs `task` with random numbers for the Raft library that nobody can predict. Everything that calls
-/// the library needs such a source; a simulation sets its own.
-pub async fn with_random<F: Future>(task: F) -> F::Output {
-    DeterministicRng::<TokioRuntime>::scope(rand::random(), task).await
-}
 
 /// Number of a member of the group.
 pub type MemberId = u64;

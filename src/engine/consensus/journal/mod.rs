@@ -1,30 +1,34 @@
 //! The journal: vote and entries of this member on disk.
 //!
 //! An entry is a record of fixed length, because nearly all entries describe a piece of the commit
-//! log. So an index leads directly to its record. Other content is in a file of its own,
-//! `change-INDEX`. `state.json` contains the vote and the last removed entry.
+//! log. So an index leads directly to its record. Settings and memberships follow the records in the
+//! same file, so that one flush covers both. `state.json` contains the vote and the last removed entry,
+//! and `applied` has a copy of the record of an applied entry.
 //!
 //! Invariants:
 //! - The vote is on disk before [`Journal::save_vote`] returns.
 //! - Removed entries are on disk as zeros before new entries replace them, so that no old entry can
 //!   follow a new one after a power cut.
 
+mod record;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use serde::{Deserialize, Serialize};
 
-use super::types::{Change, Entry, LogId, Piece, StoredMembership, Vote};
+use self::record::{Kind, RECORD_LEN, Record};
+use super::types::{Change, Entry, LogId, StoredMembership, Vote};
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::{Disk, DiskFile};
 
-/// Length of the record of an entry, in bytes.
-const RECORD_LEN: usize = 40;
+/// Version of the layout of the files.
+const FORMAT: u32 = 1;
 /// Number of the newest records that are also kept in memory.
 const KEPT_IN_MEMORY: usize = 4096;
 /// Number of records that are read at a time when the journal is opened.
@@ -33,6 +37,8 @@ const READ_STEP: u64 = 16_384;
 /// Content of `state.json`.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct State {
+    #[serde(default)]
+    format: u32,
     vote: Option<Vote>,
     /// The last entry that was removed from the start of the journal.
     removed: Option<LogId>,
@@ -40,13 +46,8 @@ struct State {
     removed_end: PhysicalOffset,
     /// Membership after that entry.
     membership: StoredMembership,
-    #[serde(default)]
     complete: Complete,
-    /// An entry that was applied. All entries up to it are committed.
-    #[serde(default)]
-    applied: Option<LogId>,
     /// Whether the commit log has messages from before the group, and none of the group yet.
-    #[serde(default)]
     has_older_messages: bool,
 }
 
@@ -60,72 +61,6 @@ pub enum Complete {
     InMemory(String),
     /// Yes: everything was flushed when the member stopped.
     OnDisk,
-}
-
-/// What a record says about its entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    Blank = 1,
-    Piece = 2,
-    Nothing = 3,
-    /// The content is in a file of its own, as for the next kind.
-    Membership = 4,
-    Settings = 5,
-}
-
-/// The record of an entry.
-#[derive(Clone, Copy, Debug)]
-struct Record {
-    id: LogId,
-    /// End of the commit log after this entry.
-    end: PhysicalOffset,
-    /// Length and checksum of the piece.
-    len: u32,
-    checksum: u32,
-    kind: Kind,
-}
-
-impl Record {
-    fn encode(&self) -> [u8; RECORD_LEN] {
-        let mut bytes = [0; RECORD_LEN];
-        bytes[..8].copy_from_slice(&self.id.index.to_be_bytes());
-        bytes[8..16].copy_from_slice(&self.id.leader_id.term.to_be_bytes());
-        bytes[16..24].copy_from_slice(&self.end.0.to_be_bytes());
-        bytes[24..28].copy_from_slice(&self.len.to_be_bytes());
-        bytes[28..32].copy_from_slice(&self.checksum.to_be_bytes());
-        bytes[32..36].copy_from_slice(&(self.kind as u32).to_be_bytes());
-        let crc = crc32fast::hash(&bytes[..36]);
-        bytes[36..].copy_from_slice(&crc.to_be_bytes());
-        bytes
-    }
-
-    /// Returns `None` if `bytes` are not the record of an entry.
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let u32_at = |at: usize| Some(u32::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
-        let u64_at = |at: usize| Some(u64::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
-        if crc32fast::hash(bytes.get(..36)?) != u32_at(36)? {
-            return None;
-        }
-        let kind = [Kind::Blank, Kind::Piece, Kind::Nothing, Kind::Membership, Kind::Settings];
-        let code = u32_at(32)?;
-        Some(Self {
-            id: log_id(u64_at(8)?, u64_at(0)?),
-            end: PhysicalOffset(i64::try_from(u64_at(16)?).ok()?),
-            len: u32_at(24)?,
-            checksum: u32_at(28)?,
-            kind: kind.into_iter().find(|kind| *kind as u32 == code)?,
-        })
-    }
-
-    fn piece(&self) -> Piece {
-        let start = self.end.plus(-i64::from(self.len));
-        Piece { start, len: self.len, checksum: self.checksum, bytes: bytes::Bytes::new() }
-    }
-}
-
-/// Creates the id of an entry.
-fn log_id(term: u64, index: u64) -> LogId {
-    LogId { leader_id: openraft::vote::leader_id_std::CommittedLeaderId { term }, index }
 }
 
 /// An open journal.
@@ -143,6 +78,9 @@ pub struct Journal {
     /// The newest records, without gaps up to the last one.
     newest: VecDeque<Record>,
     memberships: Vec<StoredMembership>,
+    /// An entry that was applied. All entries up to it are committed.
+    applied: Option<Record>,
+    applied_file: Arc<dyn DiskFile>,
 }
 
 impl Journal {
@@ -151,8 +89,14 @@ impl Journal {
         disk.create_dir(&dir)?;
         let state = match disk.read(&dir.join("state.json"))? {
             Some(bytes) => serde_json::from_slice(&bytes)?,
-            None => State::default(),
+            None => State { format: FORMAT, ..State::default() },
         };
+        if state.format != FORMAT {
+            let (dir, found) = (dir.display(), state.format);
+            let problem = format!("the journal in {dir} has format {found}, expected {FORMAT}");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
+        }
+        let (applied_file, applied) = open_applied(&*disk, &dir)?;
         let mut files = BTreeMap::new();
         for entry in disk.list(&dir)? {
             if let Some(first) = entry.name.strip_prefix("entries-").and_then(|n| n.parse().ok()) {
@@ -162,9 +106,22 @@ impl Journal {
         let (last, log_end) = (state.removed, state.removed_end);
         let memberships = vec![state.membership.clone()];
         let newest = VecDeque::new();
-        let mut journal =
-            Self { disk, dir, per_file, files, state, last, log_end, newest, memberships };
+        let mut journal = Self {
+            disk,
+            dir,
+            per_file,
+            files,
+            state,
+            last,
+            log_end,
+            newest,
+            memberships,
+            applied,
+            applied_file,
+        };
         journal.load()?;
+        // A power cut can spare records after a lost one, and a killed process has not flushed its own.
+        journal.truncate_after(journal.last)?;
         Ok(journal)
     }
 
@@ -184,7 +141,8 @@ impl Journal {
                     }) else {
                         break 'files;
                     };
-                    self.add_loaded(record)?;
+                    let Some(entry) = self.entry(&record)? else { break 'files };
+                    self.remember(&entry, record);
                     next += 1;
                 }
             }
@@ -192,22 +150,11 @@ impl Journal {
         Ok(())
     }
 
-    fn add_loaded(&mut self, record: Record) -> io::Result<()> {
-        if record.kind == Kind::Membership {
-            self.remember_membership(&self.entry(&record)?);
-        }
-        self.remember(record);
-        Ok(())
-    }
-
-    fn remember_membership(&mut self, entry: &Entry) {
+    fn remember(&mut self, entry: &Entry, record: Record) {
         if let EntryPayload::Membership(membership) = &entry.payload {
             let membership = StoredMembership::new(Some(entry.log_id()), membership.clone());
             self.memberships.push(membership);
         }
-    }
-
-    fn remember(&mut self, record: Record) {
         self.last = Some(record.id);
         self.log_end = record.end;
         self.newest.push_back(record);
@@ -224,6 +171,11 @@ impl Journal {
         self.last.map_or(0, |last| last.index + 1)
     }
 
+    /// Number of bytes at the start of a file that are for records.
+    fn records_len(&self) -> u64 {
+        self.per_file * RECORD_LEN as u64
+    }
+
     fn file_of(&self, index: u64) -> Option<&Arc<dyn DiskFile>> {
         self.files.get(&(index - index % self.per_file))
     }
@@ -237,22 +189,36 @@ impl Journal {
         Ok(bytes.chunks_exact(RECORD_LEN).map(Record::decode).collect())
     }
 
-    fn entry(&self, record: &Record) -> io::Result<Entry> {
+    /// The record with this index, which must be in the journal.
+    fn record(&self, index: u64) -> io::Result<Record> {
+        let in_memory = self.next_index() - self.newest.len() as u64;
+        let record = match index.checked_sub(in_memory) {
+            Some(place) => self.newest.get(usize::try_from(place).unwrap_or(usize::MAX)).copied(),
+            None => self.records(index..index + 1)?.into_iter().flatten().next(),
+        };
+        record.ok_or_else(|| damaged(index))
+    }
+
+    /// The entry of `record`; `None` if its content is missing or damaged.
+    fn entry(&self, record: &Record) -> io::Result<Option<Entry>> {
         let payload = match record.kind {
             Kind::Blank => EntryPayload::Blank,
             Kind::Piece => EntryPayload::Normal(Change::Piece(record.piece())),
             Kind::Nothing => EntryPayload::Normal(Change::Nothing),
-            Kind::Membership | Kind::Settings => {
-                let content = self.disk.read(&self.change_file(record.id.index))?;
-                let content = content.ok_or(io::ErrorKind::NotFound)?;
+            Kind::Content => {
+                let file = self.file_of(record.id.index).ok_or(io::ErrorKind::NotFound)?;
+                if !(record.len.into()..=file.len()?).contains(&record.content_end) {
+                    return Ok(None);
+                }
+                let mut content = vec![0; record.len as usize];
+                file.read_at(&mut content, record.content_end - u64::from(record.len))?;
+                if crc32fast::hash(&content) != record.checksum {
+                    return Ok(None);
+                }
                 postcard::from_bytes(&content).map_err(io::Error::other)?
             }
         };
-        Ok(Entry { log_id: record.id, payload })
-    }
-
-    fn change_file(&self, index: u64) -> PathBuf {
-        self.dir.join(format!("change-{index:020}"))
+        Ok(Some(Entry { log_id: record.id, payload }))
     }
 
     /// Whether this entry is in the journal.
@@ -319,18 +285,27 @@ impl Journal {
     }
 
     /// The last entry that is known to be applied, and the end of the commit log after it.
-    pub fn applied(&self) -> io::Result<(Option<LogId>, PhysicalOffset)> {
-        // After a power cut, the journal may lack entries that were applied.
-        let known = self.state.applied.filter(|applied| Some(*applied) <= self.last);
-        match known.filter(|applied| Some(*applied) > self.state.removed) {
-            Some(applied) => Ok((Some(applied), self.end_after(applied.index)?)),
-            None => Ok((self.state.removed, self.state.removed_end)),
+    pub fn applied(&self) -> (Option<LogId>, PhysicalOffset) {
+        match self.applied.filter(|applied| Some(applied.id) > self.state.removed) {
+            Some(applied) => (Some(applied.id), applied.end),
+            None => (self.state.removed, self.state.removed_end),
         }
     }
 
-    /// Notes durably that all entries up to `last` are applied.
+    /// Notes that all entries up to `last` are applied, without a flush: if the note is lost, entries
+    /// are only applied again.
     pub fn set_applied(&mut self, last: LogId) -> io::Result<()> {
-        self.save(State { applied: Some(last), ..self.state.clone() })
+        if Some(last) <= self.applied().0 {
+            return Ok(());
+        }
+        self.write_applied(Some(self.record(last.index)?))
+    }
+
+    fn write_applied(&mut self, applied: Option<Record>) -> io::Result<()> {
+        let bytes = applied.map_or([0; RECORD_LEN], |record| record.encode());
+        self.applied_file.write_at(&mut [IoSlice::new(&bytes)], 0)?;
+        self.applied = applied;
+        Ok(())
     }
 
     /// Whether this member has everything that it ever confirmed.
@@ -377,7 +352,8 @@ impl Journal {
             };
             for record in records {
                 let record = record.filter(|record| record.id.index == at);
-                let entry = self.entry(&record.ok_or(io::ErrorKind::InvalidData)?)?;
+                let entry = self.entry(&record.ok_or_else(|| damaged(at))?)?;
+                let entry = entry.ok_or_else(|| damaged(at))?;
                 total += match &entry.payload {
                     EntryPayload::Normal(Change::Piece(piece)) => piece.len as usize,
                     EntryPayload::Normal(Change::Settings(content)) => content.len(),
@@ -397,7 +373,14 @@ impl Journal {
     /// [`Change::Nothing`]. Not on disk before [`Journal::flush`].
     pub fn append(&mut self, entry: &Entry) -> io::Result<()> {
         let id = entry.log_id();
-        let mut record = Record { id, end: self.log_end, len: 0, checksum: 0, kind: Kind::Blank };
+        let file = self.file_for(id.index)?;
+        let content_end =
+            match id.index.is_multiple_of(self.per_file) || id.index == self.first_index() {
+                true => self.records_len(),
+                false => self.record(id.index - 1)?.content_end,
+            };
+        let mut record =
+            Record { id, end: self.log_end, content_end, len: 0, checksum: 0, kind: Kind::Blank };
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(Change::Piece(piece)) if piece.start == self.log_end => {
@@ -405,19 +388,17 @@ impl Journal {
                 record = Record { end: piece.end(), len, checksum, kind: Kind::Piece, ..record };
             }
             EntryPayload::Normal(Change::Piece(_) | Change::Nothing) => record.kind = Kind::Nothing,
-            EntryPayload::Normal(Change::Settings(_)) => record.kind = Kind::Settings,
-            EntryPayload::Membership(_) => record.kind = Kind::Membership,
+            EntryPayload::Normal(Change::Settings(_)) | EntryPayload::Membership(_) => {
+                let content = postcard::to_allocvec(&entry.payload).map_err(io::Error::other)?;
+                file.write_at(&mut [IoSlice::new(&content)], content_end)?;
+                record.len = u32::try_from(content.len()).map_err(io::Error::other)?;
+                record.content_end += u64::from(record.len);
+                (record.checksum, record.kind) = (crc32fast::hash(&content), Kind::Content);
+            }
         }
-        if matches!(record.kind, Kind::Settings | Kind::Membership) {
-            let content = postcard::to_allocvec(&entry.payload).map_err(io::Error::other)?;
-            let path = self.change_file(id.index);
-            self.disk.replace(&path, &self.dir.join("change.new"), &content)?;
-        }
-        let file = self.file_for(id.index)?;
         let at = id.index % self.per_file * RECORD_LEN as u64;
         file.write_at(&mut [IoSlice::new(&record.encode())], at)?;
-        self.remember_membership(entry);
-        self.remember(record);
+        self.remember(entry, record);
         Ok(())
     }
 
@@ -430,7 +411,7 @@ impl Journal {
         self.flush()?;
         let first = index - index % self.per_file;
         let path = self.dir.join(format!("entries-{first:020}"));
-        let len = self.per_file * RECORD_LEN as u64;
+        let len = self.records_len();
         let file = self.disk.create(&path, &self.dir.join("entries.new"), len, true)?;
         // Entries must also fit on a disk that becomes full.
         file.reserve(0, len)?;
@@ -446,10 +427,13 @@ impl Journal {
     /// Removes all entries after `last`, durably.
     pub fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let next = last.map_or(0, |last| last.index + 1).max(self.first_index());
-        let end = match next.checked_sub(1).filter(|last| *last >= self.first_index()) {
-            Some(last) => self.end_after(last)?,
-            None => self.state.removed_end,
-        };
+        let kept = (next > self.first_index()).then(|| self.record(next - 1)).transpose()?;
+        if self.applied.is_some_and(|applied| applied.id.index >= next) {
+            // Committed entries are lost, to a power cut or to a damaged file.
+            self.set_complete(Complete::Unknown)?;
+            self.write_applied(kept)?;
+            self.applied_file.sync_data()?;
+        }
         let first_kept = next - next % self.per_file;
         while let Some(file) = self.files.last_entry().filter(|file| *file.key() > first_kept) {
             let path = self.dir.join(format!("entries-{:020}", file.key()));
@@ -459,10 +443,11 @@ impl Journal {
         }
         if let Some(file) = self.file_of(next) {
             let at = next % self.per_file * RECORD_LEN as u64;
-            file.zero(at, self.per_file * RECORD_LEN as u64 - at)?;
+            file.zero(at, self.records_len() - at)?;
+            // On a full disk, a later append reports the error.
+            drop(file.reserve(at, self.records_len() - at));
             file.sync_data()?;
         }
-        self.remove_changes(next..u64::MAX)?;
         let removed = usize::try_from(self.next_index() - next).unwrap_or(usize::MAX);
         self.newest.truncate(self.newest.len().saturating_sub(removed));
         self.last = last.max(self.state.removed);
@@ -470,31 +455,14 @@ impl Journal {
         if self.memberships.is_empty() {
             self.memberships.push(self.state.membership.clone());
         }
-        self.log_end = end;
-        Ok(())
-    }
-
-    /// Removes the files with the content of entries in `range`.
-    fn remove_changes(&self, range: Range<u64>) -> io::Result<()> {
-        for file in self.disk.list(&self.dir)? {
-            let index = file.name.strip_prefix("change-").and_then(|index| index.parse().ok());
-            if index.is_some_and(|index| range.contains(&index)) {
-                self.disk.remove_file(&self.dir.join(&file.name))?;
-            }
-        }
-        Ok(())
+        self.log_end = kept.map_or(self.state.removed_end, |kept| kept.end);
+        // The last entry can be in the file before.
+        self.flush()
     }
 
     /// End of the commit log after the entry with this index.
     pub fn end_after(&self, index: u64) -> io::Result<PhysicalOffset> {
-        let in_memory = self.next_index() - self.newest.len() as u64;
-        if let Some(place) = index.checked_sub(in_memory) {
-            let place = usize::try_from(place).unwrap_or(usize::MAX);
-            let record = self.newest.get(place).ok_or(io::ErrorKind::NotFound)?;
-            return Ok(record.end);
-        }
-        let record = self.records(index..index + 1)?.into_iter().flatten().next();
-        Ok(record.ok_or(io::ErrorKind::InvalidData)?.end)
+        Ok(self.record(index)?.end)
     }
 
     /// Removes the entries up to `last`, after which the commit log ends at `removed_end`. They need not
@@ -523,7 +491,6 @@ impl Journal {
             self.disk.remove_file(&self.dir.join(format!("entries-{first:020}")))?;
             self.files.remove(&first);
         }
-        self.remove_changes(0..last.index + 1)?;
         if is_all {
             self.newest.clear();
             self.last = removed;
@@ -554,12 +521,24 @@ impl Journal {
         let Some(index) = low.checked_sub(1).filter(|index| *index >= self.first_index()) else {
             return Ok(None);
         };
-        let id = self.read(index..index + 1, 0)?.first().map(RaftEntry::log_id);
-        Ok(id.map(|id| (id, self.end_after(index).unwrap_or(offset))))
+        self.record(index).map(|record| Some((record.id, record.end)))
     }
 
     /// Flushes all entries to disk.
     pub fn flush(&self) -> io::Result<()> {
         self.last_file().map_or(Ok(()), |file| file.sync_data())
     }
+}
+
+/// Opens or creates the file `applied`, and reads its record.
+fn open_applied(disk: &dyn Disk, dir: &Path) -> io::Result<(Arc<dyn DiskFile>, Option<Record>)> {
+    let path = dir.join("applied");
+    match disk.read(&path)? {
+        Some(bytes) => Ok((disk.open(&path)?, Record::decode(&bytes))),
+        None => Ok((disk.create(&path, &dir.join("applied.new"), RECORD_LEN as u64, true)?, None)),
+    }
+}
+
+fn damaged(index: u64) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("entry {index} of the journal is damaged"))
 }
