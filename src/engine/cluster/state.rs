@@ -145,7 +145,12 @@ impl Clusters {
         let mut names = Vec::new();
         for entry in entries.flatten() {
             let Ok(file_name) = entry.file_name().into_string() else { continue };
-            let name = file_name.strip_suffix(".json").unwrap_or(&file_name);
+            let name = match file_name.strip_suffix(".json") {
+                Some(name) => name,
+                None if entry.path().is_dir() => &file_name,
+                // For example, the backup of a `NAME.json`.
+                None => continue,
+            };
             if self.find_named(name)?.is_some() {
                 names.push(name.to_owned());
             }
