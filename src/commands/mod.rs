@@ -22,11 +22,12 @@ use std::process::ExitCode;
 use clap::FromArgMatches;
 
 use self::cli::common_args::GlobalArgs;
-use self::cli::error::{CommandResult, Kind};
+use self::cli::error::{CommandError, CommandResult, Kind};
 use self::cli::invocation::Cli;
 use self::parser::Help;
 use self::table::COMMANDS;
 
+use crate::engine::cluster::launch;
 use crate::engine::node::host::{allocator, resolve_without_plugins};
 
 /// Runs a command line. The first argument is the name under which the program was called.
@@ -70,10 +71,12 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     conclude(&cli, outcome)
 }
 
-/// Starts logging. For servers, configures the memory allocator first.
+/// Starts logging. A server first configures the memory allocator, and waits until it may start.
 fn begin(cli: &Cli, is_node: bool) -> CommandResult {
     if is_node {
         allocator::settle();
+        launch::wait_until_recorded()
+            .map_err(|error| CommandError::failed("this node does not start").because(error))?;
     }
     cli::logging::start(cli, is_node)
 }

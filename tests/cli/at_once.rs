@@ -104,6 +104,25 @@ fn a_killed_up_is_in_nobodys_way() {
     }
 }
 
+/// For the node, this is the same as an `rmq up` that is killed just after it has created the process.
+#[test]
+fn a_node_whose_process_is_not_recorded_ends() {
+    let world = World::without_cluster();
+    let obstacle = world.path().join("here/run/broker-a.json.tmp");
+    let up = || world.rmq(&["up", "--dir", "here"]);
+    assert_done(&up());
+    assert_done(&world.rmq(&["kill", "broker-a"]));
+    std::fs::create_dir(&obstacle).expect("a folder");
+    assert!(text(&up().stderr).contains("broker-a.json"));
+    eventually(|| match text(&world.rmq(&["logs", "broker-a"]).stdout) {
+        log if log.contains("did not record its process") => Ok(()),
+        log => Err(log),
+    });
+    std::fs::remove_dir(&obstacle).expect("it is empty");
+    assert_done(&up());
+    assert_done(&world.rmq(&["down"]));
+}
+
 fn kill_hard(child: &Child) {
     let pid = Pid::from_raw(i32::try_from(child.id()).expect("a pid"));
     kill(pid, Signal::SIGKILL).expect("it has not been waited for");

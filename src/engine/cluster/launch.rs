@@ -2,12 +2,13 @@
 //! can find these processes again.
 //!
 //! `DIR/run/NODE.json` identifies the process that was started for a node. The file is stale when
-//! that process has ended.
+//! that process has ended. A node starts only after it has found itself in this file, so that a
+//! command that is killed leaves no unknown node behind.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use super::plan::{Plan, PlannedNode};
@@ -16,6 +17,9 @@ use super::{ClusterError, Clusters, NodeState, NodeView};
 use crate::engine::node::host::process::ProcessId;
 use crate::engine::node::{NodeRecord, Role, state_dir};
 use crate::engine::util::{properties, text_file};
+
+/// Environment variable that tells a node the path of its process file.
+const PROCESS_FILE_VARIABLE: &str = "RMQ_PROCESS_FILE";
 
 /// A node that this command has just started.
 pub(super) struct Launched {
@@ -37,6 +41,21 @@ impl Launched {
 
 fn process_file(plan: &Plan, node: &PlannedNode) -> PathBuf {
     plan.dir.join("run").join(format!("{}.json", node.node))
+}
+
+fn read_process(file: &Path) -> Option<ProcessId> {
+    serde_json::from_str(&fs::read_to_string(file).ok()?).ok()
+}
+
+/// In a node of a local cluster: waits until the command that started it has closed its standard
+/// input, and fails unless the process file names this process. Does nothing in other nodes.
+pub fn wait_until_recorded() -> io::Result<()> {
+    let Some(file) = std::env::var_os(PROCESS_FILE_VARIABLE) else { return Ok(()) };
+    io::copy(&mut io::stdin(), &mut io::sink())?;
+    match read_process(file.as_ref()) {
+        Some(process) if process.pid == std::process::id() => Ok(()),
+        _ => Err(io::Error::other("the command that started it did not record its process")),
+    }
 }
 
 impl Clusters {
@@ -64,13 +83,14 @@ impl Clusters {
             .map_err(|error| system("open", &node.log, error))?;
         let errors = log.try_clone().map_err(|error| system("open", &node.log, error))?;
         // In a process group of its own, the node does not receive the signals of this terminal.
-        let child = Command::new(&binary)
+        let mut child = Command::new(&binary)
             .arg(node.role.to_string())
             .arg("-c")
             .arg(&node.config)
             .env(state_dir::RUN_DIR_VARIABLE, self.run_dir.path())
+            .env(PROCESS_FILE_VARIABLE, &process_file)
             .current_dir(&plan.dir)
-            .stdin(Stdio::null())
+            .stdin(Stdio::piped())
             .stdout(log)
             .stderr(errors)
             .process_group(0)
@@ -79,11 +99,12 @@ impl Clusters {
         // A process that has already ended gets start time 0, which matches no running process.
         let process =
             ProcessId::of(child.id()).unwrap_or(ProcessId { pid: child.id(), start_ticks: 0 });
-        // Written at once, so that the node can be found even if this command is killed now.
         serde_json::to_string_pretty(&process)
             .map_err(io::Error::from)
             .and_then(|text| text_file::publish(&process_file, &text).map(drop))
             .map_err(|error| system("write", &process_file, error))?;
+        // The node waits for this in `wait_until_recorded`.
+        drop(child.stdin.take());
         Ok(Launched { child, process })
     }
 
@@ -113,8 +134,7 @@ impl Clusters {
         if let Some(record) = node.record_in(running) {
             return Some((record.process, NodeState::Up));
         }
-        let text = fs::read_to_string(process_file(plan, node)).ok()?;
-        let process: ProcessId = serde_json::from_str(&text).ok()?;
+        let process = read_process(&process_file(plan, node))?;
         process.is_alive().then_some((process, NodeState::Starting))
     }
 
