@@ -178,6 +178,24 @@ impl Stored {
 }
 
 #[test]
+fn a_wrong_offset_in_a_record_does_not_mislead_the_reader_of_old_messages() {
+    let stored = stored(true);
+    let (message, placed) = &stored.messages[10];
+    let disk = MemDisk::from_image(&stored.image);
+    let path = Path::new(ROOT).join("commitlog/00000000000000000000");
+    let mut content = disk.content(&path).unwrap();
+    // The sign of the record's own offset in the log.
+    content[placed.physical_offset.0 as usize + 28] ^= 0x80;
+    disk.put(&path, &content);
+    let store = Store::open_on(Arc::new(disk), config(), Arc::new(Deaf)).unwrap();
+    let limits = ReadLimits { max_messages: 1, ..ReadLimits::default() };
+    let (queue, offset) = (QueueId(message.queue), placed.queue_offset);
+    let mut read = store.read(&message.topic, queue, offset, &limits, &|_| true);
+    store.check_cold(&mut read);
+    assert_eq!(Record::decode(&read.records[0]).unwrap().body, message.body);
+}
+
+#[test]
 fn damage_anywhere_costs_what_it_hits() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let first = number("RMQ_FLIPS_SEED").unwrap_or_else(|| rand::random::<u32>().into());

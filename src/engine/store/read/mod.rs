@@ -13,7 +13,7 @@ use super::layout::{self, ExtUnit, UNIT_LEN, Unit};
 use super::log::CommitLog;
 use super::queues::consume_queue::QueueFiles;
 use super::queues::consume_queue::queue::Queue;
-use crate::engine::protocol::message::record::{Record, RecordHead};
+use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 
 /// Limits of one read. The "disk" limits apply to messages that do not count as in memory
@@ -124,6 +124,8 @@ pub struct ReadResult {
     pub slow_consumer: bool,
     /// Physical offset of the first record, to decide whether reading it may block on disk I/O.
     pub first_physical_offset: Option<PhysicalOffset>,
+    /// End of the last record according to its queue unit. The offset in the record has no checksum.
+    physical_end: PhysicalOffset,
 }
 
 /// Most bytes of the log that are loaded in advance for one reader.
@@ -161,6 +163,7 @@ impl ReadResult {
             total_bytes: 0,
             slow_consumer: false,
             first_physical_offset: None,
+            physical_end: PhysicalOffset(0),
         }
     }
 }
@@ -296,7 +299,8 @@ impl QueueReader<'_> {
 pub fn next_to_load(log: &CommitLog, result: &ReadResult) -> Option<Range<PhysicalOffset>> {
     let records = physical_range(result)?;
     // Between rare messages, most data belongs to other queues.
-    let span = Some(records.end.since(records.start)).filter(|span| *span < MOST_AHEAD)?;
+    let span =
+        Some(records.end.since(records.start)).filter(|span| (0..MOST_AHEAD).contains(span))?;
     let ahead = (span * 16).min(MOST_AHEAD);
     let middle = records.end.plus(ahead / 2);
     let is_missing = middle < log.written() && log.loaded_until(middle, 1) == middle;
@@ -313,9 +317,7 @@ pub fn is_loaded(log: &CommitLog, result: &ReadResult) -> bool {
 }
 
 fn physical_range(result: &ReadResult) -> Option<Range<PhysicalOffset>> {
-    let last = result.records.last()?;
-    let end = RecordHead::read(last)?.physical_offset?.plus(last.len() as i64);
-    Some(result.first_physical_offset?..end)
+    Some(result.first_physical_offset?..result.physical_end)
 }
 
 /// Removes records whose body does not match its stored CRC. The check loads the bodies into
@@ -410,6 +412,7 @@ impl Progress {
         self.result.status = ReadStatus::Found;
         self.skip_below = None;
         self.result.first_physical_offset.get_or_insert(unit.physical_offset);
+        self.result.physical_end = unit.end();
         self.result.total_bytes += record.len();
         self.result.records.push(record);
     }
