@@ -127,33 +127,55 @@ impl Cli {
 
     /// Runs a short task on this thread. Ctrl-C cancels the task, and the exit code is 130.
     pub fn block_on<T>(&self, task: impl Future<Output = CommandResult<T>>) -> CommandResult<T> {
-        // Boxed, so that the runtime is not compiled again for each command.
-        let task: Pin<Box<dyn Future<Output = _> + '_>> = Box::pin(task);
-        self.run_to_end(async {
-            tokio::select! {
-                // Ctrl-C has priority: if it arrives when the task ends, it would otherwise be
-                // ignored, and `--watch` would continue.
-                biased;
-                _ = tokio::signal::ctrl_c() => Err(interrupted()),
-                result = task => result,
-            }
-        })
+        result_of(Box::pin(task), |task| run_here(Box::pin(until_ctrl_c(task))))
     }
 
     /// Runs a task on this thread. The task handles Ctrl-C itself.
     pub fn run_to_end<T>(&self, task: impl Future<Output = CommandResult<T>>) -> CommandResult<T> {
-        let runtime = runtime(tokio::runtime::Builder::new_current_thread())?;
-        let result = runtime.block_on(task);
-        runtime.shutdown_background();
-        result
+        result_of(Box::pin(task), run_here)
     }
 
     /// Runs a task with a thread per processor, and with the highest number of open files that the
     /// system allows.
     pub fn serve<T>(&self, task: impl Future<Output = CommandResult<T>>) -> CommandResult<T> {
         open_files::raise_limit();
-        runtime(tokio::runtime::Builder::new_multi_thread())?.block_on(task)
+        result_of(Box::pin(task), run_on_all_processors)
     }
+}
+
+/// A task whose type is hidden, so that the code of the runtime is not compiled for each command.
+type Task<'t, T = ()> = Pin<Box<dyn Future<Output = T> + 't>>;
+
+/// Passes `task` to `run`, and returns its result. If `run` cancels the task, it was interrupted.
+fn result_of<T>(
+    task: Task<'_, CommandResult<T>>,
+    run: fn(Task<'_>) -> CommandResult<()>,
+) -> CommandResult<T> {
+    let mut result = None;
+    run(Box::pin(async { result = Some(task.await) }))?;
+    result.unwrap_or_else(|| Err(interrupted()))
+}
+
+async fn until_ctrl_c(task: Task<'_>) {
+    tokio::select! {
+        // Ctrl-C has priority: if it arrives when the task ends, it would otherwise be ignored, and
+        // `--watch` would continue.
+        biased;
+        _ = tokio::signal::ctrl_c() => {}
+        () = task => {}
+    }
+}
+
+fn run_here(task: Task<'_>) -> CommandResult<()> {
+    let runtime = runtime(tokio::runtime::Builder::new_current_thread())?;
+    runtime.block_on(task);
+    runtime.shutdown_background();
+    Ok(())
+}
+
+fn run_on_all_processors(task: Task<'_>) -> CommandResult<()> {
+    runtime(tokio::runtime::Builder::new_multi_thread())?.block_on(task);
+    Ok(())
 }
 
 fn name_servers_of_environment() -> Option<String> {

@@ -23,6 +23,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::engine::client::error::{ClientError, Result, unreadable_body};
@@ -120,20 +122,20 @@ where
     W: Fn(I) -> F,
     F: Future<Output = T> + Send + 'static,
 {
-    let mut running = JoinSet::new();
-    let mut results: Vec<(usize, T)> = Vec::new();
-    for (index, item) in items.into_iter().enumerate() {
-        if running.len() >= MAX_AT_ONCE
-            && let Some(Ok(result)) = running.join_next().await
-        {
-            results.push(result);
+    let (mut running, mut results) = (JoinSet::new(), Vec::new());
+    for item in items {
+        if running.len() >= MAX_AT_ONCE {
+            running.join_next().await;
         }
-        let work = work(item);
-        running.spawn(async move { (index, work.await) });
+        let (work, result) = (work(item), Arc::new(Mutex::new(None)));
+        results.push(result.clone());
+        // All tasks have the same type, so that their code is compiled once.
+        let task: BoxFuture<'static, ()> = Box::pin(async move {
+            let value = work.await;
+            *result.lock() = Some(value);
+        });
+        running.spawn(task);
     }
-    while let Some(ended) = running.join_next().await {
-        results.extend(ended);
-    }
-    results.sort_by_key(|(index, _)| *index);
-    results.into_iter().map(|(_, result)| result).collect()
+    while running.join_next().await.is_some() {}
+    results.iter().filter_map(|result| result.lock().take()).collect()
 }
