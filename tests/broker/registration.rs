@@ -6,8 +6,10 @@ use std::time::Duration;
 use rmq::engine::namesrv::config::NamesrvConfig;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::register_broker::RegisterBrokerBody;
-use rmq::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE};
-use rmq::engine::protocol::headers::register::{BrokerIdentityHeader, RegisterBrokerHeader};
+use rmq::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig};
+use rmq::engine::protocol::headers::register::{
+    BrokerIdentityHeader, QueryDataVersionReply, RegisterBrokerHeader,
+};
 use rmq::engine::protocol::headers::topics::UpdateTopicHeader;
 use rmq::engine::protocol::message::record::body_crc;
 use rmq::engine::protocol::request::responses::ResponseCode;
@@ -29,7 +31,13 @@ struct Registrar {
 impl Router for Registrar {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
         for frame in frames.drain(..) {
-            connection.reply(&frame, &Reply::with_body(self.body));
+            let reply = match frame.request_code() {
+                RequestCode::QueryDataVersion => {
+                    Reply::with_header(&QueryDataVersionReply { changed: false })
+                }
+                _ => Reply::with_body(self.body),
+            };
+            connection.reply(&frame, &reply);
             let _ = self.seen.send(frame);
         }
     }
@@ -198,6 +206,28 @@ async fn a_topic_that_is_created_during_the_first_registration_is_registered_too
     drop(requests);
     broker.broker.stop().await;
     server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_topics_are_registered_again_only_on_a_new_connection() {
+    let root = tempfile::tempdir().unwrap();
+    let mut server = NameServer::start("127.0.0.1:0", "").await;
+    let address = server.address();
+    let settings = format!("namesrvAddr={address}\nregisterNameServerPeriod=10000\n");
+    let broker = TestBroker::start(root.path(), &settings).await;
+    let topics = &broker.broker.topics;
+    topics
+        .create_all((0..1000).map(|number| TopicConfig::new(&*format!("T{number}"), 4)).collect());
+    broker.broker.registration.wake();
+    while server.next().await.request_code() != RequestCode::QueryDataVersion {}
+    let table = registration(&server.next().await).1.topic_config_serialize_wrapper;
+    assert_eq!((table.data_version, table.topic_config_table.len()), (topics.version(), 0));
+
+    server.server.stop().await;
+    let mut server = NameServer::start(&address, "").await;
+    let table = registration(&server.next().await).1.topic_config_serialize_wrapper;
+    assert!(table.topic_config_table.contains_key("T999"));
+    broker.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -63,6 +63,9 @@ const ROUTE_PATIENCE: Duration = Duration::from_millis(200);
 const MASTER_START: Duration = Duration::from_secs(10);
 /// Pause between registrations of a slave that has no master after that time.
 const MASTER_PAUSE: Duration = Duration::from_secs(1);
+/// Number of topics from which a periodic registration leaves them out if the name server has them.
+/// Name servers ignore the topics of a registration whose version they know.
+const MANY_TOPICS: usize = 1000;
 /// Timeout for unregistering from a name server.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -233,12 +236,15 @@ impl Registration {
     async fn keep(&self, broker: &Broker, server: &str) {
         let mut changes = self.wake.0.subscribe();
         let mut quick_attempts = QUICK_ATTEMPTS;
-        let mut forced = true;
+        // The connection of the last registration, as long as nothing has changed since.
+        let mut unchanged_on = None;
         let began = Instant::now();
         loop {
             changes.mark_unchanged();
             let (started, version) = (Instant::now(), broker.topics.version());
-            let result = self.register(broker, server, forced).await;
+            let result = self.register(broker, server, unchanged_on).await;
+            unchanged_on = result.as_ref().ok().copied();
+            let result = result.map(drop);
             let gathering =
                 (started.elapsed() * PAUSE_FACTOR).clamp(SHORTEST_GATHERING, LONGEST_GATHERING);
             // Topics are only announced to name servers that know the broker.
@@ -246,7 +252,6 @@ impl Registration {
             let config = broker.config();
             let wait = if result.is_ok() {
                 quick_attempts = 0;
-                forced = false;
                 let (least, most) = PERIOD_BOUNDS;
                 let period = config.register_name_server_period.clamp(least, most);
                 match self.lacks_master(&config) {
@@ -256,7 +261,6 @@ impl Registration {
                     false => Duration::from_millis(period.unsigned_abs().into()),
                 }
             } else {
-                forced = true;
                 self.drop_dead(server, &result).await;
                 let pause = if quick_attempts > 0 { FIRST_PAUSE } else { LATER_PAUSE };
                 quick_attempts = quick_attempts.saturating_sub(1);
@@ -265,7 +269,7 @@ impl Registration {
             let gathering = gathering.min(wait);
             tokio::time::sleep(gathering).await;
             let woken = tokio::time::timeout(wait - gathering, changes.changed()).await;
-            forced |= woken.is_ok() || config.force_register;
+            unchanged_on = unchanged_on.filter(|_| woken.is_err());
         }
     }
 
@@ -302,38 +306,32 @@ impl Registration {
         servers.iter_mut().find(|known| known.address == server)?.knows.replace(knows)
     }
 
+    /// Registers the broker, and returns the id of the connection. `unchanged_on` is that of the last
+    /// registration. Topics are left out only on the same connection: a name server forgets them when
+    /// the connection ends.
     async fn register(
         &self,
         broker: &Broker,
         server: &str,
-        forced: bool,
-    ) -> Result<(), RegisterError> {
-        let config = broker.config();
-        let table = TopicConfig::to_file(&broker.topics.snapshot());
-        if !forced && !self.is_outdated(&config, server, &table.data_version).await? {
-            return Ok(());
-        }
-        let request = self.register_request(&config, table);
+        unchanged_on: Option<u64>,
+    ) -> Result<u64, RegisterError> {
+        let (config, data_version) = (broker.config(), broker.topics.version());
         let timeout = timeout_of(&config);
-        let answer = accepted(self.client.call(server, &request, timeout).await?)?;
+        let connection = self.client.connection(server, timeout).await?;
+        let has_topics = unchanged_on == Some(connection.id())
+            && (!config.force_register || broker.topics.table().count() >= MANY_TOPICS)
+            && knows_version(&connection, &config, &data_version).await?;
+        let table = match has_topics {
+            true if !config.force_register => return Ok(connection.id()),
+            true => TopicConfigTable { data_version, ..TopicConfigTable::default() },
+            false => TopicConfig::to_file(&broker.topics.snapshot()),
+        };
+        let request = self.register_request(&config, table);
+        let answer = accepted(connection.call(&request, timeout).await?)?;
         if self.is_first_known(server) {
             self.take_over(broker, &config, &answer);
         }
-        Ok(())
-    }
-
-    /// Asks a name server whether its version of the topics differs from `version` (322).
-    async fn is_outdated(
-        &self,
-        config: &BrokerConfig,
-        server: &str,
-        version: &DataVersion,
-    ) -> Result<bool, RegisterError> {
-        let request = Request::new(RequestCode::QueryDataVersion, &identity(config));
-        let request = request.with_body(version.encode());
-        let answer = self.client.call(server, &request, timeout_of(config)).await?;
-        let answer = accepted(answer)?;
-        Ok(answer.header::<QueryDataVersionReply>().is_ok_and(|reply| reply.changed))
+        Ok(connection.id())
     }
 
     /// Whether this is the first name server in the list with which the broker is registered. Only
@@ -499,6 +497,18 @@ impl Registration {
         while calls.join_next().await.is_some() {}
         self.client.close().await;
     }
+}
+
+/// Asks a name server whether it has the broker's topics in `version` (322).
+async fn knows_version(
+    connection: &Connection,
+    config: &BrokerConfig,
+    version: &DataVersion,
+) -> Result<bool, RegisterError> {
+    let request = Request::new(RequestCode::QueryDataVersion, &identity(config));
+    let request = request.with_body(version.encode());
+    let answer = accepted(connection.call(&request, timeout_of(config)).await?)?;
+    Ok(answer.header::<QueryDataVersionReply>().is_ok_and(|reply| !reply.changed))
 }
 
 fn accepted(answer: Frame) -> Result<Frame, RegisterError> {

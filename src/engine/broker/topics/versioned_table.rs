@@ -91,6 +91,11 @@ impl<V: Settings> VersionedTable<V> {
         self.state.read().entries.get(name).cloned()
     }
 
+    /// Number of entries.
+    pub fn count(&self) -> usize {
+        self.state.read().entries.len()
+    }
+
     /// The whole table at this moment.
     pub fn snapshot(&self) -> Snapshot<V> {
         self.state.read().clone()
