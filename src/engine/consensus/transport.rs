@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use openraft::EntryPayload;
 
 use super::member::Member;
@@ -45,9 +45,9 @@ impl Dial for RemotingDial {
 
 impl Peer for RemotingPeer {
     async fn call(&mut self, request: Request, timeout: Duration) -> io::Result<Response> {
-        let body = encode(request)?;
-        let request = frame::Request::bare(RequestCode::Unknown(GROUP_REQUEST)).with_body(body);
-        let answer = self.client.call(&self.address, &request, timeout).await;
+        let (head, pieces) = encode(request)?;
+        let request = frame::Request::bare(RequestCode::Unknown(GROUP_REQUEST)).with_body(head);
+        let answer = self.client.call_with_slices(&self.address, &request, pieces, timeout).await;
         let answer = answer.map_err(io::Error::other)?;
         if answer.response_code() != ResponseCode::Success {
             return Err(io::Error::other(answer.remark.clone().unwrap_or_default()));
@@ -56,16 +56,13 @@ impl Peer for RemotingPeer {
     }
 }
 
-fn encode(mut request: Request) -> io::Result<Bytes> {
-    let head = postcard::to_allocvec(&request).map_err(io::Error::other)?;
+/// Returns the encoded request after its length, and the bytes of its pieces.
+fn encode(mut request: Request) -> io::Result<(Vec<u8>, Vec<Bytes>)> {
+    let encoded = postcard::to_allocvec(&request).map_err(io::Error::other)?;
+    let len = u32::try_from(encoded.len()).map_err(io::Error::other)?;
     let mut pieces = Vec::new();
     for_each_piece(&mut request, |piece| pieces.push(std::mem::take(&mut piece.bytes)));
-    let len = 4 + head.len() + pieces.iter().map(Bytes::len).sum::<usize>();
-    let mut body = BytesMut::with_capacity(len);
-    body.extend_from_slice(&u32::try_from(head.len()).unwrap_or(u32::MAX).to_be_bytes());
-    body.extend_from_slice(&head);
-    pieces.iter().for_each(|bytes| body.extend_from_slice(bytes));
-    Ok(body.freeze())
+    Ok(([&len.to_be_bytes()[..], &encoded].concat(), pieces))
 }
 
 /// Passes the pieces whose bytes follow the request to `each`.

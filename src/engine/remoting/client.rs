@@ -11,6 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -118,10 +119,15 @@ impl Client {
         self.tls.clone()
     }
 
-    /// `request` with account and signature, if this client signs its requests.
-    fn signed<'r>(&self, request: &'r Request) -> Cow<'r, Request> {
+    /// `request` with account and signature, if this client signs its requests. The signature covers the
+    /// whole body, so `slices` are then moved into it.
+    fn signed<'r>(&self, request: &'r Request, slices: &mut Vec<Bytes>) -> Cow<'r, Request> {
         let Some(credentials) = &self.credentials else { return Cow::Borrowed(request) };
         let mut request = request.clone();
+        if !slices.is_empty() {
+            slices.insert(0, request.body);
+            request.body = std::mem::take(slices).concat().into();
+        }
         request.fields.set(ACCESS_KEY, credentials.access_key.as_str());
         let fields = request.fields.0.iter().map(|(name, value)| (&**name, value.as_str()));
         let signature = credentials.sign(fields, &request.body);
@@ -137,10 +143,22 @@ impl Client {
         request: &Request,
         timeout: Duration,
     ) -> Result<Frame, CallError> {
+        self.call_with_slices(address, request, Vec::new(), timeout).await
+    }
+
+    /// Like [`Client::call`], with `slices` of mapped files after the body.
+    pub async fn call_with_slices(
+        &self,
+        address: &str,
+        request: &Request,
+        mut slices: Vec<Bytes>,
+        timeout: Duration,
+    ) -> Result<Frame, CallError> {
+        let request = self.signed(request, &mut slices);
         let started = Instant::now();
         let connection = self.connection(address, timeout).await?;
         let left = timeout.saturating_sub(started.elapsed());
-        connection.call(&self.signed(request), left).await.map_err(|error| match error {
+        connection.call_with_slices(&request, slices, left).await.map_err(|error| match error {
             CallError::Timeout { .. } => {
                 CallError::Timeout { address: address.to_owned(), after: timeout }
             }
@@ -165,7 +183,7 @@ impl Client {
         if connection.is_closed() {
             return Err(CallError::Closed { address: address.to_owned() });
         }
-        connection.send_oneway(&self.signed(request));
+        connection.send_oneway(&self.signed(request, &mut Vec::new()));
         Ok(())
     }
 

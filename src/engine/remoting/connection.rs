@@ -300,6 +300,16 @@ impl Connection {
 
     /// Sends a request and waits for its answer.
     pub async fn call(&self, request: &Request, timeout: Duration) -> Result<Frame, CallError> {
+        self.call_with_slices(request, Vec::new(), timeout).await
+    }
+
+    /// Like [`Connection::call`], with `slices` of mapped files after the body. They are not copied.
+    pub async fn call_with_slices(
+        &self,
+        request: &Request,
+        slices: Vec<Bytes>,
+        timeout: Duration,
+    ) -> Result<Frame, CallError> {
         let opaque = self.next_opaque.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
         self.pending.lock().insert(opaque, answer);
@@ -308,7 +318,9 @@ impl Connection {
             return Err(CallError::Closed { address: self.peer.to_string() });
         }
         let _forget = Forget { connection: self, opaque };
-        self.write(|out| request.write(HeaderForm::Json, opaque, false, out));
+        let more = slices.iter().map(Bytes::len).sum();
+        let start = |out: &mut Vec<u8>| request.write_start(HeaderForm::Json, opaque, 0, more, out);
+        self.write_with_slices(start, slices);
         match tokio::time::timeout(timeout, answered).await {
             Ok(Ok(frame)) => Ok(frame),
             Ok(Err(_)) => Err(CallError::Closed { address: self.peer.to_string() }),

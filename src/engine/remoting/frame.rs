@@ -508,7 +508,18 @@ impl Request {
 
     /// Like [`Request::encode_as`], but appends the frame to `out`.
     pub fn write(&self, form: HeaderForm, opaque: i32, oneway: bool, out: &mut Vec<u8>) {
-        let flag = if oneway { FLAG_ONEWAY } else { 0 };
+        self.write_start(form, opaque, if oneway { FLAG_ONEWAY } else { 0 }, 0, out);
+    }
+
+    /// Appends a frame whose body is that of the request, followed by `more` bytes that the caller adds.
+    pub fn write_start(
+        &self,
+        form: HeaderForm,
+        opaque: i32,
+        flag: i32,
+        more: usize,
+        out: &mut Vec<u8>,
+    ) {
         let head = Head {
             form,
             code: self.code.code(),
@@ -519,7 +530,7 @@ impl Request {
         };
         let fields: WriteFields<'_> =
             if self.fields.0.is_empty() { None } else { Some(&|sink| self.fields.write(sink)) };
-        head.write(out, fields, self.body.len());
+        head.write(out, fields, self.body.len() + more);
         out.extend_from_slice(&self.body);
     }
 }

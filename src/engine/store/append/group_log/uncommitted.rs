@@ -59,8 +59,9 @@ impl Uncommitted {
             // Answered without the lock, since senders may take time.
             let Some(Round { appended, waiting }) = self.next_before(end) else { return is_any };
             is_any = true;
-            self.dispatch.add(appended);
+            // The senders come first, because it takes time to wake the dispatch thread.
             waiting.into_iter().for_each(Waiting::stored);
+            self.dispatch.add(appended);
         }
     }
 
