@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::time::Instant;
 
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::lists::KvTable;
@@ -16,7 +17,7 @@ use rmq::engine::remoting::frame::{Frame, Reply, Request};
 use rmq::engine::remoting::server::Server;
 
 use crate::gate::{Gate, GatedDisk};
-use crate::support::{Raw, TestBroker, until};
+use crate::support::{PATIENCE, Raw, TestBroker, until};
 
 pub async fn gated(root: &tempfile::TempDir, properties: &str) -> (TestBroker, Arc<Gate>) {
     let gate = Arc::new(Gate::default());
@@ -107,6 +108,36 @@ async fn a_send_that_waits_too_long_is_given_up_and_not_stored() {
     assert_eq!(stored(&broker, "T"), ["after", "before", "hangs"].map(str::to_owned).into());
     let info = runtime_info(&mut raw).await;
     assert_eq!(info["putMessageFailedTimes"], "20");
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_is_served_while_a_network_thread_hangs_in_its_append() {
+    let root = tempfile::tempdir().unwrap();
+    let (broker, gate) = gated(&root, "").await;
+    let mut raw = Raw::connect(&broker.address).await;
+    assert_eq!(raw.ask(&send("before"), 0).await.code, 0);
+    change(&mut raw, "waitTimeMillsInSendQueue=40").await;
+    // The append thread takes a message itself if it happens to be awake.
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        gate.shut();
+        raw.send(&send("hangs"), 1).await;
+        until("a write hangs", || gate.waiting() == 1).await;
+        if !gate.is_append_thread_writing() {
+            break;
+        }
+        assert!(Instant::now() < deadline, "no network thread appends");
+        gate.open();
+        assert_eq!(raw.frame().await.code, 0);
+    }
+    assert_eq!(runtime_info(&mut raw).await["sendThreadPoolQueueSize"], "0");
+    assert_eq!(cleaned(&raw.ask(&send("late"), 2).await).0, "TIMEOUT_CLEAN_QUEUE");
+    gate.open();
+    let answer = raw.frame().await;
+    assert_eq!((answer.opaque, answer.code), (1, 0));
+    assert_eq!(raw.ask(&send("after"), 3).await.code, 0);
+    assert_eq!(stored(&broker, "T"), ["after", "before", "hangs"].map(str::to_owned).into());
     broker.broker.stop().await;
 }
 

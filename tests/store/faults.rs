@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use rmq::engine::protocol::message::record::Record;
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::store::{
-    AppendStatus, CleaningRules, Disk, DiskSpace, FlushMode, Moment, ReadLimits, RefusedReason,
-    Store, StoreConfig, StoreError,
+    AppendStatus, AppendedBy, CleaningRules, Disk, DiskSpace, FlushMode, Moment, ReadLimits,
+    RefusedReason, Store, StoreConfig, StoreError,
 };
 use rmq::engine::util::clock::TimestampMs;
 
@@ -233,6 +233,36 @@ fn what_a_failed_flush_lost_is_written_again_before_messages_are_taken() {
 }
 
 #[test]
+fn messages_keep_their_order_whether_helpers_append_them_or_do_not_come() {
+    let setup = setup("commitlog", FlushMode::Async);
+    setup.store.allow_helpers(|| {});
+    let send = |queue: i32| {
+        let mut waiting = Vec::new();
+        for number in 0..600 {
+            let (group, result) =
+                group(&setup.store, &setup.config, &[Message::new("T", queue, "x")]);
+            let by = setup.store.submit_for(group, AppendedBy::Helper).unwrap();
+            if by == AppendedBy::Helper && number % 50 != 0 {
+                setup.store.help_append();
+            }
+            waiting.push((number, result));
+            if number % 2 == 0 {
+                for (number, result) in waiting.drain(..) {
+                    let stored = result.recv_timeout(Duration::from_secs(20)).unwrap()[0];
+                    assert_eq!(
+                        (stored.status, stored.queue_offset.0),
+                        (AppendStatus::Stored, number)
+                    );
+                }
+            }
+        }
+    };
+    std::thread::scope(|scope| (0..3).for_each(|queue| drop(scope.spawn(move || send(queue)))));
+    setup.store.close().unwrap();
+    assert!((0..3).all(|queue| setup.store.max_offset("T", QueueId(queue)) == QueueOffset(600)));
+}
+
+#[test]
 fn only_who_waits_for_the_flush_hears_late() {
     let setup = setup_with("commitlog", FlushMode::Sync, Duration::from_millis(20));
     setup.set(|s| &s.hold, true);
@@ -312,8 +342,9 @@ fn queues_that_cannot_be_flushed_are_flushed_later() {
     for number in 0..20 {
         let message = Message::new("T", number % 10, "body");
         append(&setup.store, &setup.config, &[message]);
+        // The first unit of a queue creates its file. Only a unit of a later round stays in memory.
+        wait_dispatched(&setup.store);
     }
-    wait_dispatched(&setup.store);
     setup.set(|s| &s.write, true);
     let flush_queues_interval = Duration::from_millis(1);
     setup.store.reconfigure(&StoreConfig { flush_queues_interval, ..setup.config.clone() });

@@ -24,6 +24,7 @@ pub struct Gate {
 struct State {
     is_shut: bool,
     waiting: usize,
+    last_writer: Option<String>,
 }
 
 impl Gate {
@@ -49,8 +50,14 @@ impl Gate {
         self.clock_ahead_ms.store(ms, Ordering::SeqCst);
     }
 
+    /// Whether the newest write came from the append thread, and not from a helper.
+    pub fn is_append_thread_writing(&self) -> bool {
+        self.state.lock().last_writer.as_deref() == Some("store-append")
+    }
+
     fn pass(&self) {
         let mut state = self.state.lock();
+        state.last_writer = std::thread::current().name().map(str::to_owned);
         state.waiting += 1;
         while state.is_shut {
             self.changed.wait(&mut state);

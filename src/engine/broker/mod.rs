@@ -36,6 +36,7 @@ use self::pull::long_poll::LongPolls;
 use self::pull::pop::progress::Pops;
 use self::requests::blocking::BlockingLanes;
 use self::requests::room::Room;
+use self::send::helpers::AppendHelpers;
 use self::start::Serving;
 use self::stats::Stats;
 use self::topics::Topics;
@@ -74,6 +75,8 @@ pub struct Broker {
     pub order_locks: OrderLocks,
     /// The message store.
     pub store: Arc<Store>,
+    /// Submits the messages of producers to the store.
+    append_helpers: AppendHelpers,
     /// Statistics.
     pub stats: Arc<Stats>,
     /// Registration with the name servers.

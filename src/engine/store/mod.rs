@@ -43,7 +43,7 @@ pub use self::append::group_log::{GroupLog, GroupLogError};
 pub use self::append::overdue::FlowRules;
 pub use self::append::replica::Replica;
 pub use self::append::replica_error::ReplicaError;
-pub use self::append::waiting_groups::WaitingAppends;
+pub use self::append::waiting_groups::{AppendedBy, WaitingAppends};
 pub use self::cleaning::rules::{CleaningRules, Moment};
 pub use self::disk::mmap::{WritableRegion, release_free_memory, resolve_without_plugins};
 pub use self::dispatch::dispatcher::{Arrival, ArrivalListener, Arrivals, RECALL_NOTE, unit_tag};
@@ -65,7 +65,6 @@ pub use read::{ReadLimits, ReadResult, ReadStatus, Wanted};
 use self::append::Submissions;
 use self::append::append_thread::{Appender, NextStep};
 use self::append::flush::Flusher;
-use self::append::group_log::uncommitted::Uncommitted;
 use self::append::next_file::NextFile;
 use self::append::refusals::Refusals;
 use self::append::space::FreeSpace;
@@ -100,7 +99,7 @@ pub struct Store {
     queues: Arc<Queues>,
     index: Option<Arc<Index>>,
     refusals: Arc<Refusals>,
-    submissions: Arc<Submissions>,
+    appender: Arc<Appender>,
     next_file: Arc<NextFile>,
     space: Arc<FreeSpace>,
     flusher: Arc<Flusher>,
@@ -156,8 +155,8 @@ impl Store {
             recovery::open(disk, config)?;
         let refusals = Arc::new(Refusals::new(config.is_replica || config.is_in_group));
         let dispatch = Arc::new(WaitingRounds::new(config.max_waiting_dispatch));
-        let dispatched_to = dispatch_limit(&log, config);
-        let dispatched = Arc::new(DispatchProgress::new(dispatched_to, report.newest));
+        let dispatched =
+            Arc::new(DispatchProgress::new(dispatch_limit(&log, config), report.newest));
         let submissions = Submissions::new(config.max_waiting_bytes, config.max_waiting_requests);
         let config = Arc::new(LiveConfig::from_pointee(config.clone()));
         let wake_cleaning = Arc::new(Wakeup::default());
@@ -182,21 +181,21 @@ impl Store {
             listener: arrivals.clone(),
             state: CleaningState::default(),
         });
-        let flusher = Arc::new(Flusher::new(
-            config.clone(),
-            log.clone(),
-            checkpoint.clone(),
-            refusals.clone(),
-            dispatch.clone(),
-        ));
+        let flusher = Arc::new(Flusher::new(&config, &log, &checkpoint, &refusals, &dispatch));
         let next_file = Arc::new(NextFile::new(log.clone(), space.clone()));
         let writer = LogWriter::new(log.clone(), next_file.clone(), space.clone());
-        let writer = Arc::new(Mutex::new(writer));
+        let appender = Arc::new(Appender {
+            submissions,
+            disk: disk.clone(),
+            writer: Arc::new(Mutex::new(writer)),
+            refusals: refusals.clone(),
+            next: NextStep::new(&config.load(), &flusher, &dispatch),
+        });
         let mut store = Self {
             flusher,
             next_file,
             group: None,
-            submissions: Arc::new(submissions),
+            appender,
             disk: disk.clone(),
             config,
             log,
@@ -210,31 +209,26 @@ impl Store {
             report,
             running: Mutex::new(None),
         };
-        if store.config.load().is_in_group {
-            store.group = Some(Arc::new(store.new_group_log(writer.clone(), checkpoint.clone())));
-        }
-        store.start(ownership, checkpoint, dispatcher, arrivals.clone(), writer)?;
+        store.group = store.new_group_log(checkpoint.clone());
+        store.start(ownership, checkpoint, dispatcher, arrivals.clone())?;
         Ok(Arc::new(store))
     }
 
-    fn new_group_log(
-        &self,
-        writer: Arc<Mutex<LogWriter>>,
-        checkpoint: Arc<Checkpoint>,
-    ) -> GroupLog {
-        GroupLog {
+    fn new_group_log(&self, checkpoint: Arc<Checkpoint>) -> Option<Arc<GroupLog>> {
+        let NextStep::Commit(uncommitted) = &self.appender.next else { return None };
+        Some(Arc::new(GroupLog {
             checkpoint,
             log: self.log.clone(),
-            writer,
+            writer: self.appender.writer.clone(),
             refusals: self.refusals.clone(),
-            uncommitted: Arc::new(Uncommitted::new(self.dispatch.clone())),
+            uncommitted: uncommitted.clone(),
             flusher: self.flusher.clone(),
             dispatch: self.dispatch.clone(),
             dispatched: self.dispatched.clone(),
             queues: self.queues.clone(),
             index: self.index.clone(),
             term: Mutex::default(),
-        }
+        }))
     }
 
     /// Starts the threads. They are stopped in the same order, so each is started after those that
@@ -245,22 +239,10 @@ impl Store {
         checkpoint: Arc<Checkpoint>,
         dispatcher: Dispatcher,
         listener: Arc<dyn ArrivalListener>,
-        writer: Arc<Mutex<LogWriter>>,
     ) -> Result<(), StoreError> {
         let config = self.config.load_full();
         let mut threads = Threads::new(config.root_dir.clone(), self.refusals.clone());
-        let appender = Appender {
-            submissions: self.submissions.clone(),
-            disk: self.disk.clone(),
-            writer,
-            refusals: self.refusals.clone(),
-            next: match (&self.group, config.flush) {
-                (Some(group), _) => NextStep::Commit(group.uncommitted.clone()),
-                (None, FlushMode::Sync) => NextStep::Flush(self.flusher.clone()),
-                (None, FlushMode::Async) => NextStep::Dispatch(self.dispatch.clone()),
-            },
-        };
-        threads.start("append", &self.submissions, Submissions::close, |_| appender.run())?;
+        threads.start("append", &self.appender, |a| a.submissions.close(), Appender::run)?;
         threads.start("flush", &self.flusher, Flusher::stop, Flusher::run)?;
         let dispatch = DispatchThread {
             config: self.config.clone(),
@@ -355,19 +337,36 @@ impl Store {
 
     /// An empty buffer for the records of a [`Group`], reused from an earlier group if possible.
     pub fn spare_buffer(&self) -> Vec<u8> {
-        self.submissions.spare.take()
+        self.appender.submissions.spare.take()
     }
 
     /// Queues records for the append thread, without blocking. On refusal the error returns the
     /// group.
     pub fn submit(&self, group: Group) -> Result<(), Refused> {
+        self.submit_for(group, AppendedBy::AppendThread).map(drop)
+    }
+
+    /// Like [`Store::submit`], but names the thread that should append. If the result is
+    /// [`AppendedBy::Helper`], the caller must have [`Store::help_append`] called.
+    pub fn submit_for(&self, group: Group, preferred: AppendedBy) -> Result<AppendedBy, Refused> {
         match self.refusal() {
-            Some(RefusedReason::DiskFull) if group.ticket.uses_reserve => {
-                self.submissions.waiting.add(group)
-            }
-            Some(reason) => Err(Refused::new(group, reason)),
-            None => self.submissions.waiting.add(group),
+            Some(RefusedReason::DiskFull) if group.ticket.uses_reserve => {}
+            Some(reason) => return Err(Refused::new(group, reason)),
+            None => {}
         }
+        self.appender.submissions.waiting.add(group, preferred)
+    }
+
+    /// Lets other threads append in place of the append thread. `on_block` is called every 10 ms while
+    /// such a helper waits for the disk, and must not block.
+    pub fn allow_helpers(&self, on_block: impl Fn() + Send + Sync + 'static) {
+        self.appender.submissions.waiting.allow_helpers(Box::new(on_block));
+    }
+
+    /// Appends the waiting groups on the calling thread, unless another thread does. Blocks if the disk
+    /// stalls.
+    pub fn help_append(&self) {
+        self.appender.help();
     }
 
     /// Why the store refuses messages now; `None` while it accepts them.
@@ -602,12 +601,12 @@ impl Store {
     /// How long the append thread has been busy with its current round, in milliseconds; 0 if it is
     /// idle (`pageCacheLockTimeMills`).
     pub fn append_busy_ms(&self) -> i64 {
-        self.submissions.round.elapsed_ms()
+        self.appender.submissions.round.elapsed_ms()
     }
 
     /// Requests that wait for the append thread.
     pub fn waiting_appends(&self) -> WaitingAppends {
-        self.submissions.waiting.load()
+        self.appender.submissions.waiting.load()
     }
 
     /// Whether the append thread was stuck in a write at the last [`Store::control_flow`].
@@ -618,7 +617,7 @@ impl Store {
     /// Checks whether the append thread is stuck, and rejects groups that have waited too long by
     /// calling their sinks. Returns when to call this method again at the latest.
     pub fn control_flow(&self, rules: &FlowRules) -> Option<Instant> {
-        let Submissions { waiting, round, .. } = &*self.submissions;
+        let Submissions { waiting, round, .. } = &self.appender.submissions;
         append::overdue::check(round.elapsed_ms(), waiting, &self.refusals, rules)
     }
 

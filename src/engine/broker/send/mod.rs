@@ -7,6 +7,7 @@
 
 pub mod answers;
 pub mod checks;
+pub mod helpers;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -348,7 +349,7 @@ impl<'b> SendGroup<'b> {
         let answers = Answers::new(self.broker, self.connection, self.waiting, since);
         let (records, entries) = (self.records, self.entries);
         let group = Group { records, entries, sink: Box::new(answers), ticket };
-        if let Err(mut refused) = self.broker.store.submit(group) {
+        if let Err(mut refused) = self.broker.append_helpers.submit(group) {
             refused.group.sink.refused(refused.reason);
         }
     }

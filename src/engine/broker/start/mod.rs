@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -48,6 +49,7 @@ use super::requests::flow_control;
 use super::requests::http::BrokerHttp;
 use super::requests::room::Room;
 use super::requests::router::{BrokerRouter, Port};
+use super::send::helpers::AppendHelpers;
 use super::stats::Stats;
 use super::topics::Topics;
 use super::topics::groups::Groups;
@@ -238,6 +240,7 @@ impl Broker {
             acl,
             producers: Producers::default(),
             order_locks: OrderLocks::default(),
+            append_helpers: AppendHelpers::new(store.clone(), Handle::current()),
             store,
             stats,
             registration: Registration::new(&config, wake, tls),

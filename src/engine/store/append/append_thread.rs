@@ -1,10 +1,10 @@
 //! The append thread writes all submitted messages to the commit log.
 //!
 //! In each round, the thread takes all waiting groups of records, fills in the offsets and the
-//! store time of the records, and writes them with one call per file. On a master, no other thread
-//! writes to the log, so no append lock is needed. Where Apache reports how long its append lock is
-//! held, rmq reports the duration of the current round. On a slave, no groups are submitted, and
-//! `replica.rs` writes the log.
+//! store time of the records, and writes them with one call per file. While the thread is idle, a
+//! helper can run a round in its place (`waiting_groups.rs`). Where Apache reports how long its
+//! append lock is held, rmq reports the duration of the current round. On a slave, no groups are
+//! submitted, and `replica.rs` writes the log.
 
 use std::io::IoSlice;
 use std::ops::Range;
@@ -21,9 +21,11 @@ use super::writer::LogWriter;
 use crate::engine::protocol::message::record;
 use crate::engine::protocol::message::record::{BLANK_HEAD_LEN, MIN_RECORD_LEN};
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
+use crate::engine::store::config::{FlushMode, StoreConfig};
 use crate::engine::store::disk::Disk;
 use crate::engine::store::dispatch::waiting_rounds::{AppendedRound, WaitingRounds};
 use crate::engine::store::log::segments::Segment;
+use crate::engine::store::threads::PanicGuard;
 use crate::engine::util::clock::TimestampMs;
 
 /// A group of the current round, with its results.
@@ -45,10 +47,10 @@ struct Part {
     bytes: Range<usize>,
 }
 
-/// The state of the append thread.
+/// The state of the append thread and its helpers.
 pub struct Appender {
     /// Where the groups come from.
-    pub submissions: Arc<Submissions>,
+    pub submissions: Submissions,
     /// The clock for store times.
     pub disk: Arc<dyn Disk>,
     /// Writes at the end of the log. In a group, another member may write it too.
@@ -61,7 +63,7 @@ pub struct Appender {
 
 /// The thread that receives the records of a round after they are written.
 pub enum NextStep {
-    /// [`FlushMode::Sync`](crate::engine::store::FlushMode): they are flushed before dispatch.
+    /// [`FlushMode::Sync`]: they are flushed before dispatch.
     Flush(Arc<Flusher>),
     /// They are dispatched at once, and flushed later.
     Dispatch(Arc<WaitingRounds>),
@@ -69,18 +71,39 @@ pub enum NextStep {
     Commit(Arc<Uncommitted>),
 }
 
+impl NextStep {
+    /// The step that a store with these settings needs.
+    pub fn new(
+        config: &StoreConfig,
+        flusher: &Arc<Flusher>,
+        dispatch: &Arc<WaitingRounds>,
+    ) -> Self {
+        match config.flush {
+            _ if config.is_in_group => Self::Commit(Arc::new(Uncommitted::new(dispatch.clone()))),
+            FlushMode::Sync => Self::Flush(flusher.clone()),
+            FlushMode::Async => Self::Dispatch(dispatch.clone()),
+        }
+    }
+}
+
 impl Appender {
     /// Appends submitted groups until no more are accepted and none wait.
-    pub fn run(mut self) {
-        let mut groups = Vec::new();
-        while self.submissions.waiting.take(&mut groups) {
-            self.round(std::mem::take(&mut groups));
+    pub fn run(&self) {
+        while let Some(groups) = self.submissions.waiting.take() {
+            self.round(groups);
         }
     }
 
-    fn round(&mut self, groups: Vec<Group>) {
-        let writer = self.writer.clone();
-        let writer = &mut *writer.lock();
+    /// Runs one round on the calling thread, unless another thread appends.
+    pub fn help(&self) {
+        if let Some((_turn, groups)) = self.submissions.waiting.take_as_helper() {
+            let _guard = PanicGuard { name: "append", refusals: self.refusals.clone() };
+            self.round(groups);
+        }
+    }
+
+    fn round(&self, groups: Vec<Group>) {
+        let writer = &mut *self.writer.lock();
         if matches!(self.next, NextStep::Commit(_)) && self.refusals.is_replica() {
             // This broker no longer leads its group.
             groups.into_iter().for_each(|mut group| group.sink.refused(RefusedReason::Replica));
@@ -99,7 +122,7 @@ impl Appender {
     }
 
     /// Reports results to the sinks, and passes the records on to the flush and dispatch threads.
-    fn finish(&mut self, mut works: Vec<Work>, written: Range<PhysicalOffset>) {
+    fn finish(&self, mut works: Vec<Work>, written: Range<PhysicalOffset>) {
         let used = works.iter_mut().map(|work| std::mem::take(&mut work.group.records));
         self.submissions.spare.give(used);
         let is_in_group = matches!(self.next, NextStep::Commit(_));

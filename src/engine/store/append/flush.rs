@@ -82,14 +82,21 @@ impl Flusher {
     /// Flushes `log`, and notes in `checkpoint` how far it is flushed. A failed flush makes the
     /// store refuse messages.
     pub fn new(
-        config: Arc<LiveConfig>,
-        log: Arc<CommitLog>,
-        checkpoint: Arc<Checkpoint>,
-        refusals: Arc<Refusals>,
-        dispatch: Arc<WaitingRounds>,
+        config: &Arc<LiveConfig>,
+        log: &Arc<CommitLog>,
+        checkpoint: &Arc<Checkpoint>,
+        refusals: &Arc<Refusals>,
+        dispatch: &Arc<WaitingRounds>,
     ) -> Self {
-        let (inner, wake) = (Mutex::default(), Condvar::new());
-        Self { config, log, checkpoint, refusals, dispatch, inner, wake }
+        Self {
+            config: config.clone(),
+            log: log.clone(),
+            checkpoint: checkpoint.clone(),
+            refusals: refusals.clone(),
+            dispatch: dispatch.clone(),
+            inner: Mutex::default(),
+            wake: Condvar::new(),
+        }
     }
 
     /// Requests a flush as soon as possible. After the flush, the results in `waiting` are reported

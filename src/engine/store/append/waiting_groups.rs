@@ -1,11 +1,40 @@
 //! Queue of record groups that wait for the append thread. The total size of the groups and the
 //! number of client requests are limited.
+//!
+//! To wake the append thread can take longer than to append a short message. While this thread is
+//! idle, a *helper*, usually the thread that has received the message, may therefore append in its
+//! place. Invariants:
+//! - One thread appends at a time, and it takes all waiting groups, so their order is kept.
+//! - While a helper appends, the append thread wakes every [`TICK`] and reports if the helper is
+//!   blocked. It also appends the groups of a helper that does not come.
 
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::group::{Group, Refused, RefusedReason};
+
+/// Time between two checks of the helpers.
+const TICK: Duration = Duration::from_millis(10);
+/// Number of checks after the last offer of help. Then the append thread sleeps without a timer.
+const WATCH_TICKS: u32 = 100;
+/// A helper that needs longer than this counts as blocked.
+const BLOCKED_AFTER: Duration = Duration::from_millis(5);
+/// Time without helpers after one was blocked, because a disk that stalls usually does so again.
+const PAUSE_AFTER_BLOCK: Duration = Duration::from_secs(2);
+
+/// Called on the append thread while a helper is blocked. Must not block.
+pub type BlockListener = Box<dyn Fn() + Send + Sync>;
+
+/// The thread that appends a submitted group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendedBy {
+    /// The append thread.
+    AppendThread,
+    /// A thread that calls [`Store::help_append`](crate::engine::store::Store::help_append).
+    Helper,
+}
 
 /// Groups that wait for the append thread.
 pub struct WaitingGroups {
@@ -13,6 +42,8 @@ pub struct WaitingGroups {
     max_requests: usize,
     inner: Mutex<Inner>,
     wake: Condvar,
+    /// Without this listener, there are no helpers.
+    on_block: OnceLock<BlockListener>,
 }
 
 #[derive(Default)]
@@ -22,6 +53,37 @@ struct Inner {
     requests: usize,
     sleeping: bool,
     closed: bool,
+    /// Remaining checks of the helpers.
+    watch_ticks: u32,
+    /// Since when a helper appends.
+    helper_since: Option<Instant>,
+    /// When a helper was last found blocked.
+    blocked_at: Option<Instant>,
+}
+
+impl Inner {
+    /// Whether the append thread is idle, and would notice a blocked helper.
+    fn allows_helper(&self) -> bool {
+        self.sleeping && self.watch_ticks > 0 && self.helper_since.is_none()
+    }
+
+    fn take_groups(&mut self) -> Vec<Group> {
+        (self.bytes, self.requests) = (0, 0);
+        std::mem::take(&mut self.groups)
+    }
+}
+
+/// The right of a helper to append. Dropping it returns the right to the append thread.
+pub struct HelperTurn<'w>(&'w WaitingGroups);
+
+impl Drop for HelperTurn<'_> {
+    fn drop(&mut self) {
+        let mut inner = self.0.inner.lock();
+        inner.helper_since = None;
+        if !inner.groups.is_empty() || inner.closed {
+            self.0.wake_append_thread(inner);
+        }
+    }
 }
 
 /// What waits for the append thread.
@@ -45,11 +107,18 @@ pub struct Overdue {
 impl WaitingGroups {
     /// A queue for at most `max_bytes` of records and `max_requests` client requests.
     pub fn new(max_bytes: usize, max_requests: usize) -> Self {
-        Self { max_bytes, max_requests, inner: Mutex::default(), wake: Condvar::new() }
+        let (inner, wake, on_block) = Default::default();
+        Self { max_bytes, max_requests, inner, wake, on_block }
     }
 
-    /// Adds a group, without blocking. Refuses it if the queue is full or closed.
-    pub fn add(&self, group: Group) -> Result<(), Refused> {
+    /// Accepts helpers from now on. Only the first call has an effect.
+    pub fn allow_helpers(&self, on_block: BlockListener) {
+        drop(self.on_block.set(on_block));
+    }
+
+    /// Adds a group, without blocking. Refuses it if the queue is full or closed. Returns who appends
+    /// it: a helper only if that is `preferred` and nothing else waits.
+    pub fn add(&self, group: Group, preferred: AppendedBy) -> Result<AppendedBy, Refused> {
         let mut inner = self.inner.lock();
         let bytes = inner.bytes.saturating_add(group.records.len());
         let requests = inner.requests.saturating_add(group.ticket.requests);
@@ -64,30 +133,66 @@ impl WaitingGroups {
             return Err(Refused::new(group, reason));
         }
         (inner.bytes, inner.requests) = (bytes, requests);
+        let is_offer = preferred == AppendedBy::Helper
+            && self.on_block.get().is_some()
+            && inner.blocked_at.is_none_or(|at| at.elapsed() >= PAUSE_AFTER_BLOCK);
+        let is_helped = is_offer && inner.groups.is_empty() && inner.allows_helper();
+        if is_offer {
+            inner.watch_ticks = WATCH_TICKS;
+        }
         inner.groups.push(group);
+        if is_helped {
+            return Ok(AppendedBy::Helper);
+        }
+        // A helper wakes the append thread at the end of its turn.
+        if inner.helper_since.is_none() {
+            self.wake_append_thread(inner);
+        }
+        Ok(AppendedBy::AppendThread)
+    }
+
+    fn wake_append_thread(&self, mut inner: MutexGuard<'_, Inner>) {
         let sleeping = std::mem::take(&mut inner.sleeping);
         drop(inner);
         if sleeping {
             self.wake.notify_one();
         }
-        Ok(())
     }
 
-    /// Blocks until groups wait, then moves all of them to `out`, which must be empty. Returns
-    /// `false` once the queue is closed and empty.
-    pub fn take(&self, out: &mut Vec<Group>) -> bool {
+    /// For the append thread: blocks until groups wait and no helper appends, then takes all of them.
+    /// Returns `None` once the queue is closed and empty.
+    pub fn take(&self) -> Option<Vec<Group>> {
         let mut inner = self.inner.lock();
-        while inner.groups.is_empty() {
-            if inner.closed {
-                return false;
-            }
+        while inner.helper_since.is_some() || (inner.groups.is_empty() && !inner.closed) {
             inner.sleeping = true;
-            self.wake.wait(&mut inner);
+            if inner.watch_ticks == 0 {
+                self.wake.wait(&mut inner);
+            } else if self.wake.wait_for(&mut inner, TICK).timed_out() {
+                self.check_helper(&mut inner);
+            }
         }
         inner.sleeping = false;
-        (inner.bytes, inner.requests) = (0, 0);
-        std::mem::swap(&mut inner.groups, out);
-        true
+        Some(inner.take_groups()).filter(|groups| !groups.is_empty())
+    }
+
+    fn check_helper(&self, inner: &mut MutexGuard<'_, Inner>) {
+        let Some(since) = inner.helper_since else { return inner.watch_ticks -= 1 };
+        if since.elapsed() >= BLOCKED_AFTER
+            && let Some(on_block) = self.on_block.get()
+        {
+            inner.blocked_at = Some(Instant::now());
+            MutexGuard::unlocked(inner, on_block);
+        }
+    }
+
+    /// For a helper: takes all groups, unless another thread appends them.
+    pub fn take_as_helper(&self) -> Option<(HelperTurn<'_>, Vec<Group>)> {
+        let mut inner = self.inner.lock();
+        if inner.groups.is_empty() || !inner.allows_helper() {
+            return None;
+        }
+        inner.helper_since = Some(Instant::now());
+        Some((HelperTurn(self), inner.take_groups()))
     }
 
     /// Removes the groups that have waited too long at `now`; with `all`, every group that has a

@@ -66,9 +66,10 @@ impl Drop for Threads {
 }
 
 /// Makes the store refuse messages if one of its threads panics.
-struct PanicGuard {
-    name: &'static str,
-    refusals: Arc<Refusals>,
+pub struct PanicGuard {
+    /// Name of the thread.
+    pub name: &'static str,
+    pub refusals: Arc<Refusals>,
 }
 
 impl Drop for PanicGuard {
