@@ -16,6 +16,7 @@ use nix::unistd::Pid;
 use parking_lot::Mutex;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::route::{ClusterInfo, MASTER_ID};
+use rmq::engine::protocol::headers::members::TransferLeaderHeader;
 use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
 use rmq::engine::protocol::names::QueueId;
 use rmq::engine::protocol::request::table::RequestCode;
@@ -76,6 +77,16 @@ impl Group {
         let (runtime, client) = (Runtime::new().unwrap(), Client::new(Arc::new(NoRequests)));
         let find = || runtime.block_on(leader(&client, &self.namesrv));
         eventually("a leader is registered", || find().filter(|found| Some(found) != old))
+    }
+
+    /// New members vote only when they have caught up.
+    fn until_all_vote(&self) {
+        for member in 0..3 {
+            let log = self.home.path().join(format!("n{member}/store/group/state.json"));
+            let votes =
+                || std::fs::read_to_string(&log).ok().filter(|state| state.contains("InMemory"));
+            eventually("all members vote", votes);
+        }
     }
 
     fn signal(&self, port: u16, signal: Signal) {
@@ -254,19 +265,46 @@ fn a_leader_that_stops_passes_messages_on_until_producers_know_the_next() {
 }
 
 #[test]
+fn a_planned_change_of_the_leader_costs_a_producer_at_most_one_retry() {
+    let group = Group::start();
+    let runtime = Runtime::new().unwrap();
+    let client = Client::new(Arc::new(NoRequests));
+    let first = group.leader_after(None);
+    eventually("a message is accepted", || runtime.block_on(send(&client, &first, 0, "first")));
+    group.until_all_vote();
+    let stop = Arc::<AtomicBool>::default();
+    let keep_sending = |(queue, port): (i32, &u16)| {
+        let (stop, client, address) = (stop.clone(), client.clone(), format!("127.0.0.1:{port}"));
+        runtime.spawn(async move {
+            while !stop.load(Ordering::Relaxed) {
+                let request = message(queue, "body");
+                let mut answer = client.call(&address, &request, PATIENCE).await.unwrap();
+                if answer.code != 0 {
+                    answer = client.call(&address, &request, PATIENCE).await.unwrap();
+                }
+                assert_eq!(answer.code, 0, "{:?}", answer.remark);
+            }
+        })
+    };
+    let producers: Vec<_> = (0..).zip(&group.ports).map(keep_sending).collect();
+    for _ in 0..4 {
+        pause(&runtime, 200);
+        let transfer = Request::new(RequestCode::TransferLeader, &TransferLeaderHeader::default());
+        let answer = Peer::local(port_of(&first)).ask(&transfer);
+        assert_eq!(answer.code, 0, "{:?}", answer.remark);
+    }
+    stop.store(true, Ordering::Relaxed);
+    producers.into_iter().for_each(|producer| runtime.block_on(producer).unwrap());
+}
+
+#[test]
 fn nobody_consumes_what_a_leader_without_a_majority_has_written() {
     const SERVICE_NOT_AVAILABLE: i32 = 14;
     let mut group = Group::start();
     let send = |to: &str, body: &str| Peer::local(port_of(to)).ask(&message(0, body)).code;
     let old = group.leader_after(None);
     assert_eq!(send(&old, "committed"), 0);
-    // New members vote only when they have caught up.
-    for member in 0..3 {
-        let log = group.home.path().join(format!("n{member}/store/group/state.json"));
-        let votes =
-            || std::fs::read_to_string(&log).ok().filter(|state| state.contains("InMemory"));
-        eventually("all members vote", votes);
-    }
+    group.until_all_vote();
     let others = group.ports.clone().into_iter().filter(|port| *port != port_of(&old));
     let others: Vec<usize> = others.map(|port| group.kill(port)).collect();
     assert_eq!(send(&old, "written, but not committed"), SERVICE_NOT_AVAILABLE);

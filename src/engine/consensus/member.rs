@@ -59,6 +59,8 @@ pub struct Member {
     doubt: Mutex<Doubt>,
     /// Members that an operator has declared lost: this member does not wait for them (`catch_up.rs`).
     pub lost: Mutex<BTreeSet<MemberId>>,
+    /// The latest planned change of the leader: the term that it ends, and when it began (`members.rs`).
+    pub(super) transfer: Mutex<Option<(u64, tokio::time::Instant)>>,
 }
 
 impl Member {
@@ -99,6 +101,7 @@ impl Member {
             storage,
             doubt: Mutex::new(doubt),
             lost: Mutex::default(),
+            transfer: Mutex::default(),
         })
     }
 
@@ -308,10 +311,13 @@ impl Member {
                 Ok(()) => Response::Copied,
                 Err(error) => failed(&error),
             },
-            Request::Transfer(rpc) => match self.raft.handle_transfer_leader(rpc).await {
-                Ok(answer) => Response::Transfer(answer),
-                Err(error) => failed(&error),
-            },
+            Request::Transfer(rpc) => {
+                self.note_transfer(rpc.from_leader().leader_id.term);
+                match self.raft.handle_transfer_leader(rpc).await {
+                    Ok(answer) => Response::Transfer(answer),
+                    Err(error) => failed(&error),
+                }
+            }
         }
     }
 

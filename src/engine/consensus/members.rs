@@ -17,6 +17,8 @@ use super::types::{Change, MemberId};
 const MAX_LAG: u64 = 1000;
 /// Longest time that another member may take to become the leader.
 const HAND_OVER: Duration = Duration::from_secs(2);
+/// Pause between checks whether the written messages are proposed.
+const PROPOSAL_CHECK: Duration = Duration::from_millis(1);
 /// Timeout for the question how far a new member is.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest time that a change of the members may take.
@@ -95,8 +97,14 @@ impl Member {
         let next = next.ok_or_else(|| {
             io::Error::other("no such member votes, or it lacks more than a few messages")
         })?;
+        self.note_transfer(self.progress().term);
         let handing_over = async {
             let settings = Change::Settings(self.storage.settings.encode(Scope::Progress).await);
+            // New sends are held now. Those that are written get committed before the settings.
+            let written = self.storage.log.end();
+            while self.storage.journal.lock().log_end() < written {
+                tokio::time::sleep(PROPOSAL_CHECK).await;
+            }
             self.raft.client_write(settings).await.map_err(io::Error::other)?;
             self.raft.trigger().transfer_leader(next).await.map_err(io::Error::other)?;
             let leads = self.raft.wait(Some(HAND_OVER));
@@ -107,6 +115,18 @@ impl Member {
             Ok(result) => result.map(|_| next),
             Err(_) => Err(io::Error::other(format!("n{next} has not taken over in time"))),
         }
+    }
+
+    /// Notes that the leader of `term` begins to hand over.
+    pub(super) fn note_transfer(&self, term: u64) {
+        *self.transfer.lock() = Some((term, tokio::time::Instant::now()));
+    }
+
+    /// The term whose leader has begun to hand over, until the time for that is over.
+    pub fn transferred_term(&self) -> Option<u64> {
+        let mut transfer = self.transfer.lock();
+        transfer.take_if(|(_, began)| began.elapsed() > HAND_OVER);
+        transfer.map(|(term, _)| term)
     }
 
     /// Adds a member, which `peer` connects to. It votes as soon as it has all messages: call this

@@ -133,6 +133,27 @@ impl BrokerRouter {
         if self.port == Port::Vip && request.request_code() == RequestCode::PullMessage {
             return refuse_unknown(connection, &request);
         }
+        if let Some(group) = broker.group.get()
+            && group.must_hold(broker, &request)
+        {
+            let router = Self::new(broker.clone(), self.port);
+            return group.hold(broker, connection, &request, move |connection, request| {
+                let mut sends = SendGroup::new(&router.broker, connection, &[]);
+                router.serve(connection, request, &mut sends);
+                sends.submit();
+            });
+        }
+        self.serve(connection, request, sends);
+    }
+
+    /// Handles a request that is allowed, or passes it on to the leader of the group.
+    fn serve<'b>(
+        &'b self,
+        connection: &'b Arc<Connection>,
+        request: Frame,
+        sends: &mut SendGroup<'b>,
+    ) {
+        let broker = &self.broker;
         // A request is passed on only once, even if two members disagree about the leader.
         if self.port != Port::Group
             && let Some(group) = broker.group.get()

@@ -3,9 +3,16 @@
 //! Clients ask for a new route every 30 s. Until then, they send messages and offsets to the member
 //! that led before. This member passes them on, and returns the answers of the leader. It does the same
 //! with changes of accounts, which `mqadmin` sends to all brokers.
+//!
+//! During a planned change of the leader, no member can store messages. Clients retry at once, and would
+//! use up their attempts. The members therefore hold these requests until the next leader serves, for at
+//! most 2 s. Without a planned change, a member that knows no leader refuses them at once.
 
 use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
 
 use super::GroupPlace;
 use crate::engine::broker::Broker;
@@ -20,8 +27,70 @@ use crate::engine::remoting::frame::{Frame, Reply, Request};
 
 /// Timeout for the answer of the leader, as the send timeout of clients.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// Pause between checks whether the next leader serves.
+const TRANSFER_CHECK: Duration = Duration::from_millis(2);
+
+/// Requests that wait for the next leader.
+pub struct HeldRequests {
+    /// Functions that handle the requests, oldest first.
+    waiting: Mutex<Vec<Box<dyn FnOnce() + Send>>>,
+    /// Not the thread of the group, which may wait for the disk.
+    runtime: Handle,
+}
+
+impl HeldRequests {
+    /// The requests will be handled on `runtime`.
+    pub fn new(runtime: Handle) -> Self {
+        Self { waiting: Mutex::default(), runtime }
+    }
+}
 
 impl GroupPlace {
+    /// Whether `request` has to wait for the next leader, or behind requests that do.
+    pub fn must_hold(&self, broker: &Broker, request: &Frame) -> bool {
+        is_for_leader(request)
+            && (self.is_leader_changing(broker) || !self.held.waiting.lock().is_empty())
+    }
+
+    fn is_leader_changing(&self, broker: &Broker) -> bool {
+        self.member.transferred_term().is_some_and(|old_term| {
+            let now = *self.leadership.borrow();
+            let serves =
+                |leader| leader != self.member.storage.member || !broker.config().is_slave();
+            now.term <= old_term || !now.leader.is_some_and(serves)
+        })
+    }
+
+    /// Passes `request` to `handle` when the change of the leader has ended.
+    pub fn hold(
+        &self,
+        broker: &Arc<Broker>,
+        connection: &Arc<Connection>,
+        request: &Frame,
+        handle: impl FnOnce(&Arc<Connection>, Frame) + Send + 'static,
+    ) {
+        let Some(room) = broker.relayed.take(request.wire_len()) else {
+            return connection.reply(request, &busy(OVERLOAD));
+        };
+        let (connection, request) = (connection.clone(), request.detached());
+        let mut waiting = self.held.waiting.lock();
+        waiting.push(Box::new(move || {
+            drop(room);
+            handle(&connection, request);
+        }));
+        if waiting.len() == 1 {
+            self.held.runtime.spawn(self.clone().release(broker.clone()));
+        }
+    }
+
+    async fn release(self, broker: Arc<Broker>) {
+        while self.is_leader_changing(&broker) {
+            tokio::time::sleep(TRANSFER_CHECK).await;
+        }
+        let waiting = std::mem::take(&mut *self.held.waiting.lock());
+        waiting.into_iter().for_each(|handle| handle());
+    }
+
     /// The address of the leader for `request`, if another member has to handle it.
     pub fn leader_for(&self, request: &Frame) -> Option<String> {
         if !is_for_leader(request) {

@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
 use self::admission::MemberAddresses;
+use self::forwarding::HeldRequests;
 use self::settings::BrokerSettings;
 use self::thread::{FlushThread, GroupThread};
 use crate::engine::broker::Broker;
@@ -63,6 +64,7 @@ pub struct GroupPlace {
     dial: RemotingDial,
     /// Passes requests of clients on to the leader.
     client: Arc<Client>,
+    held: Arc<HeldRequests>,
     /// The thread of the group.
     runtime: Handle,
 }
@@ -134,6 +136,7 @@ impl Membership {
             group,
             tls: tls.clone(),
             clients,
+            held: Arc::new(HeldRequests::new(Handle::current())),
             runtime: thread.handle().clone(),
             stop: stop.subscribe(),
         };
@@ -175,6 +178,7 @@ struct Joining {
     group: GroupMember,
     tls: Arc<ServerTls>,
     clients: Arc<dyn Router>,
+    held: Arc<HeldRequests>,
     runtime: Handle,
     stop: watch::Receiver<bool>,
 }
@@ -182,7 +186,7 @@ struct Joining {
 impl Joining {
     /// Starts the member, its server and its tasks on the current thread.
     async fn join(self) -> Result<(GroupPlace, Server, JoinSet<()>), StartError> {
-        let Self { broker, group, tls, clients, runtime, stop } = self;
+        let Self { broker, group, tls, clients, held, runtime, stop } = self;
         let config = broker.config();
         let log = broker.store.group_log().ok_or_else(|| failed("the store has no group log"))?;
         let journal = open_journal(&config).map_err(failed)?;
@@ -228,7 +232,8 @@ impl Joining {
         tasks.spawn(prefer(broker.clone(), member.clone(), stop));
         let (sender, leadership) = watch::channel(Leadership::default());
         tasks.spawn(leader::run(member.clone(), work, sender));
-        let place = GroupPlace { member, leadership, settings, dial, client: connect(), runtime };
+        let place =
+            GroupPlace { member, leadership, settings, dial, client: connect(), held, runtime };
         Ok((place, server, tasks))
     }
 }
