@@ -33,9 +33,11 @@ fn the_leader_and_the_members_of_a_group_change() {
     };
     assert_eq!(rows(&["cluster", "list"]).len(), 3);
     run(&["cluster", "transfer-leader", "RaftNode00", "--to", "n1"]);
-    let brokers = rows(&["cluster", "list"]);
     // The leader has id 0, and each follower one more than its number.
-    assert_eq!(ids(&brokers), [0, 1, 3]);
+    let brokers = eventually(|| {
+        let brokers = rows(&["cluster", "list"]);
+        if ids(&brokers) == [0, 1, 3] { Ok(brokers) } else { Err(format!("{brokers:?}")) }
+    });
     let (leader, follower) = (&brokers[0], &brokers[2]);
     assert_eq!(
         (&leader["group"]["member"], &follower["group"]["member"]),
@@ -52,6 +54,21 @@ fn the_leader_and_the_members_of_a_group_change() {
     let changed = rows(&["cluster", "node", "add", "RaftNode00", &member]);
     assert_eq!(changed[0]["after"], "n0,n1,n2");
     run(&["down", "--purge", "--yes"]);
+}
+
+#[test]
+fn a_planned_change_waits_for_the_end_of_an_election() {
+    let world = World::without_cluster();
+    let run = |line: &str| succeeds(&world, &line.split(' ').collect::<Vec<_>>());
+    run("up --topology dledger");
+    // A member votes without restrictions once it has led.
+    for member in ["n2", "n1", "n0"] {
+        run(&format!("cluster transfer-leader RaftNode00 --to {member}"));
+    }
+    run("kill broker-n0");
+    let changed = json_rows(&world, &["cluster", "transfer-leader", "RaftNode00", "--to", "n2"]);
+    assert_eq!(changed[0]["after"], "n2");
+    run("down --purge --yes");
 }
 
 #[test]

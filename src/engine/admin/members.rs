@@ -1,6 +1,10 @@
 //! Planned changes of the leader and of the members of a group of brokers (request codes 51005 and
 //! 51010).
 
+use std::time::Duration;
+
+use tokio::time::Instant;
+
 use super::Admin;
 use crate::engine::client::error::{ClientError, Result, unreadable};
 use crate::engine::protocol::headers::members::{
@@ -8,8 +12,15 @@ use crate::engine::protocol::headers::members::{
 };
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::ext::Header;
+use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::connection::CallError;
 use crate::engine::remoting::frame::Request;
+
+/// Longest wait for a group that cannot make a change now. An election takes about one second.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(100);
 
 impl Admin {
     /// Lets `to` lead `group`, or its most complete follower. Returns the new leader.
@@ -37,7 +48,27 @@ impl Admin {
         self.session().ask(address, None, &request).await.map(drop)
     }
 
+    /// Sends a request to the leader of `group`, and repeats it while the group elects one.
     async fn ask_leader<'h, A: for<'a> Header<'a>>(
+        &self,
+        group: &BrokerName,
+        code: RequestCode,
+        header: &impl Header<'h>,
+    ) -> Result<A> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            match self.ask_any_member(group, code, header).await {
+                Err(
+                    ClientError::Broker { code: ResponseCode::ServiceNotAvailable, .. }
+                    | ClientError::Remoting(CallError::Connect { .. }),
+                ) if Instant::now() < deadline => {}
+                result => return result,
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    async fn ask_any_member<'h, A: for<'a> Header<'a>>(
         &self,
         group: &BrokerName,
         code: RequestCode,

@@ -12,6 +12,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::ServerState;
 use tokio::time::Instant;
 
 use super::doubt::{Doubt, Progress};
@@ -23,6 +24,8 @@ use super::types::MemberId;
 const PAUSE: Duration = Duration::from_millis(100);
 /// Timeout of a question.
 const TIMEOUT: Duration = Duration::from_millis(500);
+/// Longest wait for the votes of the others, which they first flush to their disks.
+const ELECTION: Duration = Duration::from_millis(500);
 /// Age after which no vote is on its way any more that this member gave before it lost its disk.
 const OLD_VOTES: Duration = Duration::from_secs(2);
 
@@ -152,5 +155,9 @@ async fn lead_if_most_complete(
         member.found(members).await?;
     }
     member.campaign().await;
+    // Another campaign would depose this member, or the one to which it hands over.
+    if member.raft.wait(Some(ELECTION)).state(ServerState::Leader, "campaign").await.is_ok() {
+        member.set_doubt(Doubt::None);
+    }
     Ok(())
 }

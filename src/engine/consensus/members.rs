@@ -1,4 +1,7 @@
 //! Planned changes of the leader and of the members.
+//!
+//! An error of the kind `ResourceBusy` means that the same change may succeed a moment later, for
+//! example after an election.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -88,14 +91,17 @@ impl Member {
     /// `among`, it must be one of these. Returns the new leader.
     pub async fn hand_over(&self, among: Option<&[MemberId]>) -> io::Result<MemberId> {
         if !self.has_majority() {
-            return Err(io::Error::other("this member does not lead, or the others do not answer"));
+            return Err(not_now("this member does not lead, or the others do not answer"));
         }
         if among.is_some_and(|among| among.contains(&self.storage.member)) {
             return Ok(self.storage.member);
         }
+        if among.is_some_and(|among| !self.voters().iter().any(|id| among.contains(id))) {
+            return Err(io::Error::other("no such member votes"));
+        }
         let next = self.most_complete_follower(among);
         let next = next.ok_or_else(|| {
-            io::Error::other("no such member votes, or it lacks more than a few messages")
+            not_now("the next leader does not answer, or lacks more than a few messages")
         })?;
         self.note_transfer(self.progress().term);
         let handing_over = async {
@@ -105,15 +111,15 @@ impl Member {
             while self.storage.journal.lock().log_end() < written {
                 tokio::time::sleep(PROPOSAL_CHECK).await;
             }
-            self.raft.client_write(settings).await.map_err(io::Error::other)?;
+            self.raft.client_write(settings).await.map_err(not_now)?;
             self.raft.trigger().transfer_leader(next).await.map_err(io::Error::other)?;
-            let leads = self.raft.wait(Some(HAND_OVER));
+            let leads = self.raft.wait(None);
             let leads = leads.metrics(|now| now.current_leader == Some(next), "hand over").await;
             leads.map_err(io::Error::other)
         };
         match tokio::time::timeout(HAND_OVER, handing_over).await {
             Ok(result) => result.map(|_| next),
-            Err(_) => Err(io::Error::other(format!("n{next} has not taken over in time"))),
+            Err(_) => Err(not_now(format!("n{next} has not taken over in time"))),
         }
     }
 
@@ -196,8 +202,16 @@ impl Member {
     async fn change(&self, change: ChangeMembers<MemberId, BasicNode>) -> io::Result<()> {
         let changing = self.raft.change_membership(change, false);
         match tokio::time::timeout(CONFIRMATION, changing).await {
-            Ok(result) => result.map(|_| ()).map_err(io::Error::other),
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) if error.forward_to_leader().is_some() => {
+                Err(not_now("this member does not lead"))
+            }
+            Ok(Err(error)) => Err(io::Error::other(error)),
             Err(_) => Err(io::Error::other("the members have not confirmed the change in time")),
         }
     }
+}
+
+fn not_now(reason: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::ResourceBusy, reason.to_string())
 }

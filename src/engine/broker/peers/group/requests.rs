@@ -98,5 +98,9 @@ fn invalid(found: &str) -> Reply {
 }
 
 fn failed(error: io::Error) -> Reply {
-    Reply::refuse(ResponseCode::SystemError, error.to_string())
+    let code = match error.kind() {
+        io::ErrorKind::ResourceBusy => ResponseCode::ServiceNotAvailable,
+        _ => ResponseCode::SystemError,
+    };
+    Reply::refuse(code, error.to_string())
 }
