@@ -1,13 +1,14 @@
 //! Flips bits of stored messages on disk. The store must never serve a damaged message, and all
 //! other messages must keep their offsets.
 
+use std::io::IoSlice;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use rmq::engine::protocol::message::record::Record;
 use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::store::{EndCause, FlushMode, ReadLimits, ReadStatus, Store, StoreConfig};
+use rmq::engine::store::{Disk, EndCause, FlushMode, ReadLimits, ReadStatus, Store, StoreConfig};
 
 use crate::disk::{Hook, MemDisk, Op, Verdict};
 use crate::support::{Deaf, Message, open, small_config};
@@ -201,4 +202,40 @@ fn a_page_written_to_a_wrong_place_is_never_served_and_what_follows_is_kept() {
         });
         assert!(is_kept || found.contains(&11), "{found:?}");
     }
+}
+
+/// Counts the reads of the commit log.
+#[derive(Default)]
+struct LogReads(AtomicUsize);
+
+impl Hook for LogReads {
+    fn before(&self, _: &MemDisk, op: Op, path: &Path) -> Verdict {
+        if op == Op::ReadAt && path.starts_with("/var/store/commitlog") {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+        Verdict::Go
+    }
+}
+
+#[test]
+fn recovery_finds_data_after_the_end_without_reading_the_holes() {
+    const MIB: u64 = 1 << 20;
+    let disk = MemDisk::new(false);
+    let root = Path::new("/var/store");
+    let config = StoreConfig { commit_log_file_size: 128 * MIB, ..small_config(root) };
+    let open = || Store::open_on(Arc::new(disk.clone()), config.clone(), Arc::new(Deaf)).unwrap();
+    let store = open();
+    append(&store, &config, &[Message::new("T", 0, "kept")]);
+    let end = store.max_physical_offset().0.unsigned_abs();
+    drop(store);
+    let log = disk.open(&root.join("commitlog/00000000000000000000")).unwrap();
+    log.write_at(&mut [IoSlice::new(b"x")], 3 * MIB).unwrap();
+
+    let reads = Arc::new(LogReads::default());
+    disk.set_hook(reads.clone());
+    let aside = open().recovery_report().set_aside.clone().unwrap();
+    let copy = disk.content(&aside.join(format!("{end:020}"))).unwrap();
+    assert_eq!((copy.len() as u64, copy.last()), (3 * MIB + 1 - end, Some(&b'x')));
+    // Recovery reads 1 MiB at a time.
+    assert!(reads.0.load(Ordering::Relaxed) < 32, "{:?} reads", reads.0);
 }

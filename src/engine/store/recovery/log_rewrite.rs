@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use super::checkpoint::Checkpoint;
 use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::store::disk::data_len;
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::log::CommitLog;
 use crate::engine::store::log::segments::Segment;
@@ -43,7 +44,7 @@ fn rewrite(segment: &Segment, mut at: u64) -> io::Result<u64> {
     while at < segment.len {
         let part = &mut chunk[..(segment.len - at).min(CHUNK as u64) as usize];
         segment.file.read_at(part, at)?;
-        let data = part.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        let data = data_len(part);
         if data > 0 {
             segment.file.write_at(&mut [IoSlice::new(&part[..data])], at)?;
             written += data as u64;

@@ -4,11 +4,11 @@
 //! discards these intact records. rmq copies them to a folder next to the commit log, so that they
 //! can be inspected and recovered. The name of the folder is the offset at which the log was cut.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::{Disk, create_dir_durably};
+use crate::engine::store::disk::{Disk, create_dir_durably, data_len};
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout;
 use crate::engine::store::log::CommitLog;
@@ -33,7 +33,7 @@ pub fn set_aside(
             continue;
         }
         let from = segment.position(cut);
-        let len = written_len(&segment, from)?;
+        let len = written_len(&segment, from).or_io("read", &segment.path)?;
         if len == 0 {
             continue;
         }
@@ -47,23 +47,23 @@ pub fn set_aside(
 }
 
 /// Number of bytes from `from` to the last one that is not zero.
-fn written_len(segment: &Segment, from: u64) -> Result<u64, StoreError> {
-    // Most of a file after the end of the log is a hole. Reading it would fill the page cache.
-    if segment.file.next_data(from).or_io("read", &segment.path)?.is_none() {
-        return Ok(0);
-    }
+fn written_len(segment: &Segment, from: u64) -> io::Result<u64> {
     let mut chunk = vec![0; CHUNK];
-    let mut end = segment.len;
-    while end > from {
-        let len = (end - from).min(CHUNK as u64);
-        let part = &mut chunk[..len as usize];
-        segment.file.read_at(part, end - len).or_io("read", &segment.path)?;
-        if let Some(last) = part.iter().rposition(|byte| *byte != 0) {
-            return Ok(end - len + last as u64 + 1 - from);
+    let (mut at, mut end) = (from, from);
+    // Most of a file after the end of the log is a hole. To read it would take seconds, and fill
+    // the page cache.
+    while at < segment.len
+        && let Some(data) = segment.file.next_data(at)?
+    {
+        at = data.clamp(at, segment.len);
+        let part = &mut chunk[..(segment.len - at).min(CHUNK as u64) as usize];
+        segment.file.read_at(part, at)?;
+        if let len @ 1.. = data_len(part) {
+            end = at + len as u64;
         }
-        end -= len;
+        at += part.len() as u64;
     }
-    Ok(0)
+    Ok(end - from)
 }
 
 /// Copies `len` bytes of a file to a new file, which is named after the log offset of its first
