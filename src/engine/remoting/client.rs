@@ -154,9 +154,9 @@ impl Client {
         mut slices: Vec<Bytes>,
         timeout: Duration,
     ) -> Result<Frame, CallError> {
-        let request = self.signed(request, &mut slices);
         let started = Instant::now();
         let connection = self.connection(address, timeout).await?;
+        let request = self.signed(request, &mut slices);
         let left = timeout.saturating_sub(started.elapsed());
         connection.call_with_slices(&request, slices, left).await.map_err(|error| match error {
             CallError::Timeout { .. } => {

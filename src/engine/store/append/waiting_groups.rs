@@ -6,7 +6,7 @@
 //! place. Invariants:
 //! - One thread appends at a time, and it takes all waiting groups, so their order is kept.
 //! - While a helper appends, the append thread wakes every [`TICK`] and reports if the helper is
-//!   blocked. It also appends the groups of a helper that does not come.
+//!   blocked. It also appends a group whose helper has not started by then.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -17,7 +17,8 @@ use super::group::{Group, Refused, RefusedReason};
 
 /// Time between two checks of the helpers.
 const TICK: Duration = Duration::from_millis(10);
-/// Number of checks after the last offer of help. Then the append thread sleeps without a timer.
+/// Number of checks after the last group that a helper may append. Then the append thread sleeps
+/// without a timer.
 const WATCH_TICKS: u32 = 100;
 /// A helper that needs longer than this counts as blocked.
 const BLOCKED_AFTER: Duration = Duration::from_millis(5);
@@ -133,15 +134,15 @@ impl WaitingGroups {
             return Err(Refused::new(group, reason));
         }
         (inner.bytes, inner.requests) = (bytes, requests);
-        let is_offer = preferred == AppendedBy::Helper
+        let may_use_helper = preferred == AppendedBy::Helper
             && self.on_block.get().is_some()
             && inner.blocked_at.is_none_or(|at| at.elapsed() >= PAUSE_AFTER_BLOCK);
-        let is_helped = is_offer && inner.groups.is_empty() && inner.allows_helper();
-        if is_offer {
+        let uses_helper = may_use_helper && inner.groups.is_empty() && inner.allows_helper();
+        if may_use_helper {
             inner.watch_ticks = WATCH_TICKS;
         }
         inner.groups.push(group);
-        if is_helped {
+        if uses_helper {
             return Ok(AppendedBy::Helper);
         }
         // A helper wakes the append thread at the end of its turn.
