@@ -440,4 +440,6 @@ fn units_of_before_the_start_may_be_on_the_disk_only() {
     // No read from disk is necessary at the end of a queue, or for a queue that does not exist.
     assert_eq!([0, 1, 2].map(|at| cold(&store, at)), [true, false, false]);
     assert!(!store.is_queue_maybe_cold("T", QueueId(1), QueueOffset(0)));
+    store.load_queue("T", QueueId(0), QueueOffset(0));
+    assert!(!cold(&store, 0));
 }

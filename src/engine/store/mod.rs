@@ -638,9 +638,17 @@ impl Store {
     }
 
     /// Whether reading the queue unit at `offset` may block on disk I/O: true for units written
-    /// before the store was opened.
+    /// before the store was opened, except those that [`Store::load_queue`] has last loaded.
     pub fn is_queue_maybe_cold(&self, topic: &str, id: QueueId, offset: QueueOffset) -> bool {
         self.find_queue(topic, id).is_some_and(|queue| queue.is_maybe_cold(offset))
+    }
+
+    /// Loads the queue units for the next reads from `offset` on, if they may be cold. Blocks on
+    /// disk I/O.
+    pub fn load_queue(&self, topic: &str, id: QueueId, offset: QueueOffset) {
+        if let Some(queue) = self.find_queue(topic, id) {
+            self.reader(&queue).load_units(offset);
+        }
     }
 
     fn in_memory_bytes(&self) -> i64 {

@@ -133,9 +133,10 @@ fn run(
     let (group, filter) = check(broker, &config, &header, connection.peer())?;
     let (topic, queue, group_name) = (&*header.topic, header.queue_id, &*header.consumer_group);
     let limits = read_limits(&config, header.max_msg_nums);
-    if thread == Thread::OfConnection
-        && (broker.store.is_queue_maybe_cold(topic, queue, header.queue_offset)
-            || filter.needs_record() && broker.store.max_offset(topic, queue) > header.queue_offset)
+    if thread == Thread::Blocking {
+        broker.store.load_queue(topic, queue, header.queue_offset);
+    } else if broker.store.is_queue_maybe_cold(topic, queue, header.queue_offset)
+        || filter.needs_record() && broker.store.max_offset(topic, queue) > header.queue_offset
     {
         return Err(NotServed::MayWait);
     }

@@ -3,6 +3,7 @@
 pub mod query;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -11,6 +12,7 @@ use super::dispatch::dispatcher::unit_tag;
 use super::error::StoreError;
 use super::layout::{self, ExtUnit, UNIT_LEN, Unit};
 use super::log::CommitLog;
+use super::log::segments::Segment;
 use super::queues::consume_queue::QueueFiles;
 use super::queues::consume_queue::queue::Queue;
 use crate::engine::protocol::message::record::Record;
@@ -136,6 +138,8 @@ const MOST_LOOKED_AT: usize = 512 << 10;
 const CHUNK_UNITS: usize = 64;
 /// Bytes of queue units that one read may scan, or more if more messages are requested.
 const SCAN_BYTES: usize = 16_000;
+/// Number of old queue units that are loaded in advance for a reader.
+const UNITS_AHEAD: usize = 2048;
 
 /// State of a read.
 struct Progress {
@@ -144,6 +148,8 @@ struct Progress {
     skip_below: Option<PhysicalOffset>,
     /// End of the part of the log that was last found in memory.
     loaded_to: PhysicalOffset,
+    /// The log file of the last record, which usually has the next one too.
+    segment: Option<Arc<Segment>>,
 }
 
 impl ReadResult {
@@ -217,6 +223,21 @@ impl QueueReader<'_> {
         }
     }
 
+    /// Loads old units from `offset` on into the page cache, so that the next reads need no thread
+    /// that may block.
+    pub fn load_units(&self, offset: QueueOffset) {
+        // Extensions are in files of their own.
+        if offset < self.queue.min() || !self.queue.is_maybe_cold(offset) || self.files.ext.is_on()
+        {
+            return;
+        }
+        let mut units = vec![0; UNITS_AHEAD * UNIT_LEN + SCAN_BYTES];
+        // The read of the messages reports errors.
+        if let Ok(len) = self.files.read(self.queue, offset, &mut units) {
+            self.queue.set_loaded(offset..offset.plus((len / UNIT_LEN).min(UNITS_AHEAD) as i64));
+        }
+    }
+
     fn collect(
         &self,
         offset: QueueOffset,
@@ -232,6 +253,7 @@ impl QueueReader<'_> {
             newest_seen: PhysicalOffset(0),
             skip_below: None,
             loaded_to: PhysicalOffset(0),
+            segment: None,
         };
         let mut chunk = [0; CHUNK_UNITS * UNIT_LEN];
         let mut scanned = 0;
@@ -377,6 +399,17 @@ impl Progress {
         count >= limits.max_messages || count >= max_count || bytes + size > max_bytes
     }
 
+    /// Like [`CommitLog::slice`], but takes the lock of the list of files only for another file.
+    fn record(&mut self, log: &CommitLog, at: PhysicalOffset, size: usize) -> Option<Bytes> {
+        if size == 0 || !log.is_readable(at, size) {
+            return None;
+        }
+        if !self.segment.as_ref().is_some_and(|last| (last.base..last.end()).contains(&at)) {
+            self.segment = log.segments.find(at);
+        }
+        self.segment.as_ref()?.slice(at, size)
+    }
+
     /// Adds the record of `unit` if it matches and still exists.
     fn add(&mut self, reader: &QueueReader<'_>, unit: &Unit, wanted: &dyn Wanted) {
         let found_none = self.result.records.is_empty();
@@ -390,7 +423,7 @@ impl Progress {
             return;
         }
         let size = usize::try_from(unit.size).unwrap_or(0);
-        let Some(record) = reader.log.slice(unit.physical_offset, size).filter(|_| size > 0) else {
+        let Some(record) = self.record(reader.log, unit.physical_offset, size) else {
             if found_none {
                 self.result.status = ReadStatus::MessageWasRemoving;
             }

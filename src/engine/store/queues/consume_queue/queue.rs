@@ -1,5 +1,6 @@
 //! The in-memory state of one consume queue: its offsets and flags, without its files.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
@@ -20,6 +21,8 @@ pub struct Queue {
     pub flushed: AtomicI64,
     /// Units before this offset were written before the store was opened.
     cold_end: AtomicI64,
+    /// Those of these units that were last loaded for a reader.
+    loaded: Mutex<Range<QueueOffset>>,
     round_place: AtomicU32,
     pub dirty: AtomicBool,
     pub retired: AtomicBool,
@@ -52,6 +55,7 @@ impl Queue {
             physical_end: AtomicI64::new(0),
             flushed: AtomicI64::new(0),
             cold_end: AtomicI64::new(0),
+            loaded: Mutex::default(),
             round_place: AtomicU32::new(u32::MAX),
             dirty: AtomicBool::new(false),
             files: Mutex::new(FileRange::default()),
@@ -111,7 +115,14 @@ impl Queue {
 
     /// Whether reading the unit at `offset` may block on disk I/O.
     pub(in crate::engine::store) fn is_maybe_cold(&self, offset: QueueOffset) -> bool {
-        offset < self.max() && offset.0 < self.cold_end.load(Ordering::Relaxed)
+        offset < self.max()
+            && offset.0 < self.cold_end.load(Ordering::Relaxed)
+            && !self.loaded.lock().contains(&offset)
+    }
+
+    /// Notes that reads which start in `offsets` find their units in the page cache.
+    pub(in crate::engine::store) fn set_loaded(&self, offsets: Range<QueueOffset>) {
+        *self.loaded.lock() = offsets;
     }
 
     /// Index of the queue in the current dispatch round; `u32::MAX` if it is not part of it. Only
