@@ -57,12 +57,16 @@ fn a_cluster_that_gets_ill() {
     assert_code(&world.rmq(&["topic", "create", "%DLQ%tired", "--queues", "1"]), 0);
     assert_code(&world.rmq(&["produce", "%DLQ%tired", "given up"]), 0);
     assert_code(&world.rmq(&["group", "create", "idle"]), 0);
-    let read = ["consume", "Shared", "--group", "idle", "--from", "first", "--exit-at-end"];
+    let read = ["consume", "Shared", "--group", "idle", "--from", "first", "--count", "1"];
     assert_code(&world.rmq(&["produce", "Shared", "x", "--queue", "0"]), 0);
     assert_code(&world.rmq(&read), 0);
     assert_code(&world.rmq(&["produce", "Shared", "x", "--queue", "0", "--count", "4"]), 0);
     assert_code(&world.rmq(&["broker", "wipe-write", "broker-b", "--yes"]), 0);
-    let found = examine_until(&world, |code, _| code == Some(1));
+    // Messages count only when they are dispatched, which is after the answer to their send.
+    let found = examine_until(&world, |code, found| {
+        let is_found = |wanted| found.iter().any(|(code, ..)| code == wanted);
+        code == Some(1) && is_found("group-offline") && is_found("dead-letters")
+    });
     has(&found, "topic-one-broker", "note", "broker-a");
     has(&found, "topic-queues-differ", "error", "Shared");
     has(&found, "dead-letters", "warning", "%DLQ%tired");
