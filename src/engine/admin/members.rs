@@ -17,7 +17,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::CallError;
 use crate::engine::remoting::frame::Request;
 
-/// Longest wait for a group that cannot make a change now. An election takes about one second.
+/// How long a request is repeated while the group has no leader. An election takes about one second.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);

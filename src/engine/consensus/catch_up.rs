@@ -155,7 +155,8 @@ async fn lead_if_most_complete(
         member.found(members).await?;
     }
     member.campaign().await;
-    // Another campaign would depose this member, or the one to which it hands over.
+    // While it is in doubt, this member would start another election in the next round, and
+    // thereby depose the new leader.
     if member.raft.wait(Some(ELECTION)).state(ServerState::Leader, "campaign").await.is_ok() {
         member.set_doubt(Doubt::None);
     }

@@ -643,8 +643,8 @@ impl Store {
         self.find_queue(topic, id).is_some_and(|queue| queue.is_maybe_cold(offset))
     }
 
-    /// Loads the queue units for the next reads from `offset` on, if they may be cold. Blocks on
-    /// disk I/O.
+    /// Loads the queue units from `offset` on into the page cache, if they may be on disk only.
+    /// Blocks on disk I/O.
     pub fn load_queue(&self, topic: &str, id: QueueId, offset: QueueOffset) {
         if let Some(queue) = self.find_queue(topic, id) {
             self.reader(&queue).load_units(offset);

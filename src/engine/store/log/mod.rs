@@ -141,13 +141,11 @@ impl CommitLog {
     /// `len` bytes from `offset` on, as a slice of the mapped file. `None` if they are not all
     /// written and committed, or not in one file.
     pub fn slice(&self, offset: PhysicalOffset, len: usize) -> Option<Bytes> {
-        self.is_readable(offset, len).then(|| self.segments.find(offset)?.slice(offset, len))?
-    }
-
-    /// Whether `len` bytes from `offset` on are written and committed.
-    pub fn is_readable(&self, offset: PhysicalOffset, len: usize) -> bool {
-        let end = offset.0.checked_add_unsigned(len as u64);
-        end.is_some_and(|end| end <= self.readable_end().0)
+        let end = offset.0.checked_add(i64::try_from(len).ok()?)?;
+        if end > self.readable_end().0 {
+            return None;
+        }
+        self.segments.find(offset)?.slice(offset, len)
     }
 
     /// The end of the data from `offset` on that the system has in memory. Looks at `most` bytes.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::{Disk, DiskFile};
+use crate::engine::store::disk::{Disk, DiskFile, data_len};
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout;
 use crate::engine::store::layout::{UNIT_LEN, Unit};
@@ -91,7 +91,7 @@ impl<'a> QueueScan<'a> {
             end: first + written as u64,
             last: units().last(),
             min: first + gone as u64,
-            leftovers: has_non_zero(&page[written..]),
+            leftovers: data_len(&page[written..]) > 0,
         })
     }
 
@@ -170,7 +170,7 @@ impl<'a> QueueScan<'a> {
             }
             if written < len {
                 let leftovers =
-                    has_non_zero(&chunk[written..len]) || self.has_data(at + len as u64)?;
+                    data_len(&chunk[written..len]) > 0 || self.has_data(at + len as u64)?;
                 return Ok((at + written as u64, last, leftovers));
             }
             at += len as u64;
@@ -245,9 +245,4 @@ impl<'a> QueueScan<'a> {
 /// Whether a log that begins at `log_min` contains the record of `unit`.
 pub fn is_held(unit: &Unit, log_min: PhysicalOffset) -> bool {
     !unit.is_blank() && unit.physical_offset >= log_min
-}
-
-/// Has no branches, so that the compiler can process many bytes at a time.
-fn has_non_zero(bytes: &[u8]) -> bool {
-    bytes.iter().fold(0, |all, byte| all | byte) != 0
 }

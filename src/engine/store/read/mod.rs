@@ -3,7 +3,6 @@
 pub mod query;
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -12,7 +11,6 @@ use super::dispatch::dispatcher::unit_tag;
 use super::error::StoreError;
 use super::layout::{self, ExtUnit, UNIT_LEN, Unit};
 use super::log::CommitLog;
-use super::log::segments::Segment;
 use super::queues::consume_queue::QueueFiles;
 use super::queues::consume_queue::queue::Queue;
 use crate::engine::protocol::message::record::Record;
@@ -148,8 +146,6 @@ struct Progress {
     skip_below: Option<PhysicalOffset>,
     /// End of the part of the log that was last found in memory.
     loaded_to: PhysicalOffset,
-    /// The log file of the last record, which usually has the next one too.
-    segment: Option<Arc<Segment>>,
 }
 
 impl ReadResult {
@@ -223,16 +219,16 @@ impl QueueReader<'_> {
         }
     }
 
-    /// Loads old units from `offset` on into the page cache, so that the next reads need no thread
-    /// that may block.
+    /// Loads the queue units from `offset` on into the page cache, if they may be on disk only. The
+    /// next pulls then do not wait for the disk, and can run on a network thread.
     pub fn load_units(&self, offset: QueueOffset) {
-        // Extensions are in files of their own.
+        // With extensions, a pull also reads their files, which this does not load.
         if offset < self.queue.min() || !self.queue.is_maybe_cold(offset) || self.files.ext.is_on()
         {
             return;
         }
         let mut units = vec![0; UNITS_AHEAD * UNIT_LEN + SCAN_BYTES];
-        // The read of the messages reports errors.
+        // An error is not lost: the pull reads the same file next, and reports it.
         if let Ok(len) = self.files.read(self.queue, offset, &mut units) {
             self.queue.set_loaded(offset..offset.plus((len / UNIT_LEN).min(UNITS_AHEAD) as i64));
         }
@@ -253,7 +249,6 @@ impl QueueReader<'_> {
             newest_seen: PhysicalOffset(0),
             skip_below: None,
             loaded_to: PhysicalOffset(0),
-            segment: None,
         };
         let mut chunk = [0; CHUNK_UNITS * UNIT_LEN];
         let mut scanned = 0;
@@ -399,17 +394,6 @@ impl Progress {
         count >= limits.max_messages || count >= max_count || bytes + size > max_bytes
     }
 
-    /// Like [`CommitLog::slice`], but takes the lock of the list of files only for another file.
-    fn record(&mut self, log: &CommitLog, at: PhysicalOffset, size: usize) -> Option<Bytes> {
-        if size == 0 || !log.is_readable(at, size) {
-            return None;
-        }
-        if !self.segment.as_ref().is_some_and(|last| (last.base..last.end()).contains(&at)) {
-            self.segment = log.segments.find(at);
-        }
-        self.segment.as_ref()?.slice(at, size)
-    }
-
     /// Adds the record of `unit` if it matches and still exists.
     fn add(&mut self, reader: &QueueReader<'_>, unit: &Unit, wanted: &dyn Wanted) {
         let found_none = self.result.records.is_empty();
@@ -423,7 +407,7 @@ impl Progress {
             return;
         }
         let size = usize::try_from(unit.size).unwrap_or(0);
-        let Some(record) = self.record(reader.log, unit.physical_offset, size) else {
+        let Some(record) = reader.log.slice(unit.physical_offset, size).filter(|_| size > 0) else {
             if found_none {
                 self.result.status = ReadStatus::MessageWasRemoving;
             }

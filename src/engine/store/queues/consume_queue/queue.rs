@@ -21,7 +21,7 @@ pub struct Queue {
     pub flushed: AtomicI64,
     /// Units before this offset were written before the store was opened.
     cold_end: AtomicI64,
-    /// Those of these units that were last loaded for a reader.
+    /// Offsets before `cold_end` whose units a pull has loaded into the page cache.
     loaded: Mutex<Range<QueueOffset>>,
     round_place: AtomicU32,
     pub dirty: AtomicBool,
@@ -120,7 +120,7 @@ impl Queue {
             && !self.loaded.lock().contains(&offset)
     }
 
-    /// Notes that reads which start in `offsets` find their units in the page cache.
+    /// Records that the units at `offsets` are in the page cache. Replaces the previous range.
     pub(in crate::engine::store) fn set_loaded(&self, offsets: Range<QueueOffset>) {
         *self.loaded.lock() = offsets;
     }
