@@ -16,6 +16,7 @@ use rmq::engine::client::produce::outgoing::Message;
 use rmq::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice, SendStatus};
 use rmq::engine::client::session::Session;
 use rmq::engine::client::session::config::{ClientConfig, NamesrvAddrs};
+use rmq::engine::client::session::route::fetch_route;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::lists::KvTable;
 use rmq::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
@@ -235,10 +236,11 @@ impl World {
             create.args(["topic", "create", TOPIC, "--queues", &QUEUES.to_string(), "--update"]);
             let output =
                 create.args(["-y", "-n", &namesrv(&self.addresses).to_string()]).output().unwrap();
-            let client = Producer::start(ProducerConfig::new(self.client(), "Topics"));
-            let queues = client.queues(&TopicName::from(TOPIC)).await.unwrap_or_default();
-            client.shutdown().await;
-            if queues.len() == PAIRS.len() * QUEUES as usize {
+            // A producer would not do: without a route, it uses the queues of the default topic.
+            let route = fetch_route(&self.session.namesrv, &TopicName::from(TOPIC)).await;
+            let brokers = route.map(|route| route.queue_datas).unwrap_or_default();
+            let queues: i32 = brokers.iter().map(|broker| broker.write_queue_nums).sum();
+            if queues == PAIRS.len() as i32 * QUEUES {
                 return;
             }
             assert!(Instant::now() < deadline, "{}", String::from_utf8_lossy(&output.stderr));
