@@ -10,20 +10,26 @@ permissions:
   contents: read
 
 jobs:
-  test:
-    strategy:
-      fail-fast: false
-      matrix:
-        include:
-          - { os: ubuntu-24.04, lints: --all-targets, tests: "" }
-          # The other tests use processes, mounts and signals as only Linux has them.
-          - { os: macos-15, lints: --lib --bins, tests: --lib }
-    runs-on: ${{ matrix.os }}
+  linux:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    env:
+      # The folder that rust-cache keeps.
+      CARGO_TARGET_DIR: ${{ github.workspace }}/target
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - run: rustup toolchain install stable --profile minimal --component clippy,rustfmt && rustup default stable
+      - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
+      - run: .ci/run
+
+  # Only the unit tests: the other tests use processes, mounts and signals as only Linux has them.
+  macos:
+    runs-on: macos-15
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - run: rustup toolchain install stable --profile minimal --component clippy,rustfmt && rustup default stable
       - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
       - run: cargo fmt --check
-      - run: cargo clippy --locked ${{ matrix.lints }} -- -D warnings
-      - run: cargo test --locked ${{ matrix.tests }}
+      - run: cargo clippy --locked --lib --bins -- -D warnings
+      - run: cargo test --locked --lib
