@@ -13,7 +13,7 @@ check:
     cargo clippy --all-targets -- -D warnings
     cargo test
 
-# Refresh completions/, man/ and docs/json.md from the command table
+# Refresh completions/, man/, docs/json.md and docs/configuration.md from the tables in the source
 gen:
     cargo build
     rm -rf completions man
@@ -25,6 +25,7 @@ gen:
     target/debug/rmq completions zsh > completions/_rmq
     target/debug/rmq man man
     target/debug/rmq man --json-keys > docs/json.md
+    RMQ_GENERATE=1 cargo test --test tidy configuration
 
 # Rewrite the snapshots of the command line; look at the difference before you commit it
 snapshots:

@@ -19,8 +19,9 @@ use rmq::engine::protocol::request::signature::{Credentials, SIGNATURE};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
-use crate::golden::{exchanges, frame, replay};
-use crate::support::{Peer, TestBroker, consumer, until};
+use crate::broker::golden::{exchanges, frame, replay};
+use crate::broker::support::{Peer, TestBroker, consumer};
+use crate::support::waiting::in_task::until;
 
 /// Accounts of the broker whose answers were captured.
 const FILE: &str = "
@@ -389,7 +390,7 @@ async fn a_broker_does_not_start_without_knowing_who_may_do_what() {
         "brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\naclEnable=true\nstorePathRootDir={}\n",
         store.display()
     );
-    let mut config = crate::support::config(&text);
+    let mut config = crate::broker::support::config(&text);
     config.rocketmq_home = None;
     let error = Broker::start(config.clone(), None).await.err().unwrap();
     assert!(matches!(error, StartError::NoHome));

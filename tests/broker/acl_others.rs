@@ -18,8 +18,9 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::acl::{Place, refused, send, with};
-use crate::support::{Peer, TestBroker, consumer, until};
+use crate::broker::acl::{Place, refused, send, with};
+use crate::broker::support::{Peer, TestBroker, consumer};
+use crate::support::waiting::in_task::until;
 
 /// Topics `mine` and `theirs` with one account and one consumer group each. `BB` belongs to the
 /// first account and `Aa` to the second one: names with the same Java hash.

@@ -10,7 +10,8 @@ use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 
-use crate::support::{Peer, TestBroker, until};
+use crate::broker::support::{Peer, TestBroker};
+use crate::support::waiting::in_task::until;
 
 /// Bytes of a commit log file of a [`TestBroker`].
 const FILE: i64 = 1_048_576;

@@ -12,8 +12,9 @@ use rmq::engine::protocol::names::GroupName;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
-use crate::golden::{exchanges, same_head};
-use crate::support::{Peer, TestBroker, consumer, until};
+use crate::broker::golden::{exchanges, same_head};
+use crate::broker::support::{Peer, TestBroker, consumer};
+use crate::support::waiting::in_task::until;
 
 /// Returns the group of a NOTIFY_CONSUMER_IDS_CHANGED request.
 fn changed_group(push: &Frame) -> String {

@@ -11,10 +11,11 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::delays::message;
-use crate::gate::{Gate, GatedDisk};
-use crate::support::{Raw, TestBroker, until};
-use crate::transactions::{checked, producer};
+use crate::broker::delays::message;
+use crate::broker::support::{Raw, TestBroker};
+use crate::broker::transactions::{checked, producer};
+use crate::support::gated_disk::{Gate, GatedDisk};
+use crate::support::waiting::in_task::until;
 
 const HOUR: i64 = 3_600_000;
 const TEN_YEARS: i64 = 10 * 365 * 24 * HOUR;

@@ -8,7 +8,7 @@ use rmq::engine::protocol::bodies::data_version::DataVersion;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
-use crate::support::{Peer, TestBroker};
+use crate::broker::support::{Peer, TestBroker};
 
 async fn update(peer: &Peer, text: &str) -> (i32, String) {
     let request = Request::bare(RequestCode::UpdateBrokerConfig).with_body(text.to_owned());

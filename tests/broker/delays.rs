@@ -13,8 +13,9 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::java_store;
-use crate::support::{Raw, TestBroker, until};
+use crate::broker::java_store;
+use crate::broker::support::{Raw, TestBroker};
+use crate::support::waiting::in_task::until;
 
 const SCHEDULE: &str = "SCHEDULE_TOPIC_XXXX";
 

@@ -5,8 +5,9 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use crate::replication::{Master, Slave, log_of, slave_of};
-use crate::support::{PATIENCE, TestBroker};
+use crate::broker::replication::{Master, Slave, log_of, slave_of};
+use crate::broker::support::TestBroker;
+use crate::support::waiting::PATIENCE;
 
 /// The log of an Apache master, and a slave that has replicated its beginning.
 struct Copied {

@@ -12,7 +12,8 @@ use rmq::engine::protocol::names::{GroupName, QueueId};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
-use crate::support::{Peer, TestBroker, until};
+use crate::broker::support::{Peer, TestBroker};
+use crate::support::waiting::in_task::until;
 
 async fn ask(peer: &Peer, name: &str, key: &str) -> Frame {
     let header = ViewBrokerStatsHeader { stats_name: name.to_owned(), stats_key: key.to_owned() };

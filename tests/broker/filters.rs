@@ -22,7 +22,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::support::{Peer, Raw, TestBroker, consumer};
+use crate::broker::support::{Peer, Raw, TestBroker, consumer};
 
 const SUSPEND: i32 = 2;
 const SUBSCRIPTION: i32 = 4;
@@ -364,7 +364,7 @@ fn filters_of_a_java_broker_are_read_and_written_back() {
     let root = tempfile::tempdir().unwrap();
     let text = include_str!("../wire/config/made/consumerFilter.json");
     let config = format!("brokerName=broker-a\nstorePathRootDir={}\n", root.path().display());
-    let config = crate::support::config(&config);
+    let config = crate::broker::support::config(&config);
     let path = config.config_file("consumerFilter.json");
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     std::fs::write(&path, text).unwrap();
@@ -392,7 +392,7 @@ fn filters_of_a_java_broker_are_read_and_written_back() {
     // New filters get the same bits as from Java.
     let fresh = tempfile::tempdir().unwrap();
     let text = format!("brokerName=broker-a\nstorePathRootDir={}\n", fresh.path().display());
-    let filters = Filters::open(&crate::support::config(&text), now).unwrap();
+    let filters = Filters::open(&crate::broker::support::config(&text), now).unwrap();
     for (group, data) in &theirs.filter_data_by_topic["TopicA"].group_filter_data {
         filters.register(group, &[subscription("TopicA", "a = 1", 1)], now);
         let made = filters.get(group, "TopicA").unwrap();
@@ -409,6 +409,6 @@ fn filters_of_a_java_broker_are_read_and_written_back() {
         "{}maxErrorRateOfBloomFilter=1\n",
         format_args!("brokerName=broker-a\nstorePathRootDir={}\n", root.path().display())
     );
-    let filters = Filters::open(&crate::support::config(&text), now).unwrap();
+    let filters = Filters::open(&crate::broker::support::config(&text), now).unwrap();
     assert!(filters.get("G1", "TopicA").is_none() && filters.get("G2", "TopicA").is_none());
 }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::time::Instant;
 
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::lists::KvTable;
@@ -16,8 +15,10 @@ use rmq::engine::remoting::connection::{Connection, Router};
 use rmq::engine::remoting::frame::{Frame, Reply, Request};
 use rmq::engine::remoting::server::Server;
 
-use crate::gate::{Gate, GatedDisk};
-use crate::support::{PATIENCE, Raw, TestBroker, until};
+use crate::broker::support::{Raw, TestBroker};
+use crate::support::gated_disk::{Gate, GatedDisk};
+use crate::support::waiting::Wait;
+use crate::support::waiting::in_task::until;
 
 pub async fn gated(root: &tempfile::TempDir, properties: &str) -> (TestBroker, Arc<Gate>) {
     let gate = Arc::new(Gate::default());
@@ -119,7 +120,7 @@ async fn a_connection_is_served_while_a_network_thread_hangs_in_its_append() {
     assert_eq!(raw.ask(&send("before"), 0).await.code, 0);
     change(&mut raw, "waitTimeMillsInSendQueue=40").await;
     // The append thread takes a message itself if it happens to be awake.
-    let deadline = Instant::now() + PATIENCE;
+    let wait = Wait::begin();
     loop {
         gate.shut();
         raw.send(&send("hangs"), 1).await;
@@ -127,7 +128,7 @@ async fn a_connection_is_served_while_a_network_thread_hangs_in_its_append() {
         if !gate.is_append_thread_writing() {
             break;
         }
-        assert!(Instant::now() < deadline, "no network thread appends");
+        wait.check("no network thread appends");
         gate.open();
         assert_eq!(raw.frame().await.code, 0);
     }

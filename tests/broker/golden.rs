@@ -17,7 +17,7 @@ use rmq::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, HeaderForm, Request};
 
-use crate::support::{Peer, Raw, TestBroker, config};
+use crate::broker::support::{Peer, Raw, TestBroker, config};
 
 /// A captured request to a broker, with its response.
 pub struct Exchange {

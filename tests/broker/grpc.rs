@@ -35,7 +35,7 @@ use tonic::body::Body;
 use tonic::client::{Grpc, GrpcService};
 use tonic_prost::ProstCodec;
 
-use crate::support::{Peer, TestBroker};
+use crate::broker::support::{Peer, TestBroker};
 
 struct Client {
     sender: SendRequest<Body>,

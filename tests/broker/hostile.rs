@@ -14,7 +14,8 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Reply, Request};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::support::{Peer, Raw, TestBroker, consumer, until};
+use crate::broker::support::{Peer, Raw, TestBroker, consumer};
+use crate::support::waiting::in_task::until;
 
 /// Header fields that contain names or text.
 const TEXTS: &[&str] = &[

@@ -6,7 +6,7 @@ use rmq::engine::protocol::message::received::ReceivedMessage;
 use rmq::engine::protocol::message::record::{Record, parse_offset_message_id};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::support::TestBroker;
+use crate::broker::support::TestBroker;
 
 /// The file size with which Java wrote the store, and a retention time that keeps its old files.
 const SETTINGS: &str = "mappedFileSizeCommitLog=131072\nfileReservedTime=1000000\n";

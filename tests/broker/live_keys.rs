@@ -15,11 +15,12 @@ use rmq::engine::util::clock::TimestampMs;
 use rmq::engine::util::config_keys::When;
 use tokio::io::AsyncReadExt;
 
-use crate::flow_control::gated;
-use crate::pulls::{header, held, pull};
-use crate::registration::{NameServer, registration};
-use crate::support::{Peer, Raw, TestBroker, consumer, until};
-use crate::sync_sends::slave_of;
+use crate::broker::flow_control::gated;
+use crate::broker::pulls::{header, held, pull};
+use crate::broker::registration::{NameServer, registration};
+use crate::broker::support::{Peer, Raw, TestBroker, consumer};
+use crate::broker::sync_sends::slave_of;
+use crate::support::waiting::in_task::until;
 
 /// Keys whose effect another test checks by changing them on a running broker, with the file of
 /// that test.

@@ -14,7 +14,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::support::{Peer, TestBroker};
+use crate::broker::support::{Peer, TestBroker};
 
 const TOPIC: &str = "T";
 
@@ -105,8 +105,10 @@ async fn what_is_sent_is_pulled() {
         // An IPv4 address, a port and an offset, in hex.
         assert_eq!(header.msg_id.len(), 32);
     }
-    crate::support::until("all are readable", || broker.broker.store.dispatch_behind_bytes() == 0)
-        .await;
+    crate::support::waiting::in_task::until("all are readable", || {
+        broker.broker.store.dispatch_behind_bytes() == 0
+    })
+    .await;
     assert_eq!(read(&peer, 0, "*").await, (vec!["0A".into(), "1B".into(), "2A".into()], 3));
     assert_eq!(read(&peer, 0, "A || C").await, (vec!["0A".into(), "2A".into()], 3));
     // All filtered out, one beyond the end, far beyond the end, before the start, and an invalid

@@ -7,7 +7,7 @@ use rmq::engine::util::properties;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::{Peer, TestBroker, consumer};
+use crate::broker::support::{Peer, TestBroker, consumer};
 
 /// Type, name and labels of the figures of a 5.5.0 broker, as its exporter for Prometheus wrote them.
 const OF_APACHE: &str = include_str!("metrics-of-apache.txt");

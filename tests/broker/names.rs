@@ -19,7 +19,7 @@ use rmq::engine::protocol::names::{MAX_NAME_LEN, MessageQueue, QueueId, QueueOff
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Request};
 
-use crate::support::{Peer, TestBroker, consumer};
+use crate::broker::support::{Peer, TestBroker, consumer};
 
 fn commit(group: &str, topic: &str, queue: i32) -> Request {
     let header = UpdateConsumerOffsetHeader {

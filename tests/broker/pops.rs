@@ -1,8 +1,6 @@
 //! Tests groups whose members share queues and acknowledge each message (request codes 200050 to 200055
 //! and 200151), and how clients learn that they should (400 to 402).
 
-use std::time::Duration;
-
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::groups::assignment::{
     AssignmentReply, QueryAssignmentBody, ReceiveMode, ReceiveModeBody, ReceiveModes,
@@ -21,7 +19,9 @@ use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
-use crate::support::{PATIENCE, Peer, TestBroker, until};
+use crate::broker::support::{Peer, TestBroker};
+use crate::support::waiting::Wait;
+use crate::support::waiting::in_task::until;
 
 /// Milliseconds for which messages are invisible in most tests.
 const INVISIBLE: i64 = 300;
@@ -65,6 +65,14 @@ async fn acknowledge(peer: &Peer, (message, handle): &(ReceivedMessage, String))
         offset: message.queue_offset,
     };
     peer.call(Request::new(RequestCode::AckMessage, &header)).await.code
+}
+
+/// Number of requests of the group that wait for a message.
+async fn waiting_members(peer: &Peer) -> i32 {
+    let header =
+        PollingInfoHeader { consumer_group: "G".into(), topic: "T".into(), queue_id: QueueId(-1) };
+    let answer = peer.call(Request::new(RequestCode::PollingInfo, &header)).await;
+    answer.header::<PollingInfoReply>().unwrap().polling_num
 }
 
 fn bodies(received: &[(ReceivedMessage, String)]) -> Vec<String> {
@@ -216,8 +224,10 @@ async fn a_waiting_member_receives_a_message_whose_invisible_time_was_shortened(
     // Longer than a request may take here.
     let waiting = receive(&other, PopMessageHeader { poll_time: 60_000, ..pop(1, FOREVER) });
     let shorten = async {
-        // The other member waits.
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        let mut wait = Wait::begin();
+        while waiting_members(&peer).await == 0 {
+            wait.sleep("the other member does not wait").await;
+        }
         let header = ChangeInvisibleTimeHeader {
             consumer_group: "G".into(),
             topic: "T".into(),
@@ -313,12 +323,10 @@ async fn a_group_looks_at_messages_without_receiving_them() {
     };
     let peek = || peer.call(Request::new(RequestCode::PeekMessage, &peek));
     // The broker has just started, and may still load the progress of groups.
-    let ready = async {
-        while peek().await.code == 14 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, ready).await.unwrap();
+    let mut wait = Wait::begin();
+    while peek().await.code == 14 {
+        wait.sleep("the progress is loaded").await;
+    }
     assert_eq!(peek().await.code, 19);
     let notification = |poll_time| {
         let (consumer_group, topic) = (consumer_group.into(), topic.into());
@@ -327,14 +335,10 @@ async fn a_group_looks_at_messages_without_receiving_them() {
     };
     let has_message = |answer: Frame| answer.header::<NotificationReply>().unwrap().has_msg;
     assert!(!has_message(peer.call(notification(1)).await));
-    let waiting = || async {
-        let (consumer_group, topic) = (consumer_group.into(), topic.into());
-        let header = PollingInfoHeader { consumer_group, topic, queue_id };
-        let answer = other.call(Request::new(RequestCode::PollingInfo, &header)).await;
-        answer.header::<PollingInfoReply>().unwrap().polling_num
-    };
     let storing = async {
-        while waiting().await != 1 {}
+        while waiting_members(&other).await != 1 {
+            wait.sleep("the request does not wait").await;
+        }
         for n in 0..3 {
             broker.store("T", 0, n.to_string().as_bytes(), "");
         }

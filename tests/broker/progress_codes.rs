@@ -18,7 +18,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 use rmq::engine::store::tags_hash;
 
-use crate::support::{Peer, TestBroker};
+use crate::broker::support::{Peer, TestBroker};
 
 /// Starts a broker with three messages in queue 0 of `T`, and two groups with committed offsets 2
 /// and 1.

@@ -16,8 +16,8 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::protocol::version::Language;
 use rmq::engine::remoting::frame::{Frame, Head, HeaderForm, Request};
 
-use crate::golden::{exchanges, frame, head, replay, same_head};
-use crate::support::{Peer, Raw, TestBroker, consumer};
+use crate::broker::golden::{exchanges, frame, head, replay, same_head};
+use crate::broker::support::{Peer, Raw, TestBroker, consumer};
 
 const COMMIT: i32 = 1;
 const SUSPEND: i32 = 2;

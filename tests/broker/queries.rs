@@ -20,7 +20,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::support::{Peer, TestBroker, consumer};
+use crate::broker::support::{Peer, TestBroker, consumer};
 
 fn offset(reply: &Frame) -> i64 {
     assert_eq!((reply.code, reply.remark.clone()), (0, None));

@@ -20,7 +20,10 @@ use rmq::engine::remoting::server::Server;
 use rmq::engine::util::properties;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::support::{PATIENCE, Peer, TestBroker, until};
+use crate::broker::support::{Peer, TestBroker};
+use crate::support::waiting::PATIENCE;
+use crate::support::waiting::Wait;
+use crate::support::waiting::in_task::until;
 
 /// Accepts every registration and passes it to the test.
 struct Registrar {
@@ -273,7 +276,7 @@ async fn a_taken_port_is_named_with_its_holder() {
         "bindAddress=127.0.0.1\nlistenPort={port}\nstorePathRootDir={}\n",
         other.path().display()
     );
-    let config = crate::support::config(&text);
+    let config = crate::broker::support::config(&text);
     let error = rmq::engine::broker::Broker::start(config, None).await.err().unwrap().to_string();
     let holder = format!("(pid {})", std::process::id());
     assert!(
@@ -346,15 +349,16 @@ async fn producers_leave_a_broker_that_will_stop_if_another_has_the_topic() {
         let route = staying.registration.route(&staying, topic).await?;
         route.queue_datas.iter().find(|queues| *queues.broker_name == *broker).map(|q| q.perm)
     };
+    let mut wait = Wait::begin();
     while perm("Shared", "broker-a").await.is_none() || perm("Shared", "broker-b").await.is_none() {
-        tokio::task::yield_now().await;
+        wait.sleep("a broker is not registered").await;
     }
     let change = properties::parse("drainSeconds=3600");
     leaving.live_config.change(&change, |_| Ok(()), |_| ()).unwrap();
     let draining = tokio::spawn(async move { leaving.drain().await });
     while perm("Shared", "broker-a").await != Some(PERM_READ) {
         assert!(!draining.is_finished());
-        tokio::task::yield_now().await;
+        wait.sleep("the topic is still writable").await;
     }
     assert_eq!(perm("Shared", "broker-b").await, Some(PERM_READ | PERM_WRITE));
     assert_eq!(perm("Own", "broker-a").await, Some(PERM_READ | PERM_WRITE));

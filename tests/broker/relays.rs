@@ -20,8 +20,8 @@ use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Reply, Request};
 
-use crate::golden::{Row, exchanges, frame, head, pushes, replay, rows};
-use crate::support::{Peer, Raw, TestBroker, consumer};
+use crate::broker::golden::{Row, exchanges, frame, head, pushes, replay, rows};
+use crate::broker::support::{Peer, Raw, TestBroker, consumer};
 
 /// Returns the captured exchange with `code`: the decoded request, its bytes, and the response.
 fn exchange(code: i32) -> (Frame, Vec<u8>, Frame) {
@@ -129,7 +129,7 @@ async fn a_reply_reaches_who_asked_and_is_stored() {
     assert_eq!((refused.code, field(&refused, "queueOffset")), (1, "1".to_owned()));
     drop(requester);
     let gone = || broker.broker.producers.find(requester_id).is_none();
-    crate::support::until("the requester is gone", gone).await;
+    crate::support::waiting::in_task::until("the requester is gone", gone).await;
     replier.write(&bytes).await;
     let refused = replier.frame().await;
     let remark = format!("push reply message fail, channel of <{requester_id}> not found.");
@@ -281,7 +281,7 @@ async fn a_pull_out_of_range_leaves_an_event() {
     }
     let topic = "OFFSET_MOVED_EVENT";
     let there = || broker.broker.store.max_offset(topic, QueueId(0)).0 == 1;
-    crate::support::until("the event", there).await;
+    crate::support::waiting::in_task::until("the event", there).await;
     let [event] = broker.stored(topic, 0).try_into().unwrap();
     let expected = r#"{"consumerGroup":"G","messageQueue":{"brokerName":"broker-a","queueId":1,"topic":"T"},"offsetNew":1,"offsetRequest":9}"#;
     assert_eq!(std::str::from_utf8(&event.body).unwrap(), expected);

@@ -14,8 +14,8 @@ use std::path::Path;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
-use crate::golden::{Row, frame, rows};
-use crate::support::{Raw, TestBroker};
+use crate::broker::golden::{Row, frame, rows};
+use crate::broker::support::{Raw, TestBroker};
 
 const FILES: [&str; 5] = [
     "frames.jsonl",

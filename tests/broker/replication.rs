@@ -16,8 +16,10 @@ use rmq::engine::remoting::tls::TlsSettings;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::delays::message;
-use crate::support::{PATIENCE, Raw, TestBroker, until};
+use crate::broker::delays::message;
+use crate::broker::support::{Raw, TestBroker};
+use crate::support::waiting::PATIENCE;
+use crate::support::waiting::in_task::until;
 
 pub const SLAVE: &str = "brokerRole=SLAVE\nbrokerId=1\n";
 

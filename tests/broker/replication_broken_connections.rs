@@ -11,7 +11,8 @@ use rmq::engine::protocol::names::PhysicalOffset;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::support::{TestBroker, until};
+use crate::broker::support::TestBroker;
+use crate::support::waiting::in_task::until;
 
 /// What happens to one connection.
 #[derive(Clone, Copy, Debug)]

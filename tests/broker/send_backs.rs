@@ -11,8 +11,8 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::store::Appended;
 
-use crate::golden::{exchanges, frame, head, replay};
-use crate::support::{Raw, TestBroker};
+use crate::broker::golden::{exchanges, frame, head, replay};
+use crate::broker::support::{Raw, TestBroker};
 
 const SCHEDULE: &str = "SCHEDULE_TOPIC_XXXX";
 

@@ -12,8 +12,9 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, HeaderForm, Request};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::golden::{Head, Row, exchanges, frame, head, replay, rows};
-use crate::support::{Raw, TestBroker, until};
+use crate::broker::golden::{Head, Row, exchanges, frame, head, replay, rows};
+use crate::broker::support::{Raw, TestBroker};
+use crate::support::waiting::in_task::until;
 
 /// Header of a plain message for queue 0 of `topic`; a new topic gets up to four queues.
 fn header(topic: &str) -> SendMessageHeader<'_> {

@@ -10,8 +10,8 @@ use rmq::engine::util::properties;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use crate::replication::{Master, Slave, caught_up, log_of, slave_of};
-use crate::support::TestBroker;
+use crate::broker::replication::{Master, Slave, caught_up, log_of, slave_of};
+use crate::broker::support::TestBroker;
 
 const ADMIN: (&str, &str) = ("the-admin", "12345678");
 

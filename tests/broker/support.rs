@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use rmq::engine::broker::Broker;
 use rmq::engine::broker::config::BrokerConfig;
@@ -24,10 +23,9 @@ use rmq::engine::util::properties;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::stores::{Message, group};
-
-/// Longest wait for an expected event.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+use crate::support::ports::free_port;
+use crate::support::stores::{Message, group};
+use crate::support::waiting::{PATIENCE, until};
 
 /// Parses lines of `key=value` into a configuration.
 pub fn config(text: &str) -> BrokerConfig {
@@ -66,15 +64,7 @@ impl TestBroker {
         properties: &str,
         file: Option<&Path>,
     ) -> Self {
-        for _ in 0..50 {
-            match Self::try_start(disk.clone(), free_port(), root, properties, file).await {
-                Ok(broker) => return broker,
-                // Another test has taken the port.
-                Err(StartError::Bind { .. }) => {}
-                Err(error) => panic!("{error}"),
-            }
-        }
-        panic!("no free ports");
+        Self::try_start(disk.clone(), free_port(), root, properties, file).await.unwrap()
     }
 
     /// Starts a broker on `port` and the ports next to it.
@@ -134,11 +124,7 @@ impl TestBroker {
 
     /// Waits until all stored messages can be read.
     pub fn dispatched(&self) {
-        let deadline = Instant::now() + PATIENCE;
-        while self.broker.store.dispatch_behind_bytes() > 0 {
-            assert!(Instant::now() < deadline, "dispatch does not catch up");
-            std::thread::yield_now();
-        }
+        until("dispatch has caught up", || self.broker.store.dispatch_behind_bytes() == 0);
     }
 
     /// Returns all messages of a queue.
@@ -153,16 +139,6 @@ impl TestBroker {
             at = read.next_offset;
         }
         messages
-    }
-}
-
-/// Returns a free port below the range that systems use for outgoing connections.
-fn free_port() -> u16 {
-    loop {
-        let port = rand::random_range(12_000..30_000);
-        if std::net::TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
     }
 }
 
@@ -285,14 +261,5 @@ pub fn consumer(client: &str, group: &str, topics: &[&str]) -> HeartbeatData {
             ..ConsumerData::default()
         }],
         producer_data_set: Vec::new(),
-    }
-}
-
-/// Waits until `condition` holds. Fails after [`PATIENCE`].
-pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what} does not happen");
-        tokio::task::yield_now().await;
     }
 }

@@ -8,7 +8,8 @@ use rmq::engine::util::clock::TimestampMs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::{Raw, TestBroker, until};
+use crate::broker::support::{Raw, TestBroker};
+use crate::support::waiting::in_task::until;
 
 const SYNC: &str = "brokerRole=SYNC_MASTER\nhaSendHeartbeatInterval=50\n";
 

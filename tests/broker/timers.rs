@@ -10,8 +10,9 @@ use rmq::engine::remoting::frame::Request;
 use rmq::engine::store::Moment;
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::delays::message;
-use crate::support::{Raw, TestBroker, until};
+use crate::broker::delays::message;
+use crate::broker::support::{Raw, TestBroker};
+use crate::support::waiting::in_task::until;
 
 const TIMER: &str = "rmq_sys_wheel_timer";
 /// Queue of the messages that [`message`] builds.

@@ -14,11 +14,11 @@ use rmq::engine::protocol::headers::topics::TopicHeader;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 
-use crate::support::{Peer, TestBroker};
+use crate::broker::support::{Peer, TestBroker};
 
 fn open(root: &std::path::Path, properties: &str) -> (BrokerConfig, Topics) {
     let text = format!("brokerName=b\nstorePathRootDir={}\n{properties}", root.display());
-    let config = crate::support::config(&text);
+    let config = crate::broker::support::config(&text);
     let topics = Topics::open(&config, Wake::default()).unwrap();
     (config, topics)
 }

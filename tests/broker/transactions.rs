@@ -19,10 +19,11 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::delays::message;
-use crate::golden::{frame, pushes};
-use crate::java_store;
-use crate::support::{Peer, Raw, TestBroker, until};
+use crate::broker::delays::message;
+use crate::broker::golden::{frame, pushes};
+use crate::broker::java_store;
+use crate::broker::support::{Peer, Raw, TestBroker};
+use crate::support::waiting::in_task::until;
 
 const HALF: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
 const OP: &str = "RMQ_SYS_TRANS_OP_HALF_TOPIC";

@@ -1,12 +1,13 @@
 //! Tests commands that start and stop local clusters at the same time.
 
-use std::io::Write;
 use std::process::{Child, Command, Output};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::world::{RMQ, World, eventually};
+use crate::support::skipping::skipped;
+use crate::support::waiting::until_ok;
+use crate::world::{RMQ, World};
 
 /// Repetitions in each test.
 const ROUNDS: usize = 8;
@@ -92,7 +93,7 @@ fn a_killed_up_is_in_nobodys_way() {
     let world = World::without_cluster();
     for _ in 0..ROUNDS {
         let mut up = world.command(&["up"]).spawn().expect("rmq starts");
-        eventually(|| match nodes(&world).iter().any(|node| node["state"] != "down") {
+        until_ok(|| match nodes(&world).iter().any(|node| node["state"] != "down") {
             true => Ok(()),
             false => Err("no node was started".to_owned()),
         });
@@ -114,7 +115,7 @@ fn a_node_whose_process_is_not_recorded_ends() {
     assert_done(&world.rmq(&["kill", "broker-a"]));
     std::fs::create_dir(&obstacle).expect("a folder");
     assert!(text(&up().stderr).contains("broker-a.json"));
-    eventually(|| match text(&world.rmq(&["logs", "broker-a"]).stdout) {
+    until_ok(|| match text(&world.rmq(&["logs", "broker-a"]).stdout) {
         log if log.contains("did not record its process") => Ok(()),
         log => Err(log),
     });
@@ -134,9 +135,7 @@ fn another_pid_namespace_leaves_the_nodes_alone() {
     let unshare = ["-pf", "--mount-proc"];
     let possible = Command::new("unshare").args(unshare).arg("true").output();
     if !possible.is_ok_and(|output| output.status.success()) {
-        let mut log = std::io::stderr();
-        writeln!(log, "skipped: this user cannot create a PID namespace").expect("a log");
-        return;
+        return skipped("this user cannot create a PID namespace");
     }
     let world = World::with_cluster();
     let before = nodes(&world);

@@ -6,7 +6,8 @@ use std::process::Child;
 
 use serde_json::Value;
 
-use crate::world::{World, eventually};
+use crate::support::waiting::until_ok;
+use crate::world::World;
 
 /// A running console. Dropping it stops the process.
 struct Console {
@@ -76,7 +77,7 @@ fn pages_show_the_results_of_commands() {
     let sent =
         world.rmq(&["produce", "Shown", hostile, "--tag", "'><b>", "--key", "\"k", "-o", "json"]);
     let sent: Value = serde_json::from_slice(&sent.stdout).unwrap();
-    let listed = eventually(|| {
+    let listed = until_ok(|| {
         let listed = world.rmq(&["message", "list", "Shown", "-o", "json"]);
         let listed: Value = serde_json::from_slice(&listed.stdout).map_err(|e| e.to_string())?;
         if listed[0].is_null() { Err("no message".to_owned()) } else { Ok(listed) }
@@ -86,7 +87,7 @@ fn pages_show_the_results_of_commands() {
     let id = sent[0]["msgId"].as_str().unwrap();
     let topic = console.html("/topics/Shown?panel=2");
     assert!(topic.contains(&format!("href=\"/topics/Shown/messages/{id}\"")), "{topic}");
-    let message = eventually(|| {
+    let message = until_ok(|| {
         let message = console.html(&format!("/topics/Shown/messages/{id}?panel=0"));
         if message.contains("alert(1)") { Ok(message) } else { Err(message) }
     });

@@ -4,7 +4,8 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use crate::world::{World, eventually};
+use crate::support::waiting::until_ok;
+use crate::world::World;
 
 fn assert_code(output: &Output, code: i32) {
     let (out, err) = (&output.stdout, &output.stderr);
@@ -32,7 +33,7 @@ fn examine_until(
     world: &World,
     is_there: impl Fn(Option<i32>, &[(String, String, String)]) -> bool,
 ) -> Vec<(String, String, String)> {
-    eventually(|| {
+    until_ok(|| {
         let output = world.rmq(&["doctor", "-o", "json", "--timeout", "2s"]);
         let found = findings(&output);
         match is_there(output.status.code(), &found) {

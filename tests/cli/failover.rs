@@ -4,7 +4,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::world::{World, eventually};
+use crate::support::waiting::until_ok;
+use crate::world::World;
 
 fn succeeds(world: &World, arguments: &[&str]) -> String {
     let output = world.rmq(arguments);
@@ -34,7 +35,7 @@ fn the_leader_and_the_members_of_a_group_change() {
     assert_eq!(rows(&["cluster", "list"]).len(), 3);
     run(&["cluster", "transfer-leader", "RaftNode00", "--to", "n1"]);
     // The leader has id 0, and each follower one more than its number.
-    let brokers = eventually(|| {
+    let brokers = until_ok(|| {
         let brokers = rows(&["cluster", "list"]);
         if ids(&brokers) == [0, 1, 3] { Ok(brokers) } else { Err(format!("{brokers:?}")) }
     });
@@ -101,7 +102,7 @@ fn an_operator_gives_up_a_member_that_does_not_return_after_a_power_cut() {
     let recover =
         || String::from_utf8(world.rmq(&["cluster", "recover", "RaftNode00"]).stderr).unwrap();
     let until_it_says = |text: &str| {
-        eventually(|| Some(recover()).filter(|said| !said.contains(text)).map_or(Ok(()), Err));
+        until_ok(|| Some(recover()).filter(|said| !said.contains(text)).map_or(Ok(()), Err));
     };
     run("up --topology dledger");
     run("produce Orders paid --count 8");
@@ -121,6 +122,6 @@ fn an_operator_gives_up_a_member_that_does_not_return_after_a_power_cut() {
     let changed = json_rows(&world, &["cluster", "recover", "RaftNode00", "--yes"]);
     assert_eq!(changed[0]["after"], "n1,n2");
     run("produce Orders shipped");
-    eventually(|| Some(messages(&world, "Orders")).filter(|n| *n == 9).ok_or("not 9".to_owned()));
+    until_ok(|| Some(messages(&world, "Orders")).filter(|n| *n == 9).ok_or("not 9".to_owned()));
     run("down --purge --yes");
 }

@@ -7,7 +7,8 @@ use rmq::commands::table::COMMANDS;
 use serde_json::Value;
 
 use crate::json_schema::differences;
-use crate::world::{World, eventually};
+use crate::support::waiting::until_ok;
+use crate::world::World;
 
 /// One call of a view.
 struct Use {
@@ -127,7 +128,7 @@ fn busy() -> (World, [Client; 2], String) {
 /// Returns the output of a view as soon as it is not empty: brokers index messages and add members
 /// after they have answered.
 fn printed(world: &World, arguments: &[&str]) -> Value {
-    eventually(|| {
+    until_ok(|| {
         let output = world.rmq(arguments);
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         let value: Option<Value> = serde_json::from_slice(&output.stdout).ok();

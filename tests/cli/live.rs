@@ -3,9 +3,11 @@
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
-use crate::world::{RMQ, World, eventually};
+use crate::support::skipping::skipped_without;
+use crate::support::waiting::Wait;
+use crate::support::waiting::until_ok;
+use crate::world::{RMQ, World};
 
 /// Runs `script` in `shell` with `line` as its first argument, and returns the printed lines.
 /// `None` if the shell is not installed.
@@ -18,7 +20,10 @@ fn printed(world: &World, shell: [&str; 3], script: &str, line: &str) -> Option<
     shell.env("PATH", format!("{bin}:{}", std::env::var("PATH").unwrap_or_default()));
     shell.env_remove("XDG_CACHE_HOME").stdin(Stdio::null());
     let output = match shell.output() {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            skipped_without(name);
+            return None;
+        }
         output => output.expect("the shell starts"),
     };
     assert_eq!(String::from_utf8_lossy(&output.stderr), "", "{line}");
@@ -45,7 +50,7 @@ fn offered(world: &World, line: &str) -> Option<Vec<String>> {
 /// Repeats `ask` until the result is `expected`: when the cluster answers too slowly for a key
 /// press, there are no completions.
 fn expect(expected: &[&str], ask: impl Fn() -> Option<Vec<String>>) {
-    eventually(|| match ask() {
+    until_ok(|| match ask() {
         Some(found) if found != expected => Err(format!("{found:?} is not {expected:?}")),
         _ => Ok(()),
     });
@@ -135,10 +140,10 @@ fn a_watched_view_follows_the_cluster_and_outlives_its_absence() {
     let watch = ["topic", "list", "-o", "name", "--watch=10ms"];
     let mut child = world.command(&watch).spawn().expect("rmq starts");
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let wait = Wait::begin();
     let mut until = |wanted: &str| {
         while lines.next().expect("it goes on").expect("a line") != wanted {
-            assert!(Instant::now() < deadline, "no {wanted}");
+            wait.check(format!("no {wanted}"));
         }
     };
     until("TBW102");
@@ -151,7 +156,7 @@ fn a_watched_view_follows_the_cluster_and_outlives_its_absence() {
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).expect("a live process");
     for line in lines {
         drop(line);
-        assert!(Instant::now() < deadline, "it does not end");
+        wait.check("it does not end");
     }
     let ended = child.wait_with_output().expect("rmq ends");
     assert_eq!(ended.status.code(), Some(0));

@@ -22,11 +22,11 @@ use rmq::engine::remoting::frame::{Frame, Reply, Request};
 use rmq::engine::remoting::server::Server;
 use serde_json::Value;
 
+use crate::support::waiting::PATIENCE;
+use crate::support::waiting::Wait;
 use crate::world::World;
 
 const BROKERS: usize = 20;
-/// Longest wait for an expected event.
-const SOON: Duration = Duration::from_secs(20);
 
 /// A broker that only answers requests for its runtime information.
 struct Script;
@@ -119,7 +119,7 @@ impl Cluster {
             };
             let body = RegisterBrokerBody::default().encode();
             let request = Request::new(RequestCode::RegisterBroker, &who).with_body(body);
-            let answer = client.call(&namesrv.local_addr().to_string(), &request, SOON).await;
+            let answer = client.call(&namesrv.local_addr().to_string(), &request, PATIENCE).await;
             assert_eq!(answer.expect("an answer").code, 0);
         }
         Self { namesrv, brokers, silent: events, _registrar: client }
@@ -140,10 +140,9 @@ impl Cluster {
             [1, 2].iter().all(|number| events.contains(&event(*number)))
         };
         // The connections may end shortly after the command.
-        let deadline = tokio::time::Instant::now() + SOON;
+        let mut wait = Wait::begin();
         while !both(Event::LeftAlone, &self.silent.lock()) {
-            assert!(tokio::time::Instant::now() < deadline, "{:?}", self.silent.lock());
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            wait.sleep(format!("{:?}", self.silent.lock())).await;
         }
         let events = std::mem::take(&mut *self.silent.lock());
         let first_left = events.iter().position(|event| matches!(event, Event::LeftAlone(_)));

@@ -5,7 +5,8 @@ use std::process::Child;
 
 use serde_json::Value;
 
-use crate::world::{World, eventually};
+use crate::support::waiting::until_ok;
+use crate::world::World;
 
 /// A consumer in another process, which is killed on drop.
 struct Member(Child);
@@ -33,7 +34,7 @@ fn a_member_tells_how_it_is_and_consumes_what_it_is_told_to() {
     let mut member = Member(world.command(&consume).spawn().expect("rmq starts"));
     let mut lines = BufReader::new(member.0.stdout.take().expect("a pipe")).lines();
     assert_eq!(lines.next().expect("it consumes").expect("a line"), "hello");
-    eventually(|| match json(&world, &["group", "clients", "asked"]).as_array() {
+    until_ok(|| match json(&world, &["group", "clients", "asked"]).as_array() {
         Some(members) if !members.is_empty() => Ok(()),
         _ => Err("no member".to_owned()),
     });

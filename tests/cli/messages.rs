@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::world::{World, eventually};
+use crate::support::waiting::until_ok;
+use crate::world::World;
 
 /// Returns the JSON output of `rmq`.
 fn json(world: &World, arguments: &[&str]) -> Value {
@@ -15,7 +16,7 @@ fn json(world: &World, arguments: &[&str]) -> Value {
 /// Repeats the command until `is_there` accepts its output: a new message appears in its queue
 /// after the send was answered.
 fn json_with(world: &World, arguments: &[&str], is_there: impl Fn(&Value) -> bool) -> Value {
-    eventually(|| {
+    until_ok(|| {
         let found = json(world, arguments);
         if is_there(&found) { Ok(found) } else { Err(format!("{arguments:?}: {found}")) }
     })
@@ -34,7 +35,7 @@ fn a_message_is_found_by_both_its_ids_and_sent_again() {
     let by_place = json(&world, &["message", "get", place]);
     let by_id = ["message", "get", id, "--topic", "Once"];
     // The message is indexed after the send was answered.
-    eventually(|| match world.rmq(&by_id).status.success() {
+    until_ok(|| match world.rmq(&by_id).status.success() {
         true => Ok(()),
         false => Err(format!("{id} is not found")),
     });

@@ -7,7 +7,8 @@ use std::process::{Child, Command, Output, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::world::{RMQ, World, eventually};
+use crate::support::waiting::until_ok;
+use crate::world::{RMQ, World};
 
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
@@ -83,7 +84,7 @@ fn the_quickstart_of_the_manual_runs_line_by_line() {
     let broker = start(broker, "The broker[broker-a, 127.0.0.1:");
 
     // Like Apache's, the broker registers after it has printed its banner.
-    eventually(|| {
+    until_ok(|| {
         let list = run(&world, &format!("sh bin/mqadmin clusterList -n {}", world.namesrv()));
         match text(&list.stdout).contains("broker-a") {
             true => Ok(()),

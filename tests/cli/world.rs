@@ -1,15 +1,15 @@
 //! The environment of a command line test: its own directories and free ports, and a cluster if
 //! needed.
 
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
 use crate::support::node_process;
+use crate::support::ports::cluster_ports;
+use crate::support::waiting::until_ok;
 
 /// The binary under test.
 pub const RMQ: &str = env!("CARGO_BIN_EXE_rmq");
@@ -47,7 +47,7 @@ impl World {
     /// Creates a world without running nodes. Commands find no name server.
     pub fn without_cluster() -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let (base_port, namesrv_port) = free_ports();
+        let (base_port, namesrv_port) = cluster_ports();
         Self { directory, base_port, namesrv_port, peer: None, namesrv: None, account: None }
     }
 
@@ -57,12 +57,7 @@ impl World {
         let port = world.namesrv_port.to_string();
         let child = world.command(&["namesrv", "--port", &port, "--bind", "127.0.0.1"]).spawn();
         world.namesrv = Some(child.expect("rmq starts"));
-        eventually(|| {
-            TcpStream::connect(world.namesrv()).map_err(|error| {
-                std::thread::yield_now();
-                format!("no name server: {error}")
-            })
-        });
+        until_ok(|| TcpStream::connect(world.namesrv()));
         world
     }
 
@@ -169,34 +164,6 @@ impl Drop for World {
         drop(self.command(&["shutdown", "all"]).output());
         if let Some(namesrv) = &mut self.namesrv {
             drop(namesrv.wait());
-        }
-    }
-}
-
-/// Repeats `attempt` until it succeeds, and returns its result. Panics with the last error after 30
-/// seconds.
-pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    loop {
-        match attempt() {
-            Ok(found) => return found,
-            Err(missing) => assert!(Instant::now() < deadline, "{missing}"),
-        }
-    }
-}
-
-/// Returns ports for the first broker and the name server, with enough free ports around them. They
-/// are below the range for outgoing connections, and no two tests get the same ones.
-pub fn free_ports() -> (u16, u16) {
-    const BLOCK: u32 = 40;
-    const BLOCKS: u32 = 50;
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    let is_free = |port: u16| TcpListener::bind(("0.0.0.0", port)).is_ok();
-    loop {
-        let block = std::process::id() * 37 + TAKEN.fetch_add(1, Ordering::Relaxed);
-        let first = u16::try_from(12_000 + block % BLOCKS * BLOCK).unwrap();
-        if (first..first + BLOCK as u16).all(is_free) {
-            return (first + 4, first);
         }
     }
 }

@@ -10,7 +10,7 @@ use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Reply;
 
-use crate::fake::{ClosedPort, Fake, config, field, route};
+use crate::client::fake::{ClosedPort, Fake, config, field, route};
 
 /// Starts a name server that knows brokers `a` and `b` of cluster `C` and answers like 4.9.7.
 async fn name_server(a: String, b: String) -> Fake {

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rmq::engine::client::session::config::{ClientConfig, NamesrvAddrs};
@@ -21,6 +21,8 @@ use rmq::engine::remoting::frame::{Frame, Reply, Request};
 use rmq::engine::remoting::server::Server;
 use rmq::engine::util::clock::TimestampMs;
 use tokio::net::TcpSocket;
+
+use crate::support::waiting::in_task::eventually;
 
 /// Returns the response to a request, or `None` for no response.
 type Script = Box<dyn Fn(&Frame) -> Option<Reply> + Send + Sync>;
@@ -101,7 +103,7 @@ impl Fake {
 
     /// Waits until `count` requests with `code` have arrived, and returns them.
     pub(crate) async fn until_seen(&self, code: RequestCode, count: usize) -> Vec<Frame> {
-        until(&format!("{count} requests {}", code.name()), || {
+        eventually(&format!("{count} requests {}", code.name()), || {
             Some(self.seen(code)).filter(|seen| seen.len() >= count)
         })
         .await
@@ -117,18 +119,6 @@ impl Fake {
         for connection in self.connections() {
             connection.send_oneway(request);
         }
-    }
-}
-
-/// Repeats `look` until it finds something. Panics after 20 seconds.
-pub(crate) async fn until<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "{what} did not happen");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

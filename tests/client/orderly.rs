@@ -14,7 +14,10 @@ use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Reply, Request};
 
-use crate::fake::{Fake, broker, config, field, name_server, pulled, record, route, stored, until};
+use crate::client::fake::{
+    Fake, broker, config, field, name_server, pulled, record, route, stored,
+};
+use crate::support::waiting::in_task::eventually;
 
 /// How the simulated broker answers requests for locks and members.
 #[derive(Clone, Default)]
@@ -138,7 +141,7 @@ async fn a_lost_lock_discards_the_pulled_messages() {
     let in_hand = next(&mut consumer).await;
     assert_eq!(body(&in_hand), "1");
     *rules.refuses_locks.lock() = true;
-    until("the queue is lost", || consumer.queues().is_empty().then_some(())).await;
+    eventually("the queue is lost", || consumer.queues().is_empty().then_some(())).await;
     in_hand.ack();
     *rules.refuses_locks.lock() = false;
     // The simulated broker stores no offsets, so the consumer starts again at 0.

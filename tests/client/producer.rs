@@ -16,7 +16,7 @@ use rmq::engine::remoting::connection::CallError;
 use rmq::engine::remoting::frame::Reply;
 use tokio::task::JoinSet;
 
-use crate::fake::{ClosedPort, Fake, config, field, name_server, route, stored};
+use crate::client::fake::{ClosedPort, Fake, config, field, name_server, route, stored};
 
 const SEND: RequestCode = RequestCode::SendMessageV2;
 

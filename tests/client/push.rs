@@ -14,7 +14,10 @@ use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Reply, Request};
 
-use crate::fake::{Fake, broker, config, field, name_server, pulled, record, route, stored, until};
+use crate::client::fake::{
+    Fake, broker, config, field, name_server, pulled, record, route, stored,
+};
+use crate::support::waiting::in_task::eventually;
 
 const FOUND: ResponseCode = ResponseCode::Success;
 
@@ -258,7 +261,7 @@ async fn a_message_that_cannot_be_sent_back_goes_to_the_retry_topic() {
 async fn changed_members_start_a_rebalance_and_unknown_requests_are_refused() {
     let broker = broker("T", |_| None, |_| None).await;
     let (consumer, _namesrv) = consumer_of(&broker, Filter::All).await;
-    until("both queues taken over", || (consumer.queues().len() == 2).then_some(())).await;
+    eventually("both queues taken over", || (consumer.queues().len() == 2).then_some(())).await;
     let asked = RequestCode::GetConsumerListByGroup;
     let before = broker.seen(asked).len();
     let header = ConsumerGroupHeader { consumer_group: "G".into() };
@@ -300,16 +303,16 @@ async fn queues_move_to_a_second_member_and_back() {
     let me = consumer.client_id().to_string();
     *members.lock() = vec![me.clone()];
     changed();
-    until("all queues", || mine(4)).await;
+    eventually("all queues", || mine(4)).await;
     // `!` sorts before every digit, so the other member comes first.
     *members.lock() = vec![me.clone(), "!other".to_owned()];
     changed();
-    until("half the queues", || mine(2)).await;
+    eventually("half the queues", || mine(2)).await;
     let ids: Vec<i32> = consumer.queues().iter().map(|queue| queue.queue_id.0).collect();
     assert_eq!(ids, [2, 3]);
     *members.lock() = vec![me];
     changed();
-    until("all queues again", || mine(4)).await;
+    eventually("all queues again", || mine(4)).await;
 }
 
 #[tokio::test]
@@ -340,7 +343,7 @@ async fn a_callback_acknowledges_or_retries_each_message() {
     };
     let both_back = broker.until_seen(back, 2);
     consumer.run(4, consume, both_back).await;
-    until("all consumed", || (consumed.lock().len() == 10).then_some(())).await;
+    eventually("all consumed", || (consumed.lock().len() == 10).then_some(())).await;
     consumer.shutdown().await;
     assert_eq!(committed(&broker).as_deref(), Some("10"));
     let offsets: HashSet<String> =
@@ -394,7 +397,7 @@ async fn a_new_broker_gets_one_heartbeat_before_the_first_pull() {
     old.until_seen(RequestCode::PullMessage, 1).await;
     *topic.lock() = route(&[("a", old.address()), ("b", new.address())], 8);
     // The retry topic has the same route.
-    until("all queues", || (consumer.queues().len() == 32).then_some(())).await;
+    eventually("all queues", || (consumer.queues().len() == 32).then_some(())).await;
     new.until_seen(RequestCode::PullMessage, 16).await;
     let codes: Vec<_> = new.all_seen().iter().map(Frame::request_code).collect();
     let first = |code| codes.iter().position(|seen| *seen == code);

@@ -13,7 +13,7 @@ use rmq::engine::protocol::message::received::ReceivedMessage;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Reply, Request};
 
-use crate::fake::{Fake, config, field, name_server, record, route, stored};
+use crate::client::fake::{Fake, config, field, name_server, record, route, stored};
 
 async fn cluster() -> (Arc<Fake>, Producer, Fake) {
     let broker = Fake::start(|request| {

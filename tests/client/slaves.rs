@@ -1,8 +1,6 @@
 //! Checks that consumers read from a slave while its master is down, and that consumers answer
 //! requests of administrators.
 
-use std::time::Duration;
-
 use rmq::engine::client::consume::pull::{PullConsumer, PullStatus};
 use rmq::engine::client::consume::push::{PushConfig, PushConsumer};
 use rmq::engine::client::consume::subscription::Filter;
@@ -20,11 +18,11 @@ use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
-use crate::fake::{
-    ClosedPort, Fake, broker, config, field, name_server, pulled, record, route, until,
+use crate::client::fake::{
+    ClosedPort, Fake, broker, config, field, name_server, pulled, record, route,
 };
-
-const PATIENCE: Duration = Duration::from_secs(20);
+use crate::support::waiting::PATIENCE;
+use crate::support::waiting::in_task::eventually;
 
 fn three(offset: i64) -> Option<rmq::engine::remoting::frame::Reply> {
     let rest: Vec<u8> = (offset..3).flat_map(|n| record("T", n, &n.to_string(), "")).collect();
@@ -127,7 +125,7 @@ async fn a_consumer_answers_requests_of_administrators() {
         Request::new(RequestCode::ResetConsumerClientOffset, &header).with_body(body.encode());
     broker.push(&request);
     let told = RequestCode::UpdateConsumerOffset;
-    until("the broker knows", || {
+    eventually("the broker knows", || {
         let last = broker.seen(told).into_iter().next_back()?;
         (field(&last, "commitOffset") == "0").then_some(())
     })

@@ -16,7 +16,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Reply};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::fake::{Fake, broker, config, field, name_server, pulled, record, route};
+use crate::client::fake::{Fake, broker, config, field, name_server, pulled, record, route};
 
 /// Output of `TraceDataEncoder` of 4.9.7, with `|` for 0x01 and `;` for 0x02. The first four have
 /// all fields, the others as few as possible.

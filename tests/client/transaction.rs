@@ -11,7 +11,7 @@ use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Reply, Request};
 
-use crate::fake::{Fake, config, field, name_server, record, route, stored};
+use crate::client::fake::{Fake, config, field, name_server, record, route, stored};
 
 const END: RequestCode = RequestCode::EndTransaction;
 

@@ -18,7 +18,7 @@ use rmq::engine::protocol::names::PhysicalOffset;
 use rmq::engine::store::{Disk, DiskFile};
 use tokio::sync::mpsc;
 
-use crate::disk::MemDisk;
+use crate::store::disk::MemDisk;
 
 const LOG_SIZE: u64 = 1 << 16;
 /// Bytes of a record before its body: length and checksum.

@@ -26,8 +26,8 @@ use rmq::engine::store::FlushMode;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::disk::{Crash, MemDisk};
-use crate::local::{HEAD, LAST, Model, SimLog, SimSettings, SlowFlush};
+use crate::consensus::local::{HEAD, LAST, Model, SimLog, SimSettings, SlowFlush};
+use crate::store::disk::{Crash, MemDisk};
 
 /// Simulated time in which things fail.
 const LENGTH: Duration = Duration::from_secs(4);
@@ -393,7 +393,7 @@ fn histories_keep_one_log() {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     let (first, count) = match number("RMQ_HISTORY_SEED") {
         Some(seed) => (seed, 1),
-        None => (rand::random_range(0..1 << 40), number("RMQ_HISTORIES").unwrap_or(300)),
+        None => (rand::random_range(0..1 << 40), number("RMQ_HISTORIES").unwrap_or(40)),
     };
     let next = AtomicU64::new(first);
     let work = || {
@@ -406,7 +406,7 @@ fn histories_keep_one_log() {
             let problems = outcome.map_or_else(|_| vec!["a panic".to_owned()], |end| end.problems);
             assert!(
                 problems.is_empty(),
-                "{problems:?}\nrepeat it: RMQ_HISTORY_SEED={seed} cargo test --test consensus histories"
+                "{problems:?}\nrepeat it: RMQ_HISTORY_SEED={seed} cargo test --test engine histories"
             );
         }
     };

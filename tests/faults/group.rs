@@ -36,11 +36,13 @@ use rmq::engine::remoting::client::Client;
 use rmq::engine::remoting::connection::NoRequests;
 use rmq::engine::remoting::frame::Request;
 
+use crate::SHORT;
 use crate::nodes::Node;
 use crate::power::{self, Disk};
 use crate::support::connection::Peer;
-use crate::support::node_process::free_ports;
-use crate::{PATIENCE, SHORT};
+use crate::support::node_process::votes;
+use crate::support::ports::free_ports;
+use crate::support::waiting::Wait;
 
 const NAME: &str = "group";
 const TOPIC: &str = "Faults";
@@ -123,10 +125,9 @@ impl Known {
     /// Waits until `count` more messages are acknowledged.
     async fn until_more(&self, count: usize) {
         let wanted = self.acknowledged.lock().len() + count;
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         while self.acknowledged.lock().len() < wanted {
-            assert!(Instant::now() < deadline, "the group accepts no messages");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            wait.sleep("the group accepts no messages").await;
         }
     }
 }
@@ -261,7 +262,7 @@ impl Group {
 
     /// Waits until all members have the same log, and have had it for a moment.
     async fn until_equal(&self) {
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         let mut equal_since = None;
         loop {
             let ends = self.ends().await;
@@ -272,8 +273,7 @@ impl Group {
             } else if since.elapsed() > Duration::from_millis(500) {
                 return;
             }
-            assert!(Instant::now() < deadline, "the logs end at {ends:?}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            wait.sleep(format!("the logs end at {ends:?}")).await;
         }
     }
 
@@ -364,7 +364,7 @@ impl Group {
     /// Waits until the name server lists all members, with a leader other than `except`. A member that
     /// wrongly claims to lead is missing in this list.
     async fn leader_except(&self, except: Option<usize>) -> usize {
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         loop {
             let brokers = self.admin.all_brokers().await.unwrap();
             let leader = brokers.iter().find(|broker| broker.is_master()).and_then(|leader| {
@@ -372,15 +372,14 @@ impl Group {
             });
             match leader {
                 Some(id) if leader != except && brokers.len() == MEMBERS => return id,
-                _ => assert!(Instant::now() < deadline, "{except:?} is not replaced: {brokers:?}"),
+                _ => wait.sleep(format!("{except:?} is not replaced: {brokers:?}")).await,
             }
-            tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
-    /// Waits until member `id` has what the others have now.
+    /// Waits until member `id` has what the others have now, and votes.
     async fn until_equal_enough(&self, id: usize) {
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         let mut wanted = None;
         loop {
             let ends = self.ends().await;
@@ -389,12 +388,10 @@ impl Group {
                 .all(Option::is_some)
                 .then(|| ends.iter().max().copied())
                 .flatten());
-            if wanted.is_some_and(|wanted| ends[id] >= wanted) {
-                // It votes again a moment later.
-                return tokio::time::sleep(Duration::from_millis(500)).await;
+            if wanted.is_some_and(|wanted| ends[id] >= wanted) && votes(&self.members[id].store()) {
+                return;
             }
-            assert!(Instant::now() < deadline, "n{id} does not follow: {ends:?}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            wait.sleep(format!("n{id} does not follow: {ends:?}")).await;
         }
     }
 }
@@ -476,7 +473,7 @@ fn a_group_keeps_what_it_has_acknowledged() {
     let length = number("RMQ_FAULTS_GROUP_SECONDS").map_or(SHORT, Duration::from_secs);
     let seed = number("RMQ_FAULTS_SEED").unwrap_or_else(rand::random);
     // Must run before other threads start, because they inherit the mounts.
-    let can_mount = power::separate_mounts().is_ok();
+    let can_mount = power::can_mount();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(run(seed, length, can_mount));

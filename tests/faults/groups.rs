@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -13,9 +13,9 @@ use rmq::engine::protocol::names::{GroupName, MessageQueue};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::PATIENCE;
 use crate::history::{self, History, Place};
 use crate::producers::{Acknowledged, Id};
+use crate::support::waiting::Wait;
 use crate::world::{TOPIC, World, pair_of_broker};
 
 /// How a group consumes.
@@ -125,7 +125,7 @@ impl Groups {
         acknowledged: &[Acknowledged],
         overlooked: &HashSet<(u8, Id)>,
     ) {
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         let of_group = |group: u8| {
             let awaited = |told: &&Acknowledged| {
                 told.is_replicated && !overlooked.contains(&(group, told.id))
@@ -139,19 +139,17 @@ impl Groups {
                 let ids = seen.ids.lock();
                 left.retain(|told| !ids.contains(&told.id));
             }
-            if left.iter().all(Vec::is_empty) {
-                return;
-            }
-            for ((group, seen), left) in self.seen.iter().zip(&left) {
-                let late = Instant::now() > deadline && !left.is_empty();
+            let behind = self.seen.iter().zip(&left).find(|(_, left)| !left.is_empty());
+            let Some(((group, seen), left)) = behind else { return };
+            let missing = {
                 let progress = seen.queues.lock();
                 let at: Vec<_> = progress
                     .iter()
                     .map(|(queue, progress)| (queue, progress.next, progress.later.first()))
                     .collect();
-                assert!(!late, "{group} has not seen {} as {:?}; {at:?}", left.len(), left[0]);
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
+                format!("{group} has not seen {} as {:?}; {at:?}", left.len(), left[0])
+            };
+            wait.sleep(missing).await;
         }
     }
 

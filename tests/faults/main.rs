@@ -76,9 +76,6 @@ const SHORT: Duration = Duration::from_secs(10);
 /// Number of acknowledged messages that a run needs at least.
 const ENOUGH: usize = 500;
 
-/// Longest wait for an expected event.
-const PATIENCE: Duration = Duration::from_secs(90);
-
 struct Options {
     seed: u64,
     length: Duration,
@@ -111,14 +108,9 @@ impl Options {
 fn nothing_acknowledged_is_lost_and_no_offset_runs_ahead() {
     let options = Options::from_env();
     // Must run before other threads start, because they inherit the mounts.
-    let can_mount = options.kinds.contains(&Kind::Power)
-        && power::separate_mounts()
-            .inspect_err(|why| {
-                println!("power cuts are left out, brokers are killed instead: {why}")
-            })
-            .is_ok();
+    let can_mount = options.kinds.contains(&Kind::Power) && power::can_mount();
     if options.kinds.contains(&Kind::Clock) && nodes::faketime().is_none() {
-        println!("clock jumps are left out: there is no libfaketime");
+        support::skipping::skipped_without("libfaketime, for clock jumps,");
     }
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();

@@ -15,8 +15,9 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 
-use crate::PATIENCE;
 use crate::nodes::Node;
+use crate::support::waiting::PATIENCE;
+use crate::support::waiting::Wait;
 
 /// Messages that each producer sends between two faults.
 const ROUND: usize = 20;
@@ -84,11 +85,10 @@ fn producer(namesrv: &str, call_timeout: Duration) -> Producer {
 
 /// Sends to `topic` until a send succeeds, because the cluster has just been started.
 async fn until_sent(namesrv: &str, topic: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let mut wait = Wait::begin();
     let producer = producer(namesrv, Duration::from_secs(3));
     while let Err(error) = producer.send(&Message::new(topic, "first")).await {
-        assert!(Instant::now() < deadline, "{error}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        wait.sleep(error).await;
     }
     producer.shutdown().await;
 }
@@ -96,11 +96,10 @@ async fn until_sent(namesrv: &str, topic: &str) {
 /// Waits until each server of `namesrv` has a route for `topic`.
 async fn until_all_know(namesrv: &str, topic: &str) {
     for server in namesrv.split(';') {
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         let producer = producer(server, Duration::from_secs(3));
         while !producer.queues(&topic.into()).await.is_ok_and(|queues| !queues.is_empty()) {
-            assert!(Instant::now() < deadline, "{server} has no route of {topic}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            wait.sleep(format!("{server} has no route of {topic}")).await;
         }
         producer.shutdown().await;
     }
@@ -142,15 +141,14 @@ async fn two_of_three_name_servers_die_and_no_send_fails() {
     }
     for killed in 0..3 {
         let before: Vec<_> = counts.iter().map(|count| count.load(Ordering::Acquire)).collect();
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         while counts
             .iter()
             .zip(&before)
             .any(|(now, before)| now.load(Ordering::Acquire) < before + ROUND)
         {
-            assert!(Instant::now() < deadline, "{before:?} {counts:?}");
             assert!(producing.try_join_next().is_none(), "a producer ended");
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            wait.sleep(format!("{before:?} {counts:?}")).await;
         }
         if killed < 2 {
             servers.nodes[killed].kill();

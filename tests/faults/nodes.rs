@@ -6,15 +6,12 @@ use std::fs::File;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 
 use crate::support::node_process::{self, NodeProcess};
-
-/// Longest time between SIGTERM and the end of a process.
-const END_PATIENCE: Duration = Duration::from_secs(30);
+use crate::support::waiting::Wait;
 
 /// A node and its process, if it is running. Dropping the value kills the process.
 pub struct Node {
@@ -96,13 +93,12 @@ impl Node {
     pub async fn stop(&mut self) {
         self.signal(Signal::SIGTERM);
         let mut process = self.process.take().unwrap();
-        let deadline = Instant::now() + END_PATIENCE;
+        let mut wait = Wait::begin();
         let status = loop {
             if let Some(status) = process.0.try_wait().unwrap() {
                 break status;
             }
-            assert!(Instant::now() <= deadline, "{} does not end", self.name);
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            wait.sleep(format!("{} does not end", self.name)).await;
         };
         // A process that has just started may not handle the signal yet.
         let is_fine = status.success() || status.signal() == Some(Signal::SIGTERM as i32);

@@ -16,14 +16,26 @@ use std::process::Command;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
+use crate::support::skipping::{skipped, skipped_without};
+
 /// Size of each file system in bytes. The image file is sparse.
 const SIZE: u64 = 16 << 30;
 /// After an abort, the file system is marked as faulty; these options allow using it anyway.
 const OPTIONS: &str = "loop,errors=continue";
 
 /// Moves the calling thread, and all threads and processes that it starts later, to a new mount
-/// namespace. The error says why file systems cannot be mounted.
-pub fn separate_mounts() -> Result<(), String> {
+/// namespace. If file systems cannot be mounted, it reports the faults of disks as skipped.
+pub fn can_mount() -> bool {
+    let tried = separate_mounts();
+    if tried.is_err() && Command::new("mkfs.ext4").arg("-V").output().is_err() {
+        skipped_without("mkfs.ext4, for the faults of disks,");
+    } else if let Err(why) = &tried {
+        skipped(&format!("the faults of disks are left out: {why}"));
+    }
+    tried.is_ok()
+}
+
+fn separate_mounts() -> Result<(), String> {
     unshare(CloneFlags::CLONE_NEWNS).map_err(|error| format!("no mount namespace: {error}"))?;
     let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
     mount(None::<&str>, "/", None::<&str>, private, None::<&str>)

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rmq::engine::client::error::ClientError;
@@ -16,8 +16,8 @@ use rmq::engine::protocol::message::record::parse_offset_message_id;
 use rmq::engine::protocol::request::responses::ResponseCode;
 use tokio::task::JoinSet;
 
-use crate::PATIENCE;
 use crate::history::{Outcome, Place};
+use crate::support::waiting::Wait;
 use crate::world::{PAIRS, SYNC_FLUSH_PAIR, TOPIC, World, pair_of_broker};
 
 const PRODUCERS: u16 = 8;
@@ -126,10 +126,9 @@ impl Promised {
 
     /// Waits until `count` messages are replicated.
     pub async fn until(&self, count: usize) {
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         while self.times.load(Ordering::Acquire) < count {
-            assert!(Instant::now() < deadline, "hardly anything can be sent");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            wait.sleep("hardly anything can be sent").await;
         }
     }
 }

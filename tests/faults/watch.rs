@@ -2,17 +2,17 @@
 //! has consumed, and no slave lacks a message that its master reported as replicated.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rmq::engine::client::consume::pull::PullConsumer;
 use rmq::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueId};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::PATIENCE;
 use crate::groups::SeenByGroup;
 use crate::stored::Queues;
 use crate::support::connection::Peer;
+use crate::support::waiting::Wait;
 use crate::world::{PAIRS, QUEUES, TOPIC, World, broker_name};
 
 /// Pause between two checks.
@@ -99,10 +99,9 @@ fn queues() -> Vec<MessageQueue> {
 
 /// Waits until `groups` have committed the end offset of every queue in `masters`.
 pub async fn until_all_committed(world: &World, masters: &[Queues], groups: &[GroupName]) {
-    let deadline = Instant::now() + PATIENCE;
+    let mut wait = Wait::begin();
     while let Some(behind) = behind(world, masters, groups) {
-        assert!(Instant::now() < deadline, "{behind}");
-        tokio::time::sleep(PERIOD).await;
+        wait.sleep(behind).await;
     }
 }
 

@@ -10,7 +10,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rmq::engine::client::produce::outgoing::Message;
 use rmq::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice, SendStatus};
@@ -25,7 +25,6 @@ use rmq::engine::remoting::frame::{Frame, Request};
 use tempfile::TempDir;
 use tokio::sync::Mutex;
 
-use crate::PATIENCE;
 use crate::addresses::Addresses;
 use crate::history::Recorder;
 use crate::link::Link;
@@ -33,6 +32,7 @@ use crate::nodes::{self, Node};
 use crate::power::Disk;
 use crate::producers::Promised;
 use crate::support::connection::Peer;
+use crate::support::waiting::Wait;
 
 /// The topic of all producers.
 pub const TOPIC: &str = "Faults";
@@ -230,7 +230,7 @@ impl World {
 
     /// Creates the topic and waits until its route contains both masters.
     async fn make_topic(&self) {
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         loop {
             let mut create = nodes::command(&self.home("client"));
             create.args(["topic", "create", TOPIC, "--queues", &QUEUES.to_string(), "--update"]);
@@ -243,14 +243,14 @@ impl World {
             if queues == PAIRS.len() as i32 * QUEUES {
                 return;
             }
-            assert!(Instant::now() < deadline, "{}", String::from_utf8_lossy(&output.stderr));
+            wait.sleep(String::from_utf8_lossy(&output.stderr)).await;
         }
     }
 
     /// Sends to each pair until a response confirms that the slave has the message.
     async fn until_both_replicate(&self) {
         let producer = Producer::start(ProducerConfig::new(self.client(), "Begin"));
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         for pair in PAIRS {
             let queue = MessageQueue {
                 topic: TOPIC.into(),
@@ -263,7 +263,7 @@ impl World {
                 if sent.as_ref().is_ok_and(|sent| sent.status == SendStatus::SendOk) {
                     break;
                 }
-                assert!(Instant::now() < deadline, "broker-{pair} has no slave: {sent:?}");
+                wait.sleep(format!("broker-{pair} has no slave: {sent:?}")).await;
             }
         }
         producer.shutdown().await;
@@ -278,16 +278,15 @@ impl World {
 
     /// Waits until the broker in `seat` listens.
     pub async fn until_listens(&self, seat: u8) {
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         while TcpStream::connect(self.broker(seat)).is_err() {
-            assert!(Instant::now() < deadline, "{} does not listen", broker_name(seat));
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            wait.sleep(format!("{} does not listen", broker_name(seat))).await;
         }
     }
 
     /// Waits until the slave of `pair` has everything that its master has now.
     pub async fn until_follows(&self, pair: usize) {
-        let (deadline, mut target) = (Instant::now() + PATIENCE, None);
+        let (mut wait, mut target) = (Wait::begin(), None);
         loop {
             if target.is_none() {
                 target = self.log_end(self.master(pair)).await;
@@ -297,8 +296,7 @@ impl World {
                 return;
             }
             let name = broker_name(self.slave(pair));
-            assert!(Instant::now() < deadline, "{name} does not follow: {end:?} of {target:?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            wait.sleep(format!("{name} does not follow: {end:?} of {target:?}")).await;
         }
     }
 
@@ -324,7 +322,7 @@ impl World {
 
     /// Waits until each slave's log is as long as its master's.
     pub async fn until_slaves_have_all(&self) {
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         for pair in 0..PAIRS.len() {
             loop {
                 let seats = [self.master(pair), self.slave(pair)];
@@ -333,8 +331,7 @@ impl World {
                     break;
                 }
                 let name = broker_name(seats[1]);
-                assert!(Instant::now() < deadline, "{name} does not follow: {ends:?}");
-                tokio::time::sleep(Duration::from_millis(20)).await;
+                wait.sleep(format!("{name} does not follow: {ends:?}")).await;
             }
         }
     }

@@ -1,8 +1,6 @@
 //! Tests how a name server answers requests that depend on earlier requests, according to
 //! `remoting.md` 2.1 and 4.
 
-use std::time::Duration;
-
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::lists::KvTable;
 use rmq::engine::protocol::bodies::route::ClusterInfo;
@@ -14,7 +12,8 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 use rmq::engine::util::addresses::AddressList;
 
-use crate::server::{Peer, SOON, TestServer, master, table, topic};
+use crate::namesrv::server::{Peer, TestServer, master, table, topic};
+use crate::support::waiting::Wait;
 
 async fn cluster_info(peer: &mut Peer) -> ClusterInfo {
     let answer = peer.call(&Request::bare(RequestCode::GetBrokerClusterInfo)).await;
@@ -22,12 +21,10 @@ async fn cluster_info(peer: &mut Peer) -> ClusterInfo {
 }
 
 async fn until_gone(peer: &mut Peer, broker: &str) {
-    let wait = async {
-        while cluster_info(peer).await.broker_addr_table.contains_key(broker) {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    tokio::time::timeout(SOON, wait).await.expect("the broker stays");
+    let mut wait = Wait::begin();
+    while cluster_info(peer).await.broker_addr_table.contains_key(broker) {
+        wait.sleep("the broker stays").await;
+    }
 }
 
 #[tokio::test]

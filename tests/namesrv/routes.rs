@@ -9,7 +9,7 @@ use rmq::engine::util::addresses::Ends;
 use rmq::engine::util::addresses::advertised::Advertised;
 use rmq::engine::util::config_keys::ConfigValue;
 
-use crate::server::{table, topic};
+use crate::namesrv::server::{table, topic};
 
 static NOW: LazyLock<Instant> = LazyLock::new(Instant::now);
 

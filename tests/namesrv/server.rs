@@ -1,7 +1,6 @@
 //! Starts a name server for a test, and connects clients that exchange whole frames with it.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use bytes::BytesMut;
 use rmq::engine::namesrv::config::NamesrvConfig;
@@ -19,8 +18,7 @@ use rmq::engine::util::clock::TimestampMs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-/// Longest wait for an expected event.
-pub const SOON: Duration = Duration::from_secs(20);
+use crate::support::waiting::PATIENCE;
 
 /// A name server with its own files.
 pub struct TestServer {
@@ -87,7 +85,7 @@ impl Peer {
                 assert_ne!(read, 0, "closed by the name server");
             }
         };
-        tokio::time::timeout(SOON, wait).await.expect("no answer")
+        tokio::time::timeout(PATIENCE, wait).await.expect("no answer")
     }
 
     pub async fn call(&mut self, request: &Request) -> Frame {

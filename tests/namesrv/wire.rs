@@ -21,7 +21,7 @@ use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, HeaderForm, Request};
 
-use crate::server::{Peer, TestServer, master, table, topic};
+use crate::namesrv::server::{Peer, TestServer, master, table, topic};
 
 struct Exchange {
     place: String,

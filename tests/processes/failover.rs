@@ -8,7 +8,7 @@
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
@@ -26,10 +26,12 @@ use rmq::engine::remoting::frame::Request;
 use tokio::runtime::Runtime;
 
 use crate::support::connection::Peer;
-use crate::support::node_process::{self, NodeProcess, free_ports};
+use crate::support::node_process::{self, NodeProcess};
+use crate::support::ports::free_ports;
+use crate::support::waiting::PATIENCE;
 use crate::support::waiting::eventually;
+use crate::support::waiting::until;
 
-const PATIENCE: Duration = Duration::from_secs(30);
 const QUEUES: i32 = 4;
 const NAME: &str = "group";
 
@@ -48,7 +50,7 @@ impl Group {
         let home = tempfile::tempdir().unwrap();
         let [port, ports @ ..] = free_ports::<4>();
         let mut names = node_process::name_server(&home.path().join("names"), port);
-        let names = NodeProcess::spawn(names.stdout(Stdio::null())).listening(port, PATIENCE);
+        let names = NodeProcess::spawn(names.stdout(Stdio::null())).listening(port);
         let peer = |(member, port): (usize, &u16)| format!("n{member}-127.0.0.1:{}", port + 1);
         let peers: Vec<String> = ports.iter().enumerate().map(peer).collect();
         let mut group = Self {
@@ -73,7 +75,7 @@ impl Group {
     }
 
     /// Waits until the name server knows a leader other than `old`. Returns its address.
-    fn leader_after(&self, old: Option<&String>) -> String {
+    pub fn leader_after(&self, old: Option<&String>) -> String {
         let (runtime, client) = (Runtime::new().unwrap(), Client::new(Arc::new(NoRequests)));
         let find = || runtime.block_on(leader(&client, &self.namesrv));
         eventually("a leader is registered", || find().filter(|found| Some(found) != old))
@@ -82,10 +84,8 @@ impl Group {
     /// New members vote only when they have caught up.
     fn until_all_vote(&self) {
         for member in 0..3 {
-            let log = self.home.path().join(format!("n{member}/store/group/state.json"));
-            let votes =
-                || std::fs::read_to_string(&log).ok().filter(|state| state.contains("InMemory"));
-            eventually("all members vote", votes);
+            let store = self.home.path().join(format!("n{member}/store"));
+            until("all members vote", || node_process::votes(&store));
         }
     }
 
@@ -137,11 +137,6 @@ struct Sent {
     /// When the last acknowledged message was sent.
     last: Mutex<Option<Instant>>,
     stop: AtomicBool,
-}
-
-/// Lets the producers work for some milliseconds.
-pub fn pause(runtime: &Runtime, ms: u64) {
-    runtime.block_on(async { tokio::time::sleep(Duration::from_millis(ms)).await });
 }
 
 fn message(queue: i32, body: &str) -> Request {
@@ -205,26 +200,26 @@ fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
     let producers: Vec<_> = (0..QUEUES)
         .map(|queue| runtime.spawn(produce(sent.clone(), client.clone(), namesrv.clone(), queue)))
         .collect();
-    let accepted_after = |moment: Instant| loop {
-        if let Some(last) = *sent.last.lock()
-            && last > moment
-        {
-            return moment.elapsed();
-        }
-        assert!(moment.elapsed() < PATIENCE, "no message is accepted");
-        pause(&runtime, 1);
+    let accepted_after = |moment: Instant| {
+        until("a message is accepted", || sent.last.lock().is_some_and(|last| last > moment));
+        moment.elapsed()
+    };
+    let more_are_accepted = || {
+        let wanted = sent.acknowledged.lock().len() + 500;
+        until("more messages are accepted", || sent.acknowledged.lock().len() >= wanted);
     };
     accepted_after(Instant::now());
     let mut gaps = Vec::new();
     for _ in 0..rounds {
-        pause(&runtime, 1500);
-        let address = find().expect("a leader");
+        group.until_all_vote();
+        more_are_accepted();
+        let address = eventually("a leader is registered", find);
         let member = group.kill(port_of(&address));
         let killed = Instant::now();
         gaps.push(accepted_after(killed));
         group.run(member);
     }
-    pause(&runtime, 1500);
+    more_are_accepted();
     sent.stop.store(true, Ordering::Relaxed);
     producers.into_iter().for_each(|producer| runtime.block_on(producer).unwrap());
     gaps.sort();
@@ -273,7 +268,9 @@ fn a_planned_change_of_the_leader_costs_a_producer_at_most_one_retry() {
     eventually("a message is accepted", || runtime.block_on(send(&client, &first, 0, "first")));
     group.until_all_vote();
     let stop = Arc::<AtomicBool>::default();
+    let accepted = Arc::<AtomicUsize>::default();
     let keep_sending = |(queue, port): (i32, &u16)| {
+        let accepted = accepted.clone();
         let (stop, client, address) = (stop.clone(), client.clone(), format!("127.0.0.1:{port}"));
         runtime.spawn(async move {
             while !stop.load(Ordering::Relaxed) {
@@ -283,12 +280,14 @@ fn a_planned_change_of_the_leader_costs_a_producer_at_most_one_retry() {
                     answer = client.call(&address, &request, PATIENCE).await.unwrap();
                 }
                 assert_eq!(answer.code, 0, "{:?}", answer.remark);
+                accepted.fetch_add(1, Ordering::Relaxed);
             }
         })
     };
     let producers: Vec<_> = (0..).zip(&group.ports).map(keep_sending).collect();
     for _ in 0..4 {
-        pause(&runtime, 200);
+        let wanted = accepted.load(Ordering::Relaxed) + 100;
+        until("more messages are accepted", || accepted.load(Ordering::Relaxed) >= wanted);
         let transfer = Request::new(RequestCode::TransferLeader, &TransferLeaderHeader::default());
         let answer = Peer::local(port_of(&first)).ask(&transfer);
         assert_eq!(answer.code, 0, "{:?}", answer.remark);

@@ -4,14 +4,13 @@
 //!
 //! The store is on a small tmpfs, which a child process mounts in its own mount namespace. The test
 //! accesses the files through `/proc/PID/root` of this process. If the current user cannot mount a
-//! tmpfs, the tests print `NOT RUN` and check nothing. `tests/store/faults.rs` tests the same with
+//! tmpfs, the tests are reported as skipped. `tests/store/faults.rs` tests the same with
 //! simulated errors.
 
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::time::Duration;
 
 use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
@@ -19,10 +18,11 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 
 use crate::support::connection::Peer;
-use crate::support::node_process::{self, NodeProcess, free_port};
+use crate::support::node_process::{self, NodeProcess};
+use crate::support::ports::free_port;
+use crate::support::skipping::skipped;
 use crate::support::waiting::until;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const PRODUCERS: usize = 4;
 const QUEUES: i32 = 4;
 /// Size of the file system in bytes.
@@ -104,7 +104,7 @@ impl Broker {
         let settings = [&fixed, settings].concat();
         let mut command = node_process::broker(outside, port, &store, &settings);
         command.env("RMQ_LOG", "off").stdout(Stdio::null());
-        Self { process: NodeProcess::spawn(&mut command).listening(port, PATIENCE), port }
+        Self { process: NodeProcess::spawn(&mut command).listening(port), port }
     }
 }
 
@@ -186,8 +186,7 @@ fn assert_all_there(found: &Places, acknowledged: &Places) {
 /// Runs the whole test. The broker rejects messages when `limit` percent of the disk are in use.
 fn fills_up_and_recovers(limit: u32) {
     let Some(disk) = SmallDisk::mount() else {
-        println!("NOT RUN: no file system can be mounted here; see store::faults");
-        return;
+        return skipped("this user cannot mount a file system");
     };
     println!("running on a mounted file system of {DISK} bytes, limit {limit} %");
     let outside = tempfile::tempdir().unwrap();

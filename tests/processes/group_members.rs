@@ -4,8 +4,7 @@
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use rmq::engine::admin::Admin;
@@ -18,11 +17,13 @@ use rmq::engine::remoting::client::Client;
 use rmq::engine::remoting::connection::NoRequests;
 use rmq::engine::remoting::frame::Request;
 
-use crate::failover::{pause, send};
+use crate::failover::send;
 use crate::support::connection::Peer;
-use crate::support::node_process::{self, NodeProcess, free_ports};
+use crate::support::node_process::{self, NodeProcess};
+use crate::support::ports::free_ports;
+use crate::support::waiting::Wait;
+use crate::support::waiting::{eventually, until};
 
-const PATIENCE: Duration = Duration::from_secs(30);
 const NAME: &str = "group";
 const TOPIC: &str = "Failover";
 const QUEUES: i32 = 2;
@@ -39,7 +40,7 @@ impl Nodes {
         let home = tempfile::tempdir().unwrap();
         let [port, ports @ ..] = free_ports::<4>();
         let mut names = node_process::name_server(&home.path().join("names"), port);
-        let names = NodeProcess::spawn(names.stdout(Stdio::null())).listening(port, PATIENCE);
+        let names = NodeProcess::spawn(names.stdout(Stdio::null())).listening(port);
         let namesrv = format!("127.0.0.1:{port}");
         Self { home, namesrv, ports: ports.to_vec(), _names: names }
     }
@@ -66,7 +67,7 @@ impl Nodes {
         let store = home.join("store");
         let mut command = node_process::broker(&home, self.ports[id], Path::new(&store), &settings);
         let command = command.stdout(Stdio::null()).stderr(Stdio::null());
-        NodeProcess::spawn(command).listening(self.ports[id], PATIENCE)
+        NodeProcess::spawn(command).listening(self.ports[id])
     }
 }
 
@@ -74,6 +75,7 @@ impl Nodes {
 async fn produce(
     ports: Arc<Mutex<Vec<u16>>>,
     stop: Arc<AtomicBool>,
+    sent: Arc<AtomicUsize>,
     queue: i32,
 ) -> Vec<(i64, String)> {
     let client = Client::new(Arc::new(NoRequests));
@@ -81,7 +83,7 @@ async fn produce(
     while !stop.load(Ordering::Relaxed) {
         number += 1;
         let body = format!("{queue}-{number:09}");
-        let began = Instant::now();
+        let mut wait = Wait::begin();
         loop {
             let port = {
                 let ports = ports.lock();
@@ -89,10 +91,10 @@ async fn produce(
             };
             if let Some(offset) = send(&client, &format!("127.0.0.1:{port}"), queue, &body).await {
                 acknowledged.push((offset, body));
+                sent.fetch_add(1, Ordering::Relaxed);
                 break;
             }
-            assert!(began.elapsed() < PATIENCE, "no member takes the message");
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            wait.sleep("no member takes the message").await;
         }
     }
     acknowledged
@@ -116,20 +118,21 @@ fn a_master_becomes_a_group_and_its_members_change_under_load() {
     let mut first = nodes.start(0, &[0]);
     let ports = Arc::new(Mutex::new(vec![nodes.ports[0]]));
     let stop = Arc::<AtomicBool>::default();
+    let sent: [Arc<AtomicUsize>; QUEUES as usize] = Default::default();
     let producers: Vec<_> = (0..QUEUES)
-        .map(|queue| runtime.spawn(produce(ports.clone(), stop.clone(), queue)))
+        .zip(sent.clone())
+        .map(|(queue, sent)| runtime.spawn(produce(ports.clone(), stop.clone(), sent, queue)))
         .collect();
     let group = BrokerName::from(NAME);
     let admin = Admin::new(NamesrvAddrs::parse(&nodes.namesrv).unwrap());
     let change = |add: Option<String>, remove: Option<String>| {
         let header = ChangeMembersHeader { add, remove, lost: None };
-        let began = Instant::now();
+        let mut wait = Wait::begin();
         loop {
             match runtime.block_on(admin.change_members(&group, &header)) {
                 Ok(answer) if answer.is_done => return,
-                other => assert!(began.elapsed() < PATIENCE, "{other:?}"),
+                other => wait.pause(format!("{other:?}")),
             }
-            pause(&runtime, 100);
         }
     };
     let others: Vec<NodeProcess> = (1..3)
@@ -149,16 +152,18 @@ fn a_master_becomes_a_group_and_its_members_change_under_load() {
         let address = format!("127.0.0.1:{}", nodes.ports[id]);
         figures.iter().any(|row| row.broker_id == MASTER_ID && row.address == address)
     };
-    let began = Instant::now();
+    let mut wait = Wait::begin();
     while !leads(0) {
-        assert!(began.elapsed() < PATIENCE, "the preferred member does not lead");
-        pause(&runtime, 50);
+        wait.pause("the preferred member does not lead");
     }
     // The leader leaves the group.
     ports.lock().remove(0);
     change(None, Some("n0".to_owned()));
     assert!(first.stop());
-    pause(&runtime, 500);
+    let before = sent.each_ref().map(|count| count.load(Ordering::Relaxed));
+    until("each producer has sent 100 messages to the remaining members", || {
+        sent.iter().zip(before).all(|(count, before)| count.load(Ordering::Relaxed) > before + 100)
+    });
     stop.store(true, Ordering::Relaxed);
 
     let leader = runtime.block_on(admin.transfer_leader(&group, None)).unwrap();
@@ -168,12 +173,9 @@ fn a_master_becomes_a_group_and_its_members_change_under_load() {
         let acknowledged = runtime.block_on(producer).unwrap();
         // A new leader shows the last messages only after the others have confirmed it.
         let count = acknowledged.last().map_or(0, |(offset, _)| *offset as usize + 1);
-        let began = Instant::now();
-        let mut messages = peer.read_queue(TOPIC, queue);
-        while messages.len() < count && began.elapsed() < PATIENCE {
-            pause(&runtime, 5);
-            messages = peer.read_queue(TOPIC, queue);
-        }
+        let messages = eventually("the leader shows all messages", || {
+            Some(peer.read_queue(TOPIC, queue)).filter(|messages| messages.len() >= count)
+        });
         let stored: Vec<String> =
             messages.iter().map(|m| String::from_utf8_lossy(&m.body).into_owned()).collect();
         assert!(acknowledged.len() > 100, "{} messages", acknowledged.len());

@@ -22,9 +22,11 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 
 use crate::support::connection::Peer;
-use crate::support::node_process::{self, NodeProcess, free_port};
+use crate::support::node_process::{self, NodeProcess};
+use crate::support::ports::free_port;
+use crate::support::waiting::PATIENCE;
+use crate::support::waiting::Wait;
 
-const PATIENCE: Duration = Duration::from_secs(20);
 const QUEUES: i32 = 4;
 const PRODUCERS: usize = 4;
 
@@ -38,7 +40,7 @@ struct Setup {
 
 /// Starts a broker on the store in `root` and waits until it listens.
 fn start(root: &Path, port: u16, setup: &Setup, checkpoint_ms: u32) -> NodeProcess {
-    spawn(root, port, setup, checkpoint_ms).listening(port, PATIENCE)
+    spawn(root, port, setup, checkpoint_ms).listening(port)
 }
 
 /// Starts a broker on the store in `root`. `checkpoint_ms` is the interval between checkpoints. It
@@ -293,7 +295,7 @@ fn what_a_killed_master_acknowledged_is_on_its_slave() {
 
 /// Sends until a response confirms that the slave has the message.
 fn await_slave(port: u16, topic: &str) {
-    let (mut peer, deadline) = (Peer::local(port), Instant::now() + PATIENCE);
+    let (mut peer, mut wait) = (Peer::local(port), Wait::begin());
     for opaque in 1.. {
         let properties = format!("UNIQ_KEY\u{1}{topic}-first-{opaque}");
         let header = SendMessageHeader {
@@ -308,8 +310,7 @@ fn await_slave(port: u16, topic: &str) {
         if peer.ask(&request).code == 0 {
             return;
         }
-        assert!(Instant::now() < deadline, "no slave comes");
-        std::thread::park_timeout(Duration::from_millis(10));
+        wait.pause("no slave comes");
     }
 }
 

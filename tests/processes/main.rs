@@ -2,6 +2,7 @@
 //! space, and receive invalid and extreme requests.
 #![allow(clippy::print_stdout, reason = "a run prints its seed and what it did")]
 
+mod cluster;
 mod extreme_requests;
 mod failover;
 mod full_disk;

@@ -3,7 +3,6 @@
 
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData};
@@ -19,9 +18,9 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 
 use crate::support::connection::Peer;
-use crate::support::node_process::{self, NodeProcess, free_port};
+use crate::support::node_process::{self, NodeProcess};
+use crate::support::ports::free_port;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const MIB: usize = 1 << 20;
 /// A request that every broker and name server answers.
 const LAST: RequestCode = RequestCode::GetSystemTopicListFromBroker;
@@ -29,8 +28,7 @@ const LAST: RequestCode = RequestCode::GetSystemTopicListFromBroker;
 fn start_broker(root: &Path, port: u16) -> NodeProcess {
     let settings = ["mappedFileSizeCommitLog=16777216"];
     let mut command = node_process::broker(root, port, &root.join("store"), &settings);
-    NodeProcess::spawn(command.env("RMQ_LOG", "error").stdout(Stdio::null()))
-        .listening(port, PATIENCE)
+    NodeProcess::spawn(command.env("RMQ_LOG", "error").stdout(Stdio::null())).listening(port)
 }
 
 /// Builds a pull that waits for the second message of a topic.
@@ -76,7 +74,7 @@ fn a_held_pull_does_not_keep_its_body() {
     }
     // The broker reads the requests of a connection in order, so it has read all pulls.
     assert_eq!(peer.ask(&Request::bare(LAST)).code, 0);
-    broker.until_below(before + 200, PATIENCE);
+    broker.until_below(before + 200);
     // The pulls are still held: one message answers them all.
     assert_eq!(Peer::local(port).ask(&send.with_body(&b"x"[..])).code, 0);
     for _ in 0..PULLS {
@@ -124,8 +122,8 @@ fn a_name_server_gives_back_what_brokers_took() {
     const TOPICS: usize = 20_000;
     let (root, port) = (tempfile::tempdir().unwrap(), free_port());
     let mut command = node_process::name_server(root.path(), port);
-    let server = NodeProcess::spawn(command.env("RMQ_LOG", "error").stdout(Stdio::null()))
-        .listening(port, PATIENCE);
+    let server =
+        NodeProcess::spawn(command.env("RMQ_LOG", "error").stdout(Stdio::null())).listening(port);
     let before = server.memory();
     let brokers: Vec<Peer> = (0..BROKERS)
         .map(|number| {
@@ -154,5 +152,5 @@ fn a_name_server_gives_back_what_brokers_took() {
         })
         .collect();
     drop(brokers);
-    server.until_below(before + 40, PATIENCE);
+    server.until_below(before + 40);
 }

@@ -7,7 +7,6 @@
 use std::io::{BufReader, ErrorKind, Write};
 use std::net::Shutdown;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
 use procfs::process::FDTarget;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -17,10 +16,11 @@ use rmq::engine::remoting::frame::{Frame, Request};
 use crate::ordinary_client;
 use crate::support::captured_frames;
 use crate::support::connection::read_frame;
-use crate::support::node_process::{self, NodeProcess, free_port};
+use crate::support::node_process::{self, NodeProcess};
+use crate::support::ports::free_port;
 use crate::support::random_input::{asked, mutate};
+use crate::support::waiting::Wait;
 
-const PATIENCE: Duration = Duration::from_secs(20);
 const CLIENTS: u64 = 4;
 /// Frames on each connection. The first invalid one ends it.
 const FRAMES: usize = 4;
@@ -49,7 +49,7 @@ impl Broker {
         let mut command = node_process::broker(root.path(), port, &store, &settings);
         let words = std::fs::File::create(root.path().join("words")).unwrap();
         command.env("RMQ_LOG", "error").stdout(words.try_clone().unwrap()).stderr(words);
-        let process = NodeProcess::spawn(&mut command).listening(port, PATIENCE);
+        let process = NodeProcess::spawn(&mut command).listening(port);
         Self { process, port, root }
     }
 
@@ -66,13 +66,13 @@ impl Broker {
     }
 
     fn serves(&self, topic: &str) {
-        ordinary_client::send_and_pull(self.port, topic, PATIENCE);
+        ordinary_client::send_and_pull(self.port, topic);
     }
 
     /// Sends `frames` and waits until the broker has answered the request after them or closed the
     /// connection. Returns the number of frames that the broker sent.
     fn bring(&self, frames: &Frames) -> u64 {
-        let mut stream = ordinary_client::connect(self.port, PATIENCE);
+        let mut stream = ordinary_client::connect(self.port);
         let mut reading = BufReader::new(stream.try_clone().unwrap());
         // The broker may close the connection after the first frame.
         let brought = stream.write_all(&frames.bytes).and_then(|()| match frames.framed {
@@ -194,13 +194,12 @@ fn a_broker_outlives_mutated_frames() {
     broker.serves("After");
     assert_eq!(broker.process.0.try_wait().unwrap(), None, "{}", broker.words());
     assert!(!broker.words().contains("panicked"), "{}", broker.words());
-    let deadline = Instant::now() + PATIENCE;
+    let mut wait = Wait::begin();
     while broker.holds().1 > sockets {
-        assert!(Instant::now() < deadline, "{sockets} sockets before, now {}", broker.holds().1);
-        std::thread::yield_now();
+        wait.pause(format!("{sockets} sockets before, now {}", broker.holds().1));
     }
     // The broker may still be working on some responses, although the clients are gone.
-    broker.process.until_below(memory + MEMORY, PATIENCE);
+    broker.process.until_below(memory + MEMORY);
     let after = broker.process.memory();
     let answered = answered.into_inner();
     println!("{answered} answers; memory {memory} MiB before, {after} MiB after");

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rmq::engine::protocol::headers::messages::pop::{
     AckMessageHeader, PopMessageHeader, PopMessageReply,
@@ -22,11 +21,12 @@ use rmq::engine::remoting::connection::NoRequests;
 use rmq::engine::remoting::frame::Request;
 use tokio::runtime::Runtime;
 
-use crate::failover::{Group, leader, pause, port_of};
+use crate::failover::{Group, leader, port_of};
 use crate::support::connection::Peer;
-use crate::support::node_process::{self, NodeProcess, free_port};
+use crate::support::node_process::{self, NodeProcess};
+use crate::support::ports::free_port;
+use crate::support::waiting::eventually;
 
-const PATIENCE: Duration = Duration::from_secs(20);
 const MEMBERS: usize = 8;
 const KILLS: usize = 4;
 /// Messages that are sent between two kills.
@@ -39,7 +39,7 @@ fn start(root: &Path, port: u16) -> NodeProcess {
     let settings = ["brokerName=broker-a", "mappedFileSizeCommitLog=1048576"];
     let mut command = node_process::broker(root, port, &root.join("store"), &settings);
     let command = command.env("RMQ_LOG", "error").stdout(Stdio::null());
-    NodeProcess::spawn(command).listening(port, PATIENCE)
+    NodeProcess::spawn(command).listening(port)
 }
 
 fn send(peer: &mut Peer, topic: &str, body: &str) {
@@ -198,21 +198,14 @@ fn a_new_leader_knows_the_saved_acknowledgements() {
     let client = Client::new(Arc::new(NoRequests));
     let namesrv = group.namesrv.clone();
     // Waits until a member other than the one on port `old` leads and delivers messages.
-    let next = |old| loop {
-        if let Some(address) = runtime.block_on(leader(&client, &namesrv))
-            && port_of(&address) != old
-            && [0, 210].contains(&Peer::local(port_of(&address)).ask(&pop("Tick", 1, HOUR)).code)
-        {
-            return port_of(&address);
-        }
-        pause(&runtime, 20);
+    let next = |old| {
+        eventually("a new leader delivers", || {
+            let port = port_of(&runtime.block_on(leader(&client, &namesrv))?);
+            let delivers = || [0, 210].contains(&Peer::local(port).ask(&pop("Tick", 1, HOUR)).code);
+            (port != old && delivers()).then_some(port)
+        })
     };
-    runtime.block_on(async { while leader(&client, &namesrv).await.is_none() {} });
-    send(
-        &mut Peer::local(port_of(&runtime.block_on(leader(&client, &namesrv)).unwrap())),
-        "Tick",
-        "",
-    );
+    send(&mut Peer::local(port_of(&group.leader_after(None))), "Tick", "");
     check(next(0), |port| {
         let member = group.kill(port);
         let port = next(port);

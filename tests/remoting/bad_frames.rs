@@ -1,6 +1,7 @@
 //! Checks that an invalid frame closes its own connection and no other connection.
 
-use crate::peer::{NO_LIMIT, RawPeer, echo, echo_server, until};
+use crate::remoting::peer::{NO_LIMIT, RawPeer, echo, echo_server};
+use crate::support::waiting::in_task::until;
 
 /// Asserts that `bytes` end their own connection, and that another one still works.
 async fn closes_only_its_own(bytes: &[u8]) {

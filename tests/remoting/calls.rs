@@ -8,7 +8,10 @@ use rmq::engine::remoting::connection::CallError;
 use rmq::engine::remoting::frame::Request;
 use rmq::engine::remoting::server::Server;
 
-use crate::peer::{ASK_BACK, ECHO, Echo, EchoRouter, HELD, NO_LIMIT, SOON, echo_server, until};
+use crate::remoting::peer::{ASK_BACK, ECHO, Echo, EchoRouter, HELD, NO_LIMIT, echo_server};
+use crate::support::waiting::PATIENCE;
+use crate::support::waiting::Wait;
+use crate::support::waiting::in_task::until;
 
 fn client() -> Arc<Client> {
     Client::new(Arc::new(EchoRouter(Arc::new(Echo::default()))))
@@ -21,13 +24,13 @@ async fn an_answer_does_not_wait_for_another_request() {
     let client = client();
     let held = Request::bare(HELD).with_body("held");
     let quick = Request::bare(ECHO).with_body("quick");
-    let held = client.call(&address, &held, SOON);
+    let held = client.call(&address, &held, PATIENCE);
     tokio::pin!(held);
     // The held request is sent before the quick one.
     tokio::select! {
         biased;
         _ = &mut held => panic!("answered while held"),
-        answer = client.call(&address, &quick, SOON) => {
+        answer = client.call(&address, &quick, PATIENCE) => {
             assert_eq!(answer.unwrap().body(), b"quick");
         }
     }
@@ -41,7 +44,7 @@ async fn the_server_asks_its_client() {
     let (server, _) = echo_server(NO_LIMIT).await;
     let request = Request::bare(ASK_BACK).with_body("and back");
     let address = server.local_addr().to_string();
-    let answer = client().call(&address, &request, SOON).await.unwrap();
+    let answer = client().call(&address, &request, PATIENCE).await.unwrap();
     assert_eq!(answer.body(), b"and back");
 }
 
@@ -56,7 +59,7 @@ async fn a_late_answer_is_dropped_and_the_connection_stays() {
     assert!(error.to_string().contains(&address), "{error}");
     state.release.notify_one();
     let echo = Request::bare(ECHO).with_body("next");
-    assert_eq!(client.call(&address, &echo, SOON).await.unwrap().body(), b"next");
+    assert_eq!(client.call(&address, &echo, PATIENCE).await.unwrap().body(), b"next");
     assert_eq!(server.connections(), 1);
 }
 
@@ -71,7 +74,7 @@ async fn a_call_fails_at_once_when_the_connection_ends() {
         until("the connection is there", || server.connections() == 1).await;
         server.stop().await;
     };
-    let (answer, ()) = tokio::time::timeout(SOON, async { tokio::join!(call, stop) })
+    let (answer, ()) = tokio::time::timeout(PATIENCE, async { tokio::join!(call, stop) })
         .await
         .expect("the call ends with its connection");
     assert!(matches!(answer, Err(CallError::Closed { .. })), "{answer:?}");
@@ -85,27 +88,23 @@ async fn a_client_finds_a_restarted_server_again() {
     let address = local.to_string();
     let client = client();
     let echo = Request::bare(ECHO).with_body("hello");
-    client.call(&address, &echo, SOON).await.unwrap();
+    client.call(&address, &echo, PATIENCE).await.unwrap();
     server.stop().await;
-    let error = client.call(&address, &echo, SOON).await.unwrap_err();
+    let error = client.call(&address, &echo, PATIENCE).await.unwrap_err();
     assert!(
         matches!(error, CallError::Connect { .. } | CallError::Closed { .. }),
         "nobody listens: {error}"
     );
     let again = Server::bind(local, Arc::new(EchoRouter(state)), NO_LIMIT).await.unwrap();
     // After a failed attempt to connect, calls fail at once for a short time.
-    let found = async {
-        loop {
-            match client.call(&address, &echo, SOON).await {
-                Ok(answer) => return answer,
-                Err(CallError::Connect { .. }) => {
-                    tokio::time::sleep(Duration::from_millis(5)).await
-                }
-                Err(error) => panic!("{error}"),
-            }
+    let mut wait = Wait::begin();
+    let answer = loop {
+        match client.call(&address, &echo, PATIENCE).await {
+            Ok(answer) => break answer,
+            Err(error @ CallError::Connect { .. }) => wait.sleep(error).await,
+            Err(error) => panic!("{error}"),
         }
     };
-    let answer = tokio::time::timeout(SOON, found).await.expect("the server is found again");
     assert_eq!(answer.body(), b"hello");
     assert_eq!(again.connections(), 1);
 }
@@ -120,7 +119,7 @@ async fn many_callers_share_a_connection_and_get_their_own_answers() {
         tokio::spawn(async move {
             let body = format!("{i}-").repeat(i * 7);
             let request = Request::bare(ECHO).with_body(body.clone());
-            let answer = client.call(&address, &request, SOON).await.unwrap();
+            let answer = client.call(&address, &request, PATIENCE).await.unwrap();
             assert_eq!(answer.body(), body.as_bytes());
         })
     });

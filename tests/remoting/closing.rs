@@ -12,7 +12,7 @@ use rmq::engine::remoting::frame::{Frame, Request};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::peer::{ECHO, EchoRouter, HELD, NO_LIMIT};
+use crate::remoting::peer::{ECHO, EchoRouter, HELD, NO_LIMIT};
 
 /// Records whether it was woken.
 #[derive(Default)]

@@ -14,8 +14,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
-/// Longest wait for an expected event.
-pub const SOON: Duration = Duration::from_secs(20);
+use crate::support::waiting::PATIENCE;
+use crate::support::waiting::in_task::until;
+
 /// Idle limit for tests that need none.
 pub const NO_LIMIT: Duration = Duration::from_secs(3600);
 
@@ -51,7 +52,7 @@ impl Router for EchoRouter {
                 })),
                 ASK_BACK => drop(tokio::spawn(async move {
                     let question = Request::bare(ECHO).with_body(request.body_bytes());
-                    let answer = connection.call(&question, SOON).await.unwrap();
+                    let answer = connection.call(&question, PATIENCE).await.unwrap();
                     connection.reply(&request, &Reply::with_body(answer.body_bytes()));
                 })),
                 PANIC => panic!("a handler failed, as the test asked for"),
@@ -129,7 +130,7 @@ impl RawPeer {
                 }
             }
         };
-        tokio::time::timeout(SOON, wait).await.expect("neither a frame nor the end came")
+        tokio::time::timeout(PATIENCE, wait).await.expect("neither a frame nor the end came")
     }
 
     /// Asserts that the connection works, with an echo request.
@@ -143,14 +144,4 @@ impl RawPeer {
 /// Encodes an echo request for `body`.
 pub fn echo(opaque: i32, body: &str) -> Vec<u8> {
     Request::bare(ECHO).with_body(body.to_owned()).encode(opaque, false)
-}
-
-/// Waits until `done` returns `true`.
-pub async fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let poll = async {
-        while !done() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    tokio::time::timeout(SOON, poll).await.unwrap_or_else(|_| panic!("never: {what}"));
 }

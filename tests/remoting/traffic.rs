@@ -6,7 +6,9 @@ use std::time::Duration;
 use rmq::engine::remoting::frame::Request;
 use tokio::io::AsyncWriteExt;
 
-use crate::peer::{ECHO, NO_LIMIT, PANIC, RawPeer, SOON, echo, echo_server, shown, until};
+use crate::remoting::peer::{ECHO, NO_LIMIT, PANIC, RawPeer, echo, echo_server, shown};
+use crate::support::waiting::PATIENCE;
+use crate::support::waiting::in_task::until;
 
 #[tokio::test]
 async fn two_requests_in_one_segment_are_answered_in_order() {
@@ -47,7 +49,7 @@ async fn the_longest_frame_passes() {
     // Only its first bytes are checked.
     let mut head = [0u8; 8];
     let read = tokio::io::AsyncReadExt::read_exact(&mut peer.stream, &mut head);
-    tokio::time::timeout(SOON, read).await.unwrap().unwrap();
+    tokio::time::timeout(PATIENCE, read).await.unwrap().unwrap();
     assert!(u32::from_be_bytes([head[0], head[1], head[2], head[3]]) as usize > body.len());
 }
 
@@ -117,7 +119,7 @@ async fn a_panic_in_a_handler_ends_its_own_connection() {
     let mut peer = RawPeer::connect(&server).await;
     peer.write(&Request::bare(PANIC).encode(1, false)).await;
     assert!(peer.read().await.is_none());
-    tokio::time::timeout(SOON, state.closed.notified()).await.expect("the router is told");
+    tokio::time::timeout(PATIENCE, state.closed.notified()).await.expect("the router is told");
     until("it is off the list", || server.connections() == 1).await;
     neighbour.works().await;
 }

@@ -9,9 +9,11 @@ use rmq::engine::remoting::connection::{Connection, Router};
 use rmq::engine::remoting::frame::{Frame, Reply, Request};
 use rmq::engine::remoting::server::Server;
 
-use crate::peer::{
-    ASK_BACK, ECHO, EchoRouter, NO_LIMIT, RawPeer, SOON, echo, echo_server, shown, until,
+use crate::remoting::peer::{
+    ASK_BACK, ECHO, EchoRouter, NO_LIMIT, RawPeer, echo, echo_server, shown,
 };
+use crate::support::waiting::PATIENCE;
+use crate::support::waiting::in_task::until;
 
 /// Size of a large response in bytes.
 const ANSWER: usize = 128 * 1024;
@@ -137,7 +139,7 @@ async fn two_ends_that_flood_each_other_do_not_wait_for_each_other() {
             // The body travels in both directions twice.
             let body = vec![n as u8; ANSWER];
             let request = Request::bare(ASK_BACK).with_body(body.clone());
-            let answer = client.call(&address, &request, SOON).await.unwrap();
+            let answer = client.call(&address, &request, PATIENCE).await.unwrap();
             assert!(answer.body() == body, "another call's answer");
         });
     }

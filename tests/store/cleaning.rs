@@ -14,8 +14,8 @@ use rmq::engine::store::{
 };
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::support::{Message, open, small_config};
-use crate::waiting::{append, wait_dispatched};
+use crate::store::waiting::{append, wait_dispatched};
+use crate::support::stores::{Message, open, small_config};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const FILE: i64 = 16_384;

@@ -5,7 +5,7 @@
 //! flush may lose messages that were not flushed yet. The test takes more images while these stores
 //! recover. Some workloads end on a disk whose flushes fail.
 //!
-//! `RMQ_CRASH_IMAGES=20000 cargo test --release --test store crash -- --nocapture` checks 20,000
+//! `RMQ_CRASH_IMAGES=20000 cargo test --release --test engine crash -- --nocapture` checks 20,000
 //! images instead of 200. A failure prints the seed of its workload and keeps the image.
 //! `RMQ_CRASH_SEED=<seed>` starts with that workload; it repeats the random choices, but not the
 //! timing.
@@ -20,10 +20,10 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rmq::engine::store::{FlushMode, Store, StoreConfig};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::disk::{Crash, EIO, Hook, Image, MemDisk, Op, Verdict};
-use crate::ledger::{DELETED, Expected, Ledger, Promise};
-use crate::support::{Deaf, Message, small_config};
-use crate::waiting::wait_dispatched;
+use crate::store::disk::{Crash, EIO, Hook, Image, MemDisk, Op, Verdict};
+use crate::store::ledger::{DELETED, Expected, Ledger, Promise};
+use crate::store::waiting::wait_dispatched;
+use crate::support::stores::{Deaf, Message, small_config};
 
 const ROOT: &str = "/var/store";
 /// Maximum number of images of one workload.
@@ -250,7 +250,7 @@ impl Trial {
         let again = Camera::new(&self.ledger, &mut self.random, 0.05, usize::from(depth < 2));
         disk.set_hook(again.clone());
         let store = open(&disk, &self.config);
-        disk.set_hook(Arc::new(crate::disk::Works));
+        disk.set_hook(Arc::new(crate::store::disk::Works));
         let expected = Expected { all, durable_to, end: store.max_physical_offset() };
         self.ledger.check(&store, &promise, &expected);
         if self.random.random_bool(0.2) {

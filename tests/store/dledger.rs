@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use rmq::engine::node::offline_store::{OfflineError, StoreOptions};
 
-use crate::golden::unpack;
+use crate::store::golden::unpack;
 
 fn dledger_store() -> (tempfile::TempDir, StoreOptions) {
     let dir = tempfile::tempdir().unwrap();

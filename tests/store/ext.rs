@@ -15,9 +15,9 @@ use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::store::{ExtUnit, ReadLimits, Store, StoreConfig, StoreError, Wanted, tags_hash};
 use serde_json::Value;
 
-use crate::golden::{check_all, files_below, messages, unpack};
-use crate::support::{Deaf, Message, open, small_config};
-use crate::waiting::{append, wait_dispatched};
+use crate::store::golden::{check_all, files_below, messages, unpack};
+use crate::store::waiting::{append, wait_dispatched};
+use crate::support::stores::{Deaf, Message, open, small_config};
 
 const NAME: &str = "java-4.9.7-ext";
 

@@ -12,10 +12,11 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rmq::engine::store::{FlushMode, RefusedReason, Store, StoreConfig};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::disk::{Crash, EIO, ENOSPC, Hook, MemDisk, Op, Verdict, Works};
-use crate::ledger::{Expected, Ledger, Promise};
-use crate::support::{Deaf, Message, small_config};
-use crate::waiting::wait_dispatched;
+use crate::store::disk::{Crash, EIO, ENOSPC, Hook, MemDisk, Op, Verdict, Works};
+use crate::store::ledger::{Expected, Ledger, Promise};
+use crate::store::waiting::wait_dispatched;
+use crate::support::stores::{Deaf, Message, small_config};
+use crate::support::waiting::Wait;
 
 /// Lets the operation with the number `at` fail.
 struct Fails {
@@ -81,7 +82,7 @@ fn work(store: &Store, config: &StoreConfig, ledger: &Arc<Ledger>) -> Result<(),
             ledger.delete(store);
         }
     }
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let mut wait = Wait::begin();
     loop {
         let before = ledger.acknowledged();
         let refused = ledger.submit(store, config, &some(ledger, &mut random)).err();
@@ -89,7 +90,7 @@ fn work(store: &Store, config: &StoreConfig, ledger: &Arc<Ledger>) -> Result<(),
         match refused {
             Some(RefusedReason::Poisoned) => return Err(RefusedReason::Poisoned),
             _ if ledger.acknowledged() > before => return Ok(()),
-            _ => assert!(Instant::now() < deadline, "still no message stored: {refused:?}"),
+            _ => wait.pause(format!("still no message stored: {refused:?}")),
         }
     }
 }
@@ -186,8 +187,8 @@ fn until_refused(
     ledger: &Arc<Ledger>,
 ) -> Result<(), RefusedReason> {
     let mut random = StdRng::seed_from_u64(2);
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while Instant::now() < deadline {
+    let end = Instant::now() + Duration::from_secs(20);
+    while Instant::now() < end {
         let refused = ledger.submit(store, config, &some(ledger, &mut random)).err();
         ledger.wait();
         if refused == Some(RefusedReason::Poisoned) {

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rmq::engine::protocol::message::record::Record;
@@ -15,9 +15,10 @@ use rmq::engine::store::{
 };
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::disk::{EIO, ENOSPC, Hook, MemDisk, Op, Verdict, Works};
-use crate::support::{Deaf, Message, group, open, small_config};
-use crate::waiting::{append, wait_dispatched};
+use crate::store::disk::{EIO, ENOSPC, Hook, MemDisk, Op, Verdict, Works};
+use crate::store::waiting::{append, wait_dispatched};
+use crate::support::stores::{Deaf, Message, group, open, small_config};
+use crate::support::waiting::until;
 
 /// The operations that currently fail, for files whose path contains `word`.
 #[derive(Default)]
@@ -111,14 +112,6 @@ impl Setup {
 
     fn set(&self, switch: impl Fn(&Switches) -> &AtomicBool, on: bool) {
         switch(&self.switches).store(on, Ordering::SeqCst);
-    }
-}
-
-fn until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !condition() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::yield_now();
     }
 }
 

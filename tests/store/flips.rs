@@ -13,10 +13,10 @@ use rmq::engine::protocol::message::record::Record;
 use rmq::engine::protocol::names::QueueId;
 use rmq::engine::store::{Appended, ReadLimits, Store, StoreConfig};
 
-use crate::disk::{Crash, Image, MemDisk};
-use crate::ledger::Ledger;
-use crate::support::{Deaf, Message, small_config};
-use crate::waiting::{append, wait_dispatched};
+use crate::store::disk::{Crash, Image, MemDisk};
+use crate::store::ledger::Ledger;
+use crate::store::waiting::{append, wait_dispatched};
+use crate::support::stores::{Deaf, Message, small_config};
 
 const ROOT: &str = "/var/store";
 const LOG_FILE: u64 = 8192;

@@ -12,7 +12,7 @@ use rmq::engine::store::{EndCause, ReadLimits, ReadStatus, Store};
 use rmq::engine::util::clock::TimestampMs;
 use serde_json::Value;
 
-use crate::support::{open, small_config};
+use crate::support::stores::{open, small_config};
 
 fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/store").join(name)

@@ -7,8 +7,8 @@ use rmq::engine::store::inspect::{Finding, Inspector, Severity, StoreSizes, Veri
 use rmq::engine::store::{OsDisk, StoreConfig, StoreError};
 use serde_json::Value;
 
-use crate::golden::{messages, unpack};
-use crate::support::{open, small_config};
+use crate::store::golden::{messages, unpack};
+use crate::support::stores::{open, small_config};
 
 const LOG_FILE: u64 = 131_072;
 /// Size of a record before its body, with IPv4 addresses.
@@ -293,7 +293,7 @@ fn a_store_in_use_is_left_alone_and_nothing_is_written() {
     assert!(
         rmq::engine::store::Store::open(
             small_config(&root),
-            std::sync::Arc::new(crate::support::Deaf)
+            std::sync::Arc::new(crate::support::stores::Deaf)
         )
         .is_err()
     );

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rmq::engine::protocol::message::record::Record;
@@ -18,7 +17,8 @@ use rmq::engine::store::{
 };
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::support::{Message, group};
+use crate::support::stores::{Message, group};
+use crate::support::waiting::until;
 
 /// The topic that is deleted from time to time.
 pub const DELETED: &str = "D";
@@ -171,11 +171,7 @@ impl Ledger {
 
     /// Waits until the store has reported the result of every message.
     pub fn wait(&self) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while self.outstanding.load(Ordering::SeqCst) > 0 {
-            assert!(Instant::now() < deadline, "no answer from the store");
-            std::thread::yield_now();
-        }
+        until("the store answers", || self.outstanding.load(Ordering::SeqCst) == 0);
     }
 
     /// Returns the number of acknowledged messages.

@@ -9,9 +9,9 @@ use rand::rngs::StdRng;
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::store::{Disk, Store, StoreConfig, StoreError};
 
-use crate::disk::{Crash, Hook, MemDisk, Op, Verdict};
-use crate::own::{check, files, fill};
-use crate::support::{Deaf, open, small_config};
+use crate::store::disk::{Crash, Hook, MemDisk, Op, Verdict};
+use crate::store::own::{check, files, fill};
+use crate::support::stores::{Deaf, open, small_config};
 
 fn name(number: u64) -> String {
     format!("{:020}", number * 131_072)
@@ -53,8 +53,8 @@ fn new_files_take_turns_among_the_folders_that_may_be_written() {
     let store = open(more.clone());
     check(&store, &expected);
     for at in 0..600 {
-        let message = crate::support::Message::new("More", 0, vec![b'x'; 400 + at % 7]);
-        crate::waiting::append(&store, &more, &[message]);
+        let message = crate::support::stores::Message::new("More", 0, vec![b'x'; 400 + at % 7]);
+        crate::store::waiting::append(&store, &more, &[message]);
     }
     store.close().unwrap();
     assert_eq!(files(&root.join("log-a/x")), first);
@@ -88,7 +88,11 @@ fn a_killed_store_opens_again_below_a_folder_of_another_user() {
         Store::open_on(Arc::new(disk.clone()), config.clone(), Arc::new(Deaf)).unwrap()
     };
     let store = open(&disk);
-    crate::waiting::append(&store, &config, &[crate::support::Message::new("T", 0, "body")]);
+    crate::store::waiting::append(
+        &store,
+        &config,
+        &[crate::support::stores::Message::new("T", 0, "body")],
+    );
     let killed = MemDisk::from_image(&disk.image(Crash::Kill, &mut StdRng::seed_from_u64(1)));
     killed.set_hook(Arc::new(ForeignParent));
     let store = open(&killed);

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use rmq::engine::store::inspect::{DumpFilter, DumpedRecord};
 use serde_json::Value;
 
-use crate::golden::{check_all, files_below, messages, unpack};
-use crate::inspect::{inspector, problems, verify};
-use crate::support::{open, small_config};
+use crate::store::golden::{check_all, files_below, messages, unpack};
+use crate::store::inspect::{inspector, problems, verify};
+use crate::support::stores::{open, small_config};
 
 fn java(name: &str) -> (tempfile::TempDir, PathBuf, Vec<Value>) {
     let dir = tempfile::tempdir().unwrap();

@@ -9,8 +9,8 @@ use rmq::engine::protocol::message::record::Record;
 use rmq::engine::protocol::names::QueueId;
 use rmq::engine::store::{AppendStatus, ReadLimits, Store, StoreConfig};
 
-use crate::support::{Message, open, small_config};
-use crate::waiting::{append, wait_dispatched};
+use crate::store::waiting::{append, wait_dispatched};
+use crate::support::stores::{Message, open, small_config};
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -10,8 +10,9 @@ use rmq::engine::store::{
 };
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::support::{Message, group, open, small_config};
-use crate::waiting::{append, wait_dispatched};
+use crate::store::waiting::{append, wait_dispatched};
+use crate::support::stores::{Message, group, open, small_config};
+use crate::support::waiting::until;
 
 fn bodies(store: &Store, topic: &str, queue: i32) -> Vec<Vec<u8>> {
     let id = QueueId(queue);
@@ -101,7 +102,8 @@ fn survives_clean_and_unclean_restarts() {
 fn a_second_owner_is_told_who_the_first_is() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(small_config(dir.path()));
-    let second = Store::open(small_config(dir.path()), std::sync::Arc::new(crate::support::Deaf));
+    let second =
+        Store::open(small_config(dir.path()), std::sync::Arc::new(crate::support::stores::Deaf));
     match second.map(|_| ()).unwrap_err() {
         StoreError::InUse { path, pid } => {
             assert_eq!(path, dir.path());
@@ -278,9 +280,7 @@ fn a_rebuilt_index_repeats_no_key_of_a_record_in_two_files() {
     let store = open(config.clone());
     let keyed = |at: i32| Message::new("T", 0, "body").property("KEYS", &format!("a{at} b{at}"));
     let placed = append(&store, &config, &[keyed(0), keyed(1)]);
-    while TimestampMs::now() <= placed[1].store_timestamp {
-        std::thread::yield_now();
-    }
+    until("the clock has moved", || TimestampMs::now() > placed[1].store_timestamp);
     append(&store, &config, &[keyed(2)]);
     store.close().unwrap();
     let before = derived(dir.path());

@@ -8,8 +8,8 @@ use rmq::engine::protocol::message::record::Record;
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::store::{ReadLimits, ReadStatus, Store, StoreConfig};
 
-use crate::support::{Message, open, small_config};
-use crate::waiting::{append, wait_dispatched};
+use crate::store::waiting::{append, wait_dispatched};
+use crate::support::stores::{Message, open, small_config};
 
 const MESSAGES: i64 = 40;
 

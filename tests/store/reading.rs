@@ -6,8 +6,8 @@ use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::store::{ReadLimits, ReadResult, ReadStatus, Store, StoreConfig, tags_hash};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::support::{Message, open, small_config};
-use crate::waiting::{append, wait_dispatched};
+use crate::store::waiting::{append, wait_dispatched};
+use crate::support::stores::{Message, open, small_config};
 
 const QUEUE: QueueId = QueueId(0);
 
@@ -120,7 +120,7 @@ fn a_log_that_lost_its_first_files() {
 #[test]
 fn offsets_by_time() {
     let dir = tempfile::tempdir().unwrap();
-    let root = crate::golden::unpack("java-4.9.7-clean", dir.path());
+    let root = crate::store::golden::unpack("java-4.9.7-clean", dir.path());
     let store = open(small_config(&root));
     let id = QueueId(0);
     let time = |offset| store.store_time_at("TopicTest", id, QueueOffset(offset)).unwrap();

@@ -9,9 +9,9 @@ use rmq::engine::protocol::names::{PhysicalOffset, QueueId};
 use rmq::engine::store::{AppendStatus, RefusedReason, Replica, ReplicaError, Store, StoreConfig};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::own::{check, fill};
-use crate::support::{Message, group, open, small_config};
-use crate::waiting::{append, wait_dispatched};
+use crate::store::own::{check, fill};
+use crate::store::waiting::{append, wait_dispatched};
+use crate::support::stores::{Message, group, open, small_config};
 
 fn replica_config(root: &Path) -> StoreConfig {
     StoreConfig { is_replica: true, ..small_config(root) }

@@ -10,9 +10,9 @@ use rmq::engine::protocol::message::record::Record;
 use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use rmq::engine::store::{Disk, EndCause, FlushMode, ReadLimits, ReadStatus, Store, StoreConfig};
 
-use crate::disk::{Hook, MemDisk, Op, Verdict};
-use crate::support::{Deaf, Message, open, small_config};
-use crate::waiting::{append, wait_dispatched};
+use crate::store::disk::{Hook, MemDisk, Op, Verdict};
+use crate::store::waiting::{append, wait_dispatched};
+use crate::support::stores::{Deaf, Message, open, small_config};
 
 /// Creates a store with 40 messages in one queue and two log files, with or without a proper stop.
 /// Returns the physical offsets of the records.

@@ -15,8 +15,8 @@ use rmq::engine::store::{
 };
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::support::{Channel, open};
-use crate::waiting::wait_dispatched;
+use crate::store::waiting::wait_dispatched;
+use crate::support::stores::{Channel, open};
 
 /// A line of the journal: an acknowledged record.
 struct Noted {

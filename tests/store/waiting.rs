@@ -1,10 +1,9 @@
 //! Appends messages to a store, and waits until the store has processed them.
 
-use std::time::{Duration, Instant};
-
 use rmq::engine::store::{Appended, Store, StoreConfig};
 
-use crate::support::{Message, group};
+use crate::support::stores::{Message, group};
+use crate::support::waiting::{PATIENCE, until};
 
 /// Appends `messages` as one group and returns the result of each.
 pub fn append(store: &Store, config: &StoreConfig, messages: &[Message]) -> Vec<Appended> {
@@ -12,7 +11,7 @@ pub fn append(store: &Store, config: &StoreConfig, messages: &[Message]) -> Vec<
     store.submit(group).unwrap();
     let mut results = Vec::new();
     while results.len() < messages.len() {
-        results.extend(receiver.recv_timeout(Duration::from_secs(20)).unwrap());
+        results.extend(receiver.recv_timeout(PATIENCE).unwrap());
     }
     results.sort_by_key(|result| result.entry);
     results
@@ -20,9 +19,5 @@ pub fn append(store: &Store, config: &StoreConfig, messages: &[Message]) -> Vec<
 
 /// Waits until all appended messages can be read.
 pub fn wait_dispatched(store: &Store) {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while store.dispatch_behind_bytes() > 0 {
-        assert!(Instant::now() < deadline, "dispatch does not catch up");
-        std::thread::yield_now();
-    }
+    until("dispatch has caught up", || store.dispatch_behind_bytes() == 0);
 }

@@ -3,7 +3,6 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
 
 use rmq::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
 use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
@@ -12,8 +11,8 @@ use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
-/// Longest wait for a response.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::waiting::PATIENCE;
+
 /// Response code at the end of a queue (`PULL_NOT_FOUND`).
 const NOTHING_MORE: i32 = 19;
 

@@ -1,15 +1,14 @@
-//! Contains helpers for several test binaries. The helpers start servers as processes, open
-//! connections, and provide captured frames, random input, stores, and a disk that can hang.
-//!
-//! A test binary includes this folder with one `mod support;` line. A test binary that needs only
-//! one file of this folder includes that file instead; `store` is an example. `gated_disk.rs` is
-//! always included in this way.
+//! Helpers that all test binaries share: servers as processes, ports, connections, waiting,
+//! captured frames, random input, stores, and a disk that can hang.
 #![allow(dead_code, reason = "no test binary uses all of it")]
 #![allow(clippy::print_stdout, reason = "a run prints its seed")]
 
 pub mod captured_frames;
 pub mod connection;
+pub mod gated_disk;
 pub mod node_process;
+pub mod ports;
 pub mod random_input;
+pub mod skipping;
 pub mod stores;
 pub mod waiting;

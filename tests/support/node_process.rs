@@ -2,13 +2,14 @@
 //! user.
 
 use std::ffi::OsString;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+
+use super::waiting::{Wait, until_ok};
 
 /// Returns the path of the binary under test: `RMQ_TEST_BINARY`, or the one that Cargo has built.
 fn binary() -> OsString {
@@ -68,13 +69,11 @@ impl NodeProcess {
     }
 
     /// Waits until the process listens on `port`.
-    pub fn listening(mut self, port: u16, patience: Duration) -> Self {
-        let deadline = Instant::now() + patience;
-        while TcpStream::connect(("127.0.0.1", port)).is_err() {
+    pub fn listening(mut self, port: u16) -> Self {
+        until_ok(|| {
             self.assert_runs();
-            assert!(Instant::now() < deadline, "the node does not listen");
-            std::thread::yield_now();
-        }
+            TcpStream::connect(("127.0.0.1", port))
+        });
         self
     }
 
@@ -99,11 +98,10 @@ impl NodeProcess {
     }
 
     /// Waits until the process uses less than `limit` MiB of anonymous memory.
-    pub fn until_below(&self, limit: u64, patience: Duration) {
-        let deadline = Instant::now() + patience;
+    pub fn until_below(&self, limit: u64) {
+        let mut wait = Wait::begin();
         while self.memory() >= limit {
-            assert!(Instant::now() < deadline, "{} MiB, {limit} are allowed", self.memory());
-            std::thread::yield_now();
+            wait.pause(format!("{} MiB, {limit} are allowed", self.memory()));
         }
     }
 }
@@ -115,20 +113,10 @@ impl Drop for NodeProcess {
     }
 }
 
-/// Returns a free port whose neighbours at -2 and +1 are free too.
-pub fn free_port() -> u16 {
-    free_ports::<1>()[0]
-}
-
-/// Returns free ports for several nodes, each with free neighbours at -2 and +1. They are below the
-/// range for outgoing connections, so that they stay free while their nodes are down.
-pub fn free_ports<const N: usize>() -> [u16; N] {
-    loop {
-        let first = rand::random_range(12_000..30_000);
-        let ports = std::array::from_fn(|node| first + 10 * node as u16);
-        let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if ports.iter().flat_map(|port| [port - 2, *port, port + 1]).all(is_free) {
-            return ports;
-        }
-    }
+/// Whether the member of a group with its files in `store` votes. A new member votes only when it
+/// has caught up.
+pub fn votes(store: &Path) -> bool {
+    let Ok(text) = std::fs::read(store.join("group/state.json")) else { return false };
+    let state = serde_json::from_slice::<serde_json::Value>(&text);
+    state.is_ok_and(|state| state["complete"] != "Unknown")
 }

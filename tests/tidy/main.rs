@@ -5,6 +5,7 @@
 //! with files that violate it.
 
 mod code;
+mod configuration_page;
 mod documents;
 mod generated;
 mod imports;

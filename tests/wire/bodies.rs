@@ -4,9 +4,9 @@ use rmq::engine::protocol::bodies::json::fastjson::to_standard;
 use rmq::engine::protocol::request::table::RequestCode;
 use serde_json::Value;
 
-use crate::java_order::is_hash_order;
 use crate::support::captured_frames::{exchanges, frame};
-use crate::table::{Again, retell_request, retell_response};
+use crate::wire::java_order::is_hash_order;
+use crate::wire::table::{Again, retell_request, retell_response};
 
 /// Asserts that two JSON texts are equal except for the order of hash maps.
 pub fn assert_same_json(place: &str, ours: &[u8], theirs: &[u8]) {

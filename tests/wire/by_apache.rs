@@ -20,8 +20,8 @@ use rmq::engine::protocol::bodies::register_broker::RegisterBrokerBody;
 use rmq::engine::protocol::bodies::route::TopicRouteData;
 use rmq::engine::protocol::bodies::stats::{ConsumeStats, ConsumeStatsList};
 
-use crate::bodies::assert_same_json;
 use crate::support::captured_frames::data;
+use crate::wire::bodies::assert_same_json;
 
 fn file(name: &str) -> Vec<u8> {
     std::fs::read(data("by_apache").join(name)).unwrap()

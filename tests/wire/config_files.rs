@@ -8,8 +8,8 @@ use rmq::engine::protocol::bodies::json::fastjson::Form;
 use rmq::engine::protocol::bodies::lists::KvConfigFile;
 use rmq::engine::protocol::bodies::topic_config::TopicConfigTable;
 
-use crate::bodies::assert_same_json;
 use crate::support::captured_frames::data;
+use crate::wire::bodies::assert_same_json;
 
 /// Asserts that `name` is written as it was read, except for the order of hash maps.
 fn assert_rewrites<T: Body>(name: &str) {

@@ -6,9 +6,9 @@ use rmq::engine::protocol::request::ext::{FieldList, FieldSink, Fields};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Head, HeaderForm, WriteFields};
 
-use crate::java_order::{bucket, buckets_for};
 use crate::support::captured_frames::{exchanges, frame};
-use crate::table::{Retold, retell_request, retell_response};
+use crate::wire::java_order::{bucket, buckets_for};
+use crate::wire::table::{Retold, retell_request, retell_response};
 
 /// Fields that clients add to any request and that no typed header has (`remoting.md` 1.1).
 const ADDED_BY_CLIENTS: [&str; 5] = ["bname", "ReqT", "AccessKey", "Signature", "SecurityToken"];

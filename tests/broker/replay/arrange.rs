@@ -22,7 +22,8 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::support::{Peer, TestBroker, until};
+use crate::broker::support::{Peer, TestBroker};
+use crate::support::waiting::{self, in_task::until};
 
 /// What the replay needs besides the state of the broker.
 #[derive(Default)]
@@ -234,9 +235,7 @@ fn time_of(broker: &TestBroker, name: &str, queue: QueueId, theirs: &Frame) -> S
     let offset = number(theirs, "offset");
     fill(broker, name, queue, offset);
     let last = broker.stored(name, queue.0).last().map(|message| message.store_timestamp);
-    while last == Some(TimestampMs::now()) {
-        std::thread::yield_now();
-    }
+    waiting::until("the clock has moved", || last != Some(TimestampMs::now()));
     fill(broker, name, queue, offset + 1);
     broker.stored(name, queue.0).last().unwrap().store_timestamp.0.to_string()
 }

@@ -10,8 +10,8 @@ use rmq::engine::remoting::frame::Frame;
 use serde_json::Value;
 
 use super::arrange::field;
-use crate::golden::head;
-use crate::support::TestBroker;
+use crate::broker::golden::head;
+use crate::broker::support::TestBroker;
 
 /// Header fields whose values differ in every run: ids, log offsets, times and versions.
 const OF_THAT_DAY: [&str; 5] =
@@ -45,7 +45,7 @@ pub fn assert_same(place: &str, request: &Frame, ours: &Frame, theirs: &Frame) {
 
 /// Returns the header without values that differ in every run. A remark that ends with a client
 /// address loses its port.
-fn plain_head(frame: &Frame) -> crate::golden::Head {
+fn plain_head(frame: &Frame) -> crate::broker::golden::Head {
     let mut head = head(frame);
     if let Some(fields) = head.5.as_mut() {
         fields.retain(|name, _| !OF_THAT_DAY.contains(&&**name));

@@ -8,8 +8,6 @@
 mod nodes;
 mod requests;
 
-use std::time::Duration;
-
 use nodes::Nodes;
 use requests::{LONGEST_NAME, NUMBERS, Template};
 use rmq::engine::broker::config::BrokerConfig;
@@ -17,8 +15,6 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 use rmq::engine::util::config_keys::When;
 
-/// Longest wait for a response, a start, or the release of memory.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// Length of long names in the short run.
 const SHORT_RUN_NAME: usize = 64 * 1024;
 

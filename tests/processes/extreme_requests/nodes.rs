@@ -1,17 +1,17 @@
 //! Starts the broker and the name server under test, and sends requests to them.
 
 use std::io::{BufReader, Write};
-use std::time::{Duration, Instant};
 
 use rmq::engine::protocol::headers::route::GetRouteInfoHeader;
 use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 
-use super::PATIENCE;
 use crate::ordinary_client::{connect, send_and_pull, until_success};
 use crate::support::connection::read_frame;
-use crate::support::node_process::{self, NodeProcess, free_port};
+use crate::support::node_process::{self, NodeProcess};
+use crate::support::ports::free_port;
+use crate::support::waiting::Wait;
 
 /// The last request on each connection. No node knows this code, so the rejection shows that the
 /// node has read all requests before it.
@@ -56,7 +56,7 @@ impl Nodes {
         for (mut command, port) in [(namesrv, self.namesrv_port), (broker, self.broker_port)] {
             command.env("RMQ_LOG", "error");
             command.stdout(log.try_clone().unwrap()).stderr(log.try_clone().unwrap());
-            self.running.push(NodeProcess::spawn(&mut command).listening(port, PATIENCE));
+            self.running.push(NodeProcess::spawn(&mut command).listening(port));
         }
     }
 
@@ -75,10 +75,10 @@ impl Nodes {
         self.assert_run();
         let log = self.log();
         assert!(!log.contains("panicked"), "{log}");
-        send_and_pull(self.broker_port, topic, PATIENCE);
+        send_and_pull(self.broker_port, topic);
         let header = GetRouteInfoHeader { topic: topic.into(), accept_standard_json_only: None };
         let route = Request::new(RequestCode::GetRouteInfoByTopic, &header);
-        until_success(&mut connect(self.namesrv_port, PATIENCE), &route, PATIENCE);
+        until_success(&mut connect(self.namesrv_port), &route);
     }
 
     /// Sends `requests`, which all have `code`, to both nodes. Waits until each node has answered
@@ -89,7 +89,7 @@ impl Nodes {
         let expected = requests.iter().filter(is_answered).count() + 1;
         let mut accepted = 0;
         for port in [self.broker_port, self.namesrv_port] {
-            let mut stream = connect(port, PATIENCE);
+            let mut stream = connect(port);
             let mut reading = BufReader::new(stream.try_clone().unwrap());
             std::thread::scope(|scope| {
                 scope.spawn(|| {
@@ -130,14 +130,13 @@ impl Nodes {
 
     /// Waits until both nodes use less than [`KEPT`] MiB more than `before`.
     pub fn gives_back(&self, before: Vec<u64>) {
-        let deadline = Instant::now() + PATIENCE;
+        let mut wait = Wait::begin();
         loop {
             let now = self.memory();
             if now.iter().zip(&before).all(|(now, before)| *now < before + KEPT) {
                 return println!("{before:?} MiB before, {now:?} MiB after");
             }
-            assert!(Instant::now() < deadline, "{before:?} MiB before, {now:?} MiB after");
-            std::thread::park_timeout(Duration::from_millis(50));
+            wait.pause(format!("{before:?} MiB before, {now:?} MiB after"));
         }
     }
 

@@ -8,7 +8,7 @@ use rmq::engine::remoting::tls::{ServerTls, TlsSettings};
 use rmq::engine::util::config_keys::SetError;
 
 use super::{echo, file, serve, settings, showing, trusting_file};
-use crate::peer::SOON;
+use crate::support::waiting::Wait;
 
 fn problem(settings: TlsSettings) -> String {
     match ServerTls::open(settings) {
@@ -132,12 +132,10 @@ async fn changed_files_count_without_a_restart() {
     echo(&old, &server, "the first").await.unwrap();
 
     put(folder.path(), "other");
-    let changed = async {
-        while echo(&trusting_file("stranger.pem"), &server, "the second").await.is_err() {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(SOON, changed).await.expect("the new certificate is shown");
+    let mut wait = Wait::begin();
+    while let Err(error) = echo(&trusting_file("stranger.pem"), &server, "the second").await {
+        wait.sleep(format!("the new certificate is not shown: {error:?}")).await;
+    }
     echo(&old, &server, "an old connection goes on").await.unwrap();
 
     fs::write(folder.path().join("pem"), "no certificate").unwrap();

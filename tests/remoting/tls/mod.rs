@@ -19,7 +19,8 @@ use rmq::engine::remoting::tls::{
     ClientTls, Dialling, Files, Named, ServerTls, ServerTrust, TlsError, TlsSettings, certificates,
 };
 
-use crate::peer::{ECHO, Echo, EchoRouter, NO_LIMIT, SOON};
+use crate::remoting::peer::{ECHO, Echo, EchoRouter, NO_LIMIT};
+use crate::support::waiting::PATIENCE;
 
 /// Returns the path of a file in `certificates/`.
 fn file(name: &str) -> PathBuf {
@@ -102,7 +103,7 @@ fn with_own(name: &str) -> Arc<Client> {
 /// Sends `body` to `server` and expects it back.
 async fn echo(client: &Client, server: &Server, body: &str) -> Result<(), CallError> {
     let request = Request::bare(ECHO).with_body(body.to_owned());
-    let answer = client.call(&server.local_addr().to_string(), &request, SOON).await?;
+    let answer = client.call(&server.local_addr().to_string(), &request, PATIENCE).await?;
     assert!(answer.body() == body.as_bytes(), "another body than the one sent");
     Ok(())
 }

@@ -17,7 +17,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{believing, echo, named, plain, serve, settings, showing};
-use crate::peer::{ASK_BACK, ECHO, NO_LIMIT, SOON, until};
+use crate::remoting::peer::{ASK_BACK, ECHO, NO_LIMIT};
+use crate::support::waiting::PATIENCE;
+use crate::support::waiting::in_task::until;
 
 const MODE: &str = "tls.server.mode";
 
@@ -84,7 +86,7 @@ async fn a_bad_handshake_costs_its_connection_only() {
     garbage.write_all(&[0x16; 4096]).await.unwrap();
     // The server may send an alert before it closes the connection.
     let mut said = Vec::new();
-    drop(tokio::time::timeout(SOON, garbage.read_to_end(&mut said)).await.expect("closed"));
+    drop(tokio::time::timeout(PATIENCE, garbage.read_to_end(&mut said)).await.expect("closed"));
     echo(&client, &server, "meanwhile").await.unwrap();
     drop(half);
     until("both are gone", || server.connections() == 1).await;
@@ -95,7 +97,7 @@ async fn a_stop_does_not_wait_for_who_says_nothing() {
     let server = serve(TlsSettings::default()).await;
     let silent = TcpStream::connect(server.local_addr()).await.unwrap();
     until("it is there", || server.connections() == 1).await;
-    tokio::time::timeout(SOON, server.stop()).await.expect("stopped");
+    tokio::time::timeout(PATIENCE, server.stop()).await.expect("stopped");
     drop(silent);
 }
 
@@ -105,7 +107,7 @@ async fn requests_go_both_ways_and_in_any_size() {
     let client = believing();
     let address = server.local_addr().to_string();
     let request = Request::bare(ASK_BACK).with_body("and back");
-    let answer = client.call(&address, &request, SOON).await.unwrap();
+    let answer = client.call(&address, &request, PATIENCE).await.unwrap();
     assert_eq!(answer.body(), b"and back");
     let mut calls = tokio::task::JoinSet::new();
     for size in [0, 1, 16_383, 16_384, 16_385, 70_000, 1 << 20, 5 << 20] {
@@ -113,7 +115,7 @@ async fn requests_go_both_ways_and_in_any_size() {
         calls.spawn(async move {
             let body = vec![b'x'; size];
             let request = Request::bare(ECHO).with_body(body.clone());
-            assert!(client.call(&address, &request, SOON).await.unwrap().body() == body);
+            assert!(client.call(&address, &request, PATIENCE).await.unwrap().body() == body);
         });
     }
     while let Some(done) = calls.join_next().await {
@@ -164,7 +166,7 @@ async fn a_slow_reader_gets_every_answer() {
                 answers.push(frame.opaque);
             }
             None => {
-                let read = tokio::time::timeout(SOON, reader.read_buf(&mut input)).await;
+                let read = tokio::time::timeout(PATIENCE, reader.read_buf(&mut input)).await;
                 assert_ne!(read.expect("an answer").unwrap(), 0, "closed");
             }
         }
@@ -183,7 +185,7 @@ async fn the_end_is_announced() {
     server.stop().await;
     // Without a TLS close notification, the read would end with an error.
     let mut rest = Vec::new();
-    tokio::time::timeout(SOON, stream.read_to_end(&mut rest)).await.unwrap().unwrap();
+    tokio::time::timeout(PATIENCE, stream.read_to_end(&mut rest)).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -201,6 +203,6 @@ async fn a_connection_that_says_nothing_is_closed() {
     let server = Server::bind_with(any, super::router(), Duration::from_millis(50), tls).await;
     let server = server.unwrap();
     let mut silent = TcpStream::connect(server.local_addr()).await.unwrap();
-    let closed = tokio::time::timeout(SOON, silent.read(&mut [0])).await.expect("closed");
+    let closed = tokio::time::timeout(PATIENCE, silent.read(&mut [0])).await.expect("closed");
     assert_eq!(closed.unwrap(), 0);
 }

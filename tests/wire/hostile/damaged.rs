@@ -15,7 +15,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Frame;
 
 use crate::support::captured_frames::{Exchange, exchanges, frame};
-use crate::table::{retell_request, retell_response};
+use crate::wire::table::{retell_request, retell_response};
 
 /// The captured exchanges, which are read only once for all cases.
 static EXCHANGES: LazyLock<Vec<Exchange>> = LazyLock::new(exchanges);

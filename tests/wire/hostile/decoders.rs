@@ -30,7 +30,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::util::properties as properties_text;
 
-use crate::table::{Again, Retold, retell_request, retell_response};
+use super::table::{Again, Retold, retell_request, retell_response};
 
 /// Bytes from a socket: frames with either header encoding, then every typed header and every body.
 pub fn frame(bytes: &[u8]) {

@@ -5,3 +5,6 @@ mod damaged;
 mod decoders;
 mod extreme_numbers;
 mod mutated;
+
+// `decoders.rs` is also a part of the fuzz targets, which have `table` beside it.
+use super::table;

@@ -85,7 +85,7 @@ fn mutated_bytes_are_errors_at_worst() {
     if std::env::var_os(LIMITED).is_some() {
         return take_mutated_bytes();
     }
-    let test = "hostile::mutated::mutated_bytes_are_errors_at_worst";
+    let test = "wire::hostile::mutated::mutated_bytes_are_errors_at_worst";
     let mut command = Command::new(std::env::current_exe().unwrap());
     let run = command.args(["--exact", test, "--nocapture"]).env(LIMITED, "1").output().unwrap();
     let text = String::from_utf8_lossy(&[run.stdout, run.stderr].concat()).into_owned();

@@ -2,7 +2,6 @@
 
 use std::net::TcpListener;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
@@ -15,7 +14,8 @@ use rmq::engine::node::host::process::ProcessId;
 use rmq::engine::util::file_lock::FileLock;
 use tempfile::TempDir;
 
-use crate::stand_in::{self, BEHAVIOUR};
+use crate::cluster::stand_in::{self, BEHAVIOUR};
+use crate::support::ports::cluster_ports;
 
 /// The clusters of one test, with their own files, ports and run directory.
 struct Bench {
@@ -34,7 +34,7 @@ impl Bench {
             binary: Some(stand_in::binary(&path)),
             patience: Duration::from_secs(20),
         };
-        let (base_port, namesrv_port) = free_ports();
+        let (base_port, namesrv_port) = cluster_ports();
         let request = UpRequest {
             base_port: Some(base_port),
             namesrv_port: Some(namesrv_port),
@@ -61,22 +61,6 @@ impl Drop for Bench {
         }
         for record in self.clusters.run_dir.running().unwrap_or_default() {
             drop(record.process.signal(Signal::SIGKILL));
-        }
-    }
-}
-
-/// Returns a base port with room for four brokers, and a port for two name servers. They are below
-/// the range for outgoing connections, and no two tests get the same ones.
-fn free_ports() -> (u16, u16) {
-    const BLOCK: u32 = 40;
-    const BLOCKS: u32 = 400;
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    loop {
-        let block = std::process::id() * 37 + TAKEN.fetch_add(1, Ordering::Relaxed);
-        let first = u16::try_from(14_000 + block % BLOCKS * BLOCK).unwrap();
-        if (first..first + BLOCK as u16).all(is_free) {
-            return (first + 4, first);
         }
     }
 }
@@ -260,7 +244,7 @@ async fn two_clusters_cannot_share_a_store() {
     let link = bench.directory.path().join("two");
     std::fs::create_dir(&link).unwrap();
     std::os::unix::fs::symlink(dir.join("store"), link.join("store")).unwrap();
-    let (base_port, namesrv_port) = free_ports();
+    let (base_port, namesrv_port) = cluster_ports();
     let second = UpRequest {
         place: Place { name: None, dir: Some(link) },
         base_port: Some(base_port),

@@ -15,8 +15,6 @@ mod figures;
 mod files;
 mod filters;
 mod flow_control;
-#[path = "../support/gated_disk.rs"]
-mod gate;
 mod golden;
 mod grpc;
 mod hostile;
@@ -37,9 +35,6 @@ mod replication_broken_connections;
 mod send_backs;
 mod sends;
 mod slave_admission;
-#[allow(dead_code, reason = "these tests open no store without a broker")]
-#[path = "../support/stores.rs"]
-mod stores;
 mod support;
 mod sync_sends;
 mod timers;

@@ -38,7 +38,7 @@ pub fn binary(directory: &Path) -> PathBuf {
     let script = directory.join("rmq");
     let test = std::env::current_exe().unwrap();
     let text = format!(
-        "#!/bin/sh\n{ARGUMENTS}=\"$*\" exec '{}' --exact stand_in::stand_in --nocapture\n",
+        "#!/bin/sh\n{ARGUMENTS}=\"$*\" exec '{}' --exact cluster::stand_in::stand_in --nocapture\n",
         test.display()
     );
     std::fs::write(&script, text).unwrap();

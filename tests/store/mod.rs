@@ -4,7 +4,7 @@
 
 mod cleaning;
 mod crashes;
-mod disk;
+pub mod disk;
 mod dledger;
 mod ext;
 mod failing;
@@ -21,7 +21,5 @@ mod queue_ends;
 mod reading;
 mod replica;
 mod rot;
-#[path = "../support/stores.rs"]
-mod support;
 mod turn;
 mod waiting;

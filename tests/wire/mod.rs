@@ -17,6 +17,4 @@ mod headers;
 mod hostile;
 mod java_order;
 mod messages;
-#[path = "../support/mod.rs"]
-mod support;
 mod table;

@@ -83,7 +83,7 @@ fn unknown_keys_are_reported_with_line_suggestion_and_value_in_force() {
 
 /// The configuration that a running Apache 4.9.7 reports (request 26) after a start with this file,
 /// without addresses, paths and numbers of threads.
-const APACHE: &str = include_str!("conf/2m-2s-sync/apache-4.9.7-with-broker-a.txt");
+const APACHE: &str = include_str!("../conf/2m-2s-sync/apache-4.9.7-with-broker-a.txt");
 
 #[test]
 fn a_file_gives_the_same_configuration_as_in_apache() {

@@ -1,0 +1,12 @@
+//! Tests the library inside the test process. All parts share one binary, because each further
+//! binary would compile the same generic code again.
+
+mod broker;
+mod client;
+mod consensus;
+mod namesrv;
+mod node;
+mod remoting;
+mod store;
+mod support;
+mod wire;

@@ -1,0 +1,75 @@
+//! Generates `docs/configuration.md` from the tables of configuration keys.
+
+use rmq::engine::broker::config::BrokerConfig;
+use rmq::engine::namesrv::config::NamesrvConfig;
+use rmq::engine::util::config_keys::{Key, Unit, When};
+
+const INTRODUCTION: &str = "\
+# Configuration keys
+
+Brokers and name servers read Apache's `.properties` files (`-c FILE`), and single keys from \
+`--set KEY=VALUE`. `rmq doctor config FILE` checks a file, and `rmq broker config set` changes a \
+running broker. A key that is marked *live* takes effect at once, all others at the next start.
+
+This page lists the keys that rmq uses. They have the names and defaults of Apache RocketMQ 4.9 \
+unless the description says otherwise. [tls.md](tls.md) has the keys that begin with `tls.`. The \
+page is generated from the tables in the source (`just gen`).
+";
+
+/// Keys whose default is computed on the machine, with a description of the default.
+const COMPUTED: &[(&str, &str)] = &[
+    ("brokerName", "the host name"),
+    ("brokerIP1", "an address of the machine"),
+    ("brokerIP2", "an address of the machine"),
+    ("namesrvAddr", "`$NAMESRV_ADDR`"),
+    ("rocketmqHome", "`$ROCKETMQ_HOME`"),
+    ("storePathRootDir", "`~/store`"),
+    ("kvConfigPath", "`~/namesrv/kvConfig.json`"),
+    ("configStorePath", "`~/namesrv/namesrv.properties`"),
+];
+
+/// Returns the text of the page.
+pub fn text() -> String {
+    let (broker, namesrv) = (BrokerConfig::default(), NamesrvConfig::default());
+    let broker = server("Broker", BrokerConfig::KEYS, &|key| broker.value_of(key));
+    let namesrv = server("Name server", NamesrvConfig::KEYS, &|key| namesrv.value_of(key));
+    [INTRODUCTION, &broker, &namesrv].concat()
+}
+
+fn server(title: &str, keys: &[Key], default: &dyn Fn(&str) -> Option<String>) -> String {
+    let (used, unused): (Vec<&Key>, Vec<&Key>) =
+        keys.iter().partition(|key| key.when != When::Never);
+    let (own, apaches): (Vec<&Key>, Vec<&Key>) =
+        used.into_iter().partition(|key| key.doc.contains("rmq only"));
+    let table = |keys: Vec<&Key>| -> String {
+        let rows: String = keys.into_iter().map(|key| row(key, default(key.name))).collect();
+        format!("| key | default | live | meaning |\n|---|---|---|---|\n{rows}")
+    };
+    let unused: Vec<String> = unused.iter().map(|key| format!("`{}`", key.name)).collect();
+    format!(
+        "\n## {title}\n\n### Keys that only rmq has\n\n{}\n### Keys of Apache\n\n{}\n\
+         ### Accepted without an effect\n\n{}\n",
+        table(own),
+        table(apaches),
+        unused.join(", ")
+    )
+}
+
+fn row(key: &Key, default: Option<String>) -> String {
+    let unit = match key.unit {
+        Unit::Milliseconds => " ms",
+        Unit::Seconds => " s",
+        Unit::Hours => " h",
+        Unit::Bytes => " bytes",
+        Unit::Percent => " %",
+        Unit::None | Unit::Count | Unit::Port | Unit::Bits => "",
+    };
+    let computed = COMPUTED.iter().find(|(name, _)| *name == key.name);
+    let default = match (computed, default) {
+        (Some((_, description)), _) => (*description).to_owned(),
+        (None, Some(value)) => format!("`{value}`{unit}"),
+        (None, None) => "none".to_owned(),
+    };
+    let live = if key.when == When::Live { "yes" } else { "" };
+    format!("| `{}` | {default} | {live} | {} |\n", key.name, key.doc.replace(" (rmq only)", ""))
+}
