@@ -1,7 +1,79 @@
-//! rmq: Apache RocketMQ 4.9 as one small, fast binary.
+//! Apache RocketMQ in Rust: a client, and the name server and broker of the `rmq` binary.
 //!
-//! The engine is layered; a module uses only what stands before it in
-//! `engine` (see `ARCHITECTURE.md`). `commands` is the command line on top.
+//! Use this library to send and consume messages on any RocketMQ cluster, to administer a cluster,
+//! or to run a real broker inside a test without Java or containers. All of it runs on tokio.
+//!
+//! | to | use |
+//! |---|---|
+//! | send messages | [`Producer`] |
+//! | consume messages in a group | [`PushConsumer`] |
+//! | list and change topics, groups and offsets | [`Admin`] |
+//! | test code that needs a broker | [`ThrowawayBroker`] |
+//!
+//! # Send and consume
+//!
+//! ```
+//! use rmq::{ClientConfig, Filter, Message, NamesrvAddrs, Producer, ProducerConfig};
+//! use rmq::{PushConfig, PushConsumer, StartAt};
+//!
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let name_server = "127.0.0.1:9876";
+//! # let broker = rmq::ThrowawayBroker::start().await?;
+//! # let name_server = &broker.address().to_string();
+//! let client = ClientConfig::new(NamesrvAddrs::parse(name_server)?);
+//!
+//! let producer = Producer::start(ProducerConfig::new(client.clone(), "shop"));
+//! producer.send(&Message::new("Orders", "order 4711")).await?;
+//! producer.shutdown().await;
+//!
+//! let mut config = PushConfig::new(client, "billing").subscribe("Orders", Filter::All);
+//! config.start_at = StartAt::First;
+//! # config.rebalance_interval = std::time::Duration::from_millis(100);
+//! let mut consumer = PushConsumer::start(config).await?;
+//! let delivery = consumer.next().await.expect("the consumer runs");
+//! assert_eq!(delivery.message.body, "order 4711");
+//! // A message that is not acknowledged is delivered again after a restart.
+//! delivery.ack();
+//! consumer.shutdown().await;
+//! # broker.stop().await;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # A broker inside a test
+//!
+//! ```
+//! use rmq::{Message, Producer, ProducerConfig, SendStatus, ThrowawayBroker};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let broker = ThrowawayBroker::with_settings(&[("maxMessageSize", "1024")]).await?;
+//!
+//! let producer = Producer::start(ProducerConfig::new(broker.client(), "shop"));
+//! let sent = producer.send(&Message::new("Orders", "small")).await?;
+//! assert_eq!(sent.status, SendStatus::SendOk);
+//! assert!(producer.send(&Message::new("Orders", vec![0; 2000])).await.is_err());
+//!
+//! producer.shutdown().await;
+//! broker.stop().await;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # The rest
+//!
+//! [`engine`] has protocol, storage, servers and clients, and [`commands`] is the command line on
+//! top. `ARCHITECTURE.md` in the repository describes both.
 
 pub mod commands;
 pub mod engine;
+
+pub use engine::admin::Admin;
+pub use engine::client::consume::push::{Delivery, PushConfig, PushConsumer, StartAt};
+pub use engine::client::consume::subscription::Filter;
+pub use engine::client::error::ClientError;
+pub use engine::client::produce::outgoing::Message;
+pub use engine::client::produce::producer::{Producer, ProducerConfig, SendResult, SendStatus};
+pub use engine::client::session::config::{ClientConfig, NamesrvAddrs};
+pub use engine::node::ThrowawayBroker;

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::str::FromStr;
 
 use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::engine::util::generics::SortIndirect;
 
 /// An option of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +71,7 @@ const COMMON: [Opt; 2] = [
 pub fn with_common_options(own: &[Opt]) -> Vec<Opt> {
     let mut options: Vec<Opt> = own.to_vec();
     options.extend(COMMON.iter().filter(|common| own.iter().all(|o| o.short != common.short)));
-    options.sort_by_key(|option| option.short.to_ascii_lowercase());
+    options.order_by_key(|option| option.short.to_ascii_lowercase());
     options
 }
 

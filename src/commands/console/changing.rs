@@ -17,6 +17,7 @@ use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
 
 /// Option of commands that only shows what they would change.
 const DRY_RUN: &str = "--dry-run";
@@ -67,7 +68,7 @@ impl Site {
             }
             _ => None,
         };
-        fields.into_iter().filter_map(|(name, value)| Some((name, text(value)?))).collect()
+        fields.into_iter().filter_map(|(name, value)| Some((name, text(value)?))).collect_sorted()
     }
 
     /// Makes a change that a form of the console has confirmed.

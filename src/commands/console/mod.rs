@@ -45,6 +45,7 @@ use crate::engine::node::http::{Answering, HttpService, boxed};
 use crate::engine::node::{CONSOLE_PORT, state_dir};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::spawn_blocking;
 
 /// Time before the first figures are recorded. New brokers need it to register.
 const FIRST_SAMPLE: Duration = Duration::from_secs(5);
@@ -237,7 +238,7 @@ async fn record(table: &'static Table, global: &GlobalArgs, history: &Arc<Histor
     for number in 1_u64.. {
         times.tick().await;
         let (global, history) = (global.clone(), history.clone());
-        let sampled = tokio::task::spawn_blocking(move || {
+        let sampled = spawn_blocking(move || {
             history.add(TimestampMs::now(), Sample::take(table, &global));
             if number.is_multiple_of(SAVED_EVERY) {
                 history.save();

@@ -22,6 +22,7 @@ use super::site::{Site, Viewer, html};
 use super::template::filled;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
+use crate::engine::util::generics::CollectSorted;
 use crate::engine::util::monitor::Monitor;
 
 /// A page waits no longer for its panels. The browser gets the missing ones later.
@@ -64,7 +65,7 @@ pub fn router(site: Arc<Site>) -> Router {
 }
 
 fn owned(path: &RawPathParams) -> BTreeMap<String, String> {
-    path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect_sorted()
 }
 
 impl Site {

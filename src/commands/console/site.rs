@@ -21,6 +21,7 @@ use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
 use crate::commands::output::language::Language;
 use crate::commands::parser::Table;
+use crate::engine::util::generics::{spawn, spawn_blocking};
 use crate::engine::util::monitor::{Labels, Metrics, Monitored};
 
 /// Limit for the pages in browsers that receive new results at the same time.
@@ -69,7 +70,7 @@ impl Site {
         let (format, language) = (viewer.format, viewer.language);
         if panel.is_chart {
             let (history, names) = (self.history.clone(), words.join(" "));
-            let drawn = tokio::spawn(async move {
+            let drawn = spawn(async move {
                 let lines = names.split(" + ").map(|name| (name.to_owned(), history.line(name)));
                 let lines: Vec<(String, Line)> = lines.collect();
                 Outcome::of(match format {
@@ -95,7 +96,7 @@ impl Site {
         asked: Asked,
     ) -> JoinHandle<Outcome> {
         let table = self.table;
-        tokio::task::spawn_blocking(move || panel::run(table, global, &words, format, asked))
+        spawn_blocking(move || panel::run(table, global, &words, format, asked))
     }
 }
 

@@ -15,6 +15,7 @@ use crate::commands::parser::Table;
 use crate::engine::node::settings::Warning;
 use crate::engine::node::settings::java_properties::Pairs;
 use crate::engine::node::{NamesrvNode, NamesrvOptions, StartError, run_dir};
+use crate::engine::util::generics::spawn;
 
 /// Run a name server
 ///
@@ -86,7 +87,7 @@ pub async fn run_with_console<F: Future<Output = ()> + Send + 'static>(
     console: Option<impl FnOnce(OwnedNotified) -> F>,
 ) {
     let stopped = Arc::new(Notify::new());
-    let console = console.map(|console| tokio::spawn(console(stopped.clone().notified_owned())));
+    let console = console.map(|console| spawn(console(stopped.clone().notified_owned())));
     let signal = node.await;
     tracing::info!(signal, "stopped");
     if let Some(console) = console {

@@ -6,6 +6,7 @@ use tokio::sync::mpsc;
 use super::message_format::Record;
 use super::payload::Payload;
 use crate::commands::cli::error::CommandResult;
+use crate::engine::util::generics::spawn_blocking;
 
 /// Maximum number of messages that are read before they are sent.
 const AHEAD: usize = 64;
@@ -19,7 +20,7 @@ impl Input {
     /// Starts reading `payload`, until its end or the first error.
     pub fn start(mut payload: Payload) -> Self {
         let (sender, records) = mpsc::channel(AHEAD);
-        tokio::task::spawn_blocking(move || {
+        spawn_blocking(move || {
             for number in 1.. {
                 let Some(next) = payload.next(number).transpose() else { return };
                 let is_last = next.is_err();

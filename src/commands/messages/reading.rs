@@ -16,6 +16,7 @@ use crate::engine::client::consume::subscription::Filter;
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
+use crate::engine::util::generics::boxed;
 
 /// Maximum number of messages per pull (`pullBatchSize`).
 const PULL_BATCH: i32 = 32;
@@ -100,13 +101,13 @@ impl Reader {
         let mut tasks = JoinSet::new();
         for queue in queues {
             let (consumer, reading, sender) = (consumer.clone(), reading.clone(), sender.clone());
-            tasks.spawn(async move {
+            tasks.spawn(boxed(async move {
                 let outcome = read(&consumer, &reading, queue, &sender).await;
                 if let Err(error) = outcome {
                     // Sending fails only if the reader was dropped.
                     drop(sender.send(Err(error)).await);
                 }
-            });
+            }));
         }
         Ok(Self { batches, _tasks: tasks })
     }

@@ -23,6 +23,7 @@ use crate::engine::client::produce::producer::{Producer, QueueChoice, SendResult
 use crate::engine::client::produce::transaction::{LocalState, TransactionProducer};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{MessageQueue, TopicName};
+use crate::engine::util::generics::boxed;
 
 /// Maximum number of messages in flight.
 const WINDOW: usize = 256;
@@ -154,12 +155,12 @@ impl<'c> Sending<'c> {
                             chosen => chosen,
                         };
                         let (lock, producer) = (locks.lock_of(&queue), producer.clone());
-                        sends.spawn(async move {
+                        sends.spawn(boxed(async move {
                             // Tasks start in the order of the messages, and the lock is granted in
                             // the order of requests.
                             let _guard = lock.lock().await;
                             (number, send(&producer, &message, &queue, may_move).await)
-                        });
+                        }));
                     }
                     Ok(None) => is_more = false,
                     Err(error) => ended.fail(error),

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use comfy_table::{Attribute, Cell, CellAlignment, ContentArrangement, Table};
+use erased_serde::Serialize as Document;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -159,17 +160,27 @@ impl Printer {
 
     /// Prints a list of views as a table, an array or lines, depending on the format.
     pub fn list<T: View>(&self, rows: &[T]) -> CommandResult {
-        let grid = Grid::new(rows);
-        let sorted = self.view.sorted(&grid)?;
+        self.rows(&Grid::new(rows), &|row| &rows[row], &|row| rows[row].name())
+    }
+
+    /// The part of [`Printer::list`] that is compiled once for all views. `document` and `name`
+    /// take the number of a row.
+    fn rows<'r>(
+        &self,
+        grid: &Grid,
+        document: &dyn Fn(usize) -> &'r dyn Document,
+        name: &dyn Fn(usize) -> String,
+    ) -> CommandResult {
+        let sorted = self.view.sorted(grid)?;
         if self.is_table() {
-            return self.grid(&grid, &sorted);
+            return self.grid(grid, &sorted);
         }
-        let mut rows = sorted.into_iter().map(|row| &rows[row]);
+        let rows: Vec<&dyn Document> = sorted.iter().map(|row| document(*row)).collect();
         match self.format {
-            Format::Name => rows.try_for_each(|row| self.text(&row.name())),
-            Format::Csv => self.text(csv_text(self.picked(rows)?)?.trim_end()),
-            _ if self.view.columns.is_empty() => self.documents(&rows.collect::<Vec<_>>()),
-            _ => self.documents(&self.picked(rows)?),
+            Format::Name => sorted.into_iter().try_for_each(|row| self.text(&name(row))),
+            Format::Csv => self.text(csv_text(self.picked(&rows)?)?.trim_end()),
+            _ if self.view.columns.is_empty() => self.documents(&rows),
+            _ => self.documents(&self.picked(&rows)?),
         }
     }
 
@@ -188,18 +199,15 @@ impl Printer {
     }
 
     /// Returns the rows as JSON values with the selected keys.
-    fn picked<'r, T: View + 'r>(
-        &self,
-        rows: impl Iterator<Item = &'r T>,
-    ) -> CommandResult<Vec<Value>> {
-        rows.map(|row| self.view.picked(value(row)?)).collect()
+    fn picked(&self, rows: &[&dyn Document]) -> CommandResult<Vec<Value>> {
+        rows.iter().map(|row| self.view.picked(value(*row)?)).collect()
     }
 
     fn documents<T: Serialize>(&self, rows: &[T]) -> CommandResult {
         match self.format {
             Format::Jsonl => rows.iter().try_for_each(|row| self.text(&json(row, false)?)),
             Format::Yaml => self.text(yaml(&rows)?.trim_end()),
-            _ => self.text(&json(rows, true)?),
+            _ => self.text(&json(&rows, true)?),
         }
     }
 
@@ -217,7 +225,7 @@ impl Printer {
 
     /// Returns the rows as CSV with a header line.
     pub fn csv<T: View>(&self, rows: &[T]) -> CommandResult<String> {
-        csv_text(rows.iter().map(value).collect::<CommandResult<_>>()?)
+        csv_text(rows.iter().map(|row| value(row)).collect::<CommandResult<_>>()?)
     }
 
     /// Prints a result, followed by a newline. Prints nothing if `text` is empty.
@@ -403,7 +411,7 @@ fn paint(colour: Colour, terminal: bool) -> impl Fn(&str, &str) -> String {
     move |text, code| if on { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
 }
 
-fn json<T: Serialize + ?Sized>(value: &T, pretty: bool) -> CommandResult<String> {
+fn json(value: &dyn Document, pretty: bool) -> CommandResult<String> {
     let text =
         if pretty { serde_json::to_string_pretty(value) } else { serde_json::to_string(value) };
     text.map_err(|error| {
@@ -411,13 +419,13 @@ fn json<T: Serialize + ?Sized>(value: &T, pretty: bool) -> CommandResult<String>
     })
 }
 
-fn value<T: Serialize>(row: &T) -> CommandResult<Value> {
+fn value(row: &dyn Document) -> CommandResult<Value> {
     serde_json::to_value(row).map_err(|error| {
         CommandError::failed("the result cannot be written as JSON").because(error)
     })
 }
 
-fn yaml<T: Serialize + ?Sized>(value: &T) -> CommandResult<String> {
+fn yaml(value: &dyn Document) -> CommandResult<String> {
     serde_yaml_ng::to_string(value).map_err(|error| {
         CommandError::failed("the result cannot be written as YAML").because(error)
     })

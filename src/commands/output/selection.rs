@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use super::view::{Grid, Heading};
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::values::duration;
+use crate::engine::util::generics::SortIndirect;
 
 /// Options of commands that show a view.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -41,7 +42,7 @@ impl ViewArgs {
         let column = find(&grid.headings, name)?;
         let cells: Vec<String> = rows.iter().map(|row| (grid.cell)(column, *row)).collect();
         // Equal rows keep their order, in descending order too.
-        rows.sort_by(|a, b| {
+        rows.order_by(|a, b| {
             let (a, b) = if falling { (b, a) } else { (a, b) };
             compare(&cells[*a], &cells[*b])
         });

@@ -13,6 +13,7 @@ use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
 
 const MILLIS_PER_HOUR: f64 = 3_600_000.0;
 
@@ -51,7 +52,7 @@ impl Admin {
             .iter()
             .filter(|(row, _)| row.broker_id == MASTER_ID)
             .filter_map(|(row, end)| Some((row.broker_name.clone(), (*end)?)))
-            .collect();
+            .collect_sorted();
         for (row, end) in rows.iter_mut().filter(|(row, _)| row.broker_id != MASTER_ID) {
             let behind = ends.get(&row.broker_name).zip(*end);
             row.behind_bytes = behind.map(|(master, own)| master.saturating_sub(own).max(0));

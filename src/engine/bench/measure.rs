@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use super::latencies::Latencies;
 use super::load::{Load, Pace, Turn};
 use crate::engine::client::error::ClientError;
+use crate::engine::util::generics::boxed;
 
 /// Pause after a failed request, before its lane sends the next one.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(100);
@@ -113,7 +114,7 @@ where
             places.push(Arc::new(Mutex::new(Measured::default())));
         }
         let Some(place) = places.last().cloned() else { continue };
-        lanes.spawn(run_lane(lane, pace.clone(), live.clone(), request.clone(), place));
+        lanes.spawn(boxed(run_lane(lane, pace.clone(), live.clone(), request.clone(), place)));
     }
     let mut stop = std::pin::pin!(stop);
     let mut stopped = false;

@@ -9,3 +9,16 @@ pub mod trace;
 
 // Re-exported for modules that may use `client` but not `remoting`.
 pub use crate::engine::remoting::tls;
+
+// Paths of an earlier release, which programs still use.
+#[doc(hidden)]
+pub use self::{
+    consume::{pull, push, subscription},
+    produce::{outgoing, producer, transaction},
+    session::{config, namespace, namesrv, route},
+};
+
+#[doc(hidden)]
+pub mod process_queue {
+    pub use crate::engine::client::consume::push::FlowLimits;
+}

@@ -6,6 +6,7 @@ use std::path::Path;
 use super::ClusterError;
 use super::spec::ConfFile;
 use super::state::system;
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::properties;
 
 /// Extensions of configuration files.
@@ -27,6 +28,6 @@ pub fn read(dir: &Path) -> Result<Vec<ConfFile>, ClusterError> {
         let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
         files.push(ConfFile { file: name.to_owned(), keys });
     }
-    files.sort_by(|a, b| a.file.cmp(&b.file));
+    files.order_by(|a, b| a.file.cmp(&b.file));
     Ok(files)
 }

@@ -21,6 +21,7 @@ use super::plan::PlannedNode;
 use super::state::{state_file, system};
 use super::{ClusterError, Clusters};
 use crate::engine::util::file_lock::FileLock;
+use crate::engine::util::generics::CollectSorted;
 use crate::engine::util::holder;
 
 /// Pause between two attempts to lock a file.
@@ -68,7 +69,7 @@ impl Clusters {
         nodes: &[&PlannedNode],
     ) -> Result<Vec<FileLock>, ClusterError> {
         let ports: BTreeSet<u16> =
-            nodes.iter().flat_map(|node| &node.ports).map(|planned| planned.port).collect();
+            nodes.iter().flat_map(|node| &node.ports).map(|planned| planned.port).collect_sorted();
         let mut locks = Vec::new();
         for port in ports {
             locks.push(self.lock_file(&self.home.join(format!(".ports/{port}"))).await?);

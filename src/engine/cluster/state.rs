@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::spec::ConfFile;
 use super::spec::{Spec, Topology};
 use super::{ClusterError, Clusters};
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text_file;
 
 /// Name of a cluster if the user gives none.
@@ -155,7 +156,7 @@ impl Clusters {
                 names.push(name.to_owned());
             }
         }
-        names.sort();
+        names.order();
         names.dedup();
         Ok(names)
     }

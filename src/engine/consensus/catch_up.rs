@@ -19,6 +19,7 @@ use super::doubt::{Doubt, Progress};
 use super::member::Member;
 use super::peers::{Dial, Peer, Request, Response};
 use super::types::MemberId;
+use crate::engine::util::generics::CollectSorted;
 
 /// Pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -85,7 +86,7 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
 fn last_members(member: &Member) -> BTreeMap<MemberId, String> {
     let journal = member.storage.journal.lock();
     let known = journal.membership_at(journal.last());
-    known.membership().nodes().map(|(id, node)| (*id, node.addr.clone())).collect()
+    known.membership().nodes().map(|(id, node)| (*id, node.addr.clone())).collect_sorted()
 }
 
 async fn ask_all<P: Peer>(peers: &mut Peers<P>) -> Vec<Progress> {

@@ -25,6 +25,7 @@ use super::peers::{Dial, Request, Response};
 use super::storage::{LogStore, Storage};
 use super::types::{Change, Entry, LogId, MemberId, StoredMembership, Types, Vote};
 use crate::engine::store::FlushMode;
+use crate::engine::util::generics::CollectSorted;
 
 /// Longest time that the removal of old entries waits until the settings are committed.
 const CONFIRMATION: Duration = Duration::from_secs(10);
@@ -232,8 +233,8 @@ impl Member {
     pub async fn found(&self, members: &BTreeMap<MemberId, String>) -> io::Result<()> {
         let first = LogId { leader_id: CommittedLeaderId { term: 0 }, index: 0 };
         let nodes: BTreeMap<MemberId, BasicNode> =
-            members.iter().map(|(id, address)| (*id, BasicNode::new(address))).collect();
-        let voters: BTreeSet<MemberId> = members.keys().copied().collect();
+            members.iter().map(|(id, address)| (*id, BasicNode::new(address))).collect_sorted();
+        let voters: BTreeSet<MemberId> = members.keys().copied().collect_sorted();
         let membership = Membership::new(vec![voters], nodes).map_err(io::Error::other)?;
         // The entry comes from a leader that does not exist: no member has this number.
         let term = self.storage.journal.lock().vote().map_or(0, |vote| vote.leader_id.term + 1);

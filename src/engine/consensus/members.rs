@@ -15,6 +15,7 @@ use super::local::Scope;
 use super::member::Member;
 use super::peers::{Peer, Request, Response};
 use super::types::{Change, MemberId};
+use crate::engine::util::generics::CollectSorted;
 
 /// Most entries that a follower may lack to become the leader in a planned change.
 const MAX_LAG: u64 = 1000;
@@ -46,14 +47,14 @@ impl Member {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let nodes = metrics.membership_config.membership().nodes();
-        nodes.map(|(id, node)| (*id, node.addr.clone())).collect()
+        nodes.map(|(id, node)| (*id, node.addr.clone())).collect_sorted()
     }
 
     /// The members that vote.
     pub fn voters(&self) -> BTreeSet<MemberId> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().voter_ids().collect()
+        metrics.membership_config.membership().voter_ids().collect_sorted()
     }
 
     /// If this member leads: the others that do not answer.

@@ -19,6 +19,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{self, Frame, Reply};
+use crate::engine::util::generics::spawn;
 
 /// Request code of all frames. Apache's DLedger uses codes from 51,000 on for the same purpose.
 const GROUP_REQUEST: i32 = 51_100;
@@ -139,7 +140,7 @@ impl Router for MemberRouter {
                 continue;
             }
             let (member, connection) = (self.member.clone(), connection.clone());
-            tokio::spawn(async move {
+            spawn(async move {
                 let answer = match decode(frame.body_bytes()) {
                     Ok(request) => member.answer(request).await,
                     Err(error) => Response::Failed(error.to_string()),

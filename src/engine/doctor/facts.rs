@@ -12,6 +12,7 @@ use crate::engine::protocol::bodies::stats::{ConsumeStats, OffsetWrapper};
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, MessageQueue, TopicName};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
 
 /// State of a cluster.
 #[derive(Debug, Default)]
@@ -187,7 +188,7 @@ impl Facts {
     /// Returns the numbers of name servers, brokers, topics and groups.
     pub(super) fn counts(&self) -> [usize; 4] {
         let topics: BTreeSet<&TopicName> =
-            self.masters().flat_map(|(_, told)| told.topics.keys()).collect();
+            self.masters().flat_map(|(_, told)| told.topics.keys()).collect_sorted();
         [self.name_servers.len(), self.brokers.len(), topics.len(), self.groups.len()]
     }
 }

@@ -17,6 +17,7 @@ use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::name_rules::CHECK_MAX_TIME_TOPIC;
 use crate::engine::protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, TopicName};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
 
 /// How often a slave that differs from its master is checked again, and the pause before.
 const LOOKS: u32 = 2;
@@ -29,7 +30,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(150);
 pub(super) async fn gather(admin: &Admin) -> Result<Facts> {
     let mut name_servers = name_servers(admin).await?;
     let known = name_servers.iter().filter_map(|server| server.known.as_ref().ok());
-    let brokers: BTreeSet<BrokerAt> = known.flat_map(|known| known.brokers.clone()).collect();
+    let brokers: BTreeSet<BrokerAt> =
+        known.flat_map(|known| known.brokers.clone()).collect_sorted();
     let asked = for_all(brokers.iter().cloned(), |at| {
         let admin = admin.clone();
         async move {
@@ -191,7 +193,7 @@ async fn stranded(
             (topic, queues.map(|ends| ends.max_offset.since(ends.min_offset)).sum::<i64>())
         }
     });
-    counts.await.into_iter().filter(|(_, messages)| *messages > 0).collect()
+    counts.await.into_iter().filter(|(_, messages)| *messages > 0).collect_sorted()
 }
 
 /// Returns the log ends of slaves that differ from their masters. Differences that disappear after

@@ -11,6 +11,7 @@ use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
 use crate::engine::protocol::names::{ClientId, GroupName};
+use crate::engine::util::generics::CollectSorted;
 
 /// Timeout for the running information of a member. The broker has to request it from the client.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -63,7 +64,7 @@ async fn members(
     let has_backlog = group.queues.values().any(|at| at.consumer_offset < at.broker_offset);
     let is_shared = online.message_model == MessageModel::Clustering;
     let ids: BTreeSet<ClientId> =
-        online.connection_set.iter().map(|member| member.client_id.clone()).collect();
+        online.connection_set.iter().map(|member| member.client_id.clone()).collect_sorted();
     if ids.len() < 2 && !(has_backlog && is_shared) {
         return BTreeMap::new();
     }
@@ -75,5 +76,5 @@ async fn members(
             (client, info.map_err(|error| Failure::from(&error)))
         }
     });
-    infos.await.into_iter().collect()
+    infos.await.into_iter().collect_sorted()
 }

@@ -19,6 +19,8 @@ use finding::Finding;
 use rule::Rule;
 use rules::RULES;
 
+use crate::engine::util::generics::SortIndirect;
+
 /// Result of an examination.
 pub struct Examination {
     /// The problems found: the most severe first, then in the order of the rules.
@@ -42,10 +44,10 @@ fn findings(facts: &Facts, wanted: impl Fn(&Rule) -> bool) -> Vec<Finding> {
     let mut found: Vec<Finding> = Vec::new();
     for rule in RULES.iter().filter(|rule| wanted(rule)) {
         let mut hits = (rule.check)(facts);
-        hits.sort_by(|a, b| (a.severity, &a.place).cmp(&(b.severity, &b.place)));
+        hits.order_by(|a, b| (a.severity, &a.place).cmp(&(b.severity, &b.place)));
         found.extend(hits.into_iter().map(|hit| Finding::new(rule, hit)));
     }
-    found.sort_by_key(|finding| finding.severity);
+    found.order_by_key(|finding| finding.severity);
     found
 }
 

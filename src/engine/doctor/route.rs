@@ -13,6 +13,7 @@ use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
 use crate::engine::protocol::names::TopicName;
 use crate::engine::util::addresses::advertised::Advertised;
 use crate::engine::util::config_keys::ConfigValue;
+use crate::engine::util::generics::SortIndirect;
 
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
@@ -240,7 +241,7 @@ async fn reachable(admin: &Admin, routes: &[&TopicRouteData]) -> Look {
         .flat_map(|route| &route.broker_datas)
         .flat_map(|broker| broker.broker_addrs.values().cloned())
         .collect();
-    addresses.sort();
+    addresses.order();
     addresses.dedup();
     let asked = for_all(addresses.clone(), |address| {
         let admin = admin.clone();

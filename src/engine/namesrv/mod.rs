@@ -42,6 +42,8 @@ use kv::KvConfig;
 use router::NamesrvRouter;
 use routes::{ConnectionId, Routes};
 
+use crate::engine::util::generics::spawn;
+
 /// Maximum number of requests that access files at the same time. More are refused with
 /// SYSTEM_BUSY.
 const ADMIN_AT_ONCE: usize = 64;
@@ -111,7 +113,7 @@ impl NameServer {
 
     /// Removes silent brokers periodically, until the task is aborted.
     pub fn expire(self: &Arc<Self>) -> JoinHandle<()> {
-        tokio::spawn(expiry::run(self.clone()))
+        spawn(expiry::run(self.clone()))
     }
 
     /// Starts a name server that listens on the addresses in `config`.

@@ -9,6 +9,7 @@ use crate::engine::protocol::request::table::{Execution, RequestCode};
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::remoting::http::HttpService;
+use crate::engine::util::generics::spawn_blocking;
 use crate::for_each_request;
 
 /// Maximum size in bytes of a request that accesses files: a key with its value, or some settings.
@@ -100,7 +101,7 @@ impl NamesrvRouter {
             return;
         };
         let (server, connection) = (self.server.clone(), connection.clone());
-        tokio::task::spawn_blocking(move || {
+        spawn_blocking(move || {
             let _permit = permit;
             connection.reply(&request, &answer(&server, &connection, &request));
         });

@@ -23,6 +23,7 @@ use crate::engine::protocol::bodies::topic_config::{
 use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName, check_len};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::addresses::advertised::Advertised;
+use crate::engine::util::generics::CollectSorted;
 
 /// A broker counts as dead if it has not registered for longer than this (`remoting.md` 4.3).
 pub const BROKER_LIFETIME: Duration = Duration::from_secs(120);
@@ -286,7 +287,7 @@ impl Routes {
 
     fn addresses_of(&self, wanted: impl Fn(&Live) -> bool) -> BTreeSet<String> {
         let of_those = self.live.iter().filter(|(_, live)| wanted(live));
-        of_those.map(|(address, _)| address.clone()).collect()
+        of_those.map(|(address, _)| address.clone()).collect_sorted()
     }
 
     /// Removes brokers in a single pass, because one connection may have registered thousands.

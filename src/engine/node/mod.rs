@@ -11,6 +11,7 @@ pub mod run_dir;
 pub mod settings;
 pub mod standalone;
 pub mod state_dir;
+mod throwaway;
 
 use std::fmt;
 use std::io;
@@ -28,6 +29,7 @@ pub use broker::BrokerNode;
 pub use namesrv::{CONSOLE_PORT, NamesrvNode, NamesrvOptions};
 pub use run_dir::{NodeRecord, RunDir};
 pub use standalone::{StandaloneNode, StandaloneOptions};
+pub use throwaway::ThrowawayBroker;
 
 /// What a node is.
 #[derive(

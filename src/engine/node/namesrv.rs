@@ -17,6 +17,7 @@ use crate::engine::namesrv::config::NamesrvConfig;
 use crate::engine::namesrv::{self, NameServer, Running};
 use crate::engine::remoting::tls::Mode;
 use crate::engine::store::release_free_memory;
+use crate::engine::util::generics::spawn_blocking;
 use crate::engine::util::properties;
 
 /// Default port of the web console.
@@ -154,7 +155,7 @@ impl NamesrvNode {
                 _ = look.tick() => {
                     let now = self.running.times_freed();
                     if std::mem::replace(&mut freed, now) != now {
-                        drop(tokio::task::spawn_blocking(release_free_memory).await);
+                        drop(spawn_blocking(release_free_memory).await);
                     }
                 }
             }

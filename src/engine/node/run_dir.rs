@@ -17,6 +17,7 @@ use super::host::process::ProcessId;
 use super::state_dir;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::file_lock::FileLock;
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text_file;
 
 /// The run record of a node.
@@ -174,7 +175,7 @@ impl RunDir {
                 _ => remove_unlocked(&file),
             }
         }
-        running.sort_by_key(|record| (record.started_at, record.process.pid));
+        running.order_by_key(|record| (record.started_at, record.process.pid));
         Ok(running)
     }
 

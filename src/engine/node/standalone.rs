@@ -148,19 +148,8 @@ impl Prepared {
         console: Option<Arc<dyn HttpService>>,
     ) -> Result<StandaloneNode, StartError> {
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
-        refuse_used_store(self.broker.root())?;
-        let kv_path = self.namesrv.kv_config_path.clone();
-        let name_server = NameServer::new(self.namesrv)
-            .map_err(|source| StartError::File { path: kv_path, source })?;
-        let share = |broker: Arc<dyn Router>| -> Arc<dyn Router> {
-            let http = broker.http().map(|broker| -> Arc<dyn HttpService> {
-                Arc::new(SharedHttp { broker, console: console.clone() })
-            });
-            Arc::new(SharedPort { name_server: name_server.router(), broker, http })
-        };
         let has_console = console.is_some();
-        let broker = Broker::start_on_one_port(self.broker, self.file.clone(), &share);
-        let broker = broker.await.map_err(explain)?;
+        let (broker, expiry) = self.serve(console).await?;
         let config = broker.config();
         let record = run_dir::announce(Announcement {
             role: Role::Broker,
@@ -172,8 +161,27 @@ impl Prepared {
             config: self.file.as_deref(),
             console: has_console.then(|| self.address.to_string()),
         });
-        let expiry = name_server.expire();
         Ok(StandaloneNode { broker, expiry, signals, warnings: self.warnings, _record: record })
+    }
+
+    /// Starts both servers. Returns the broker, and the task that removes expired brokers from the
+    /// name server.
+    pub(super) async fn serve(
+        &self,
+        console: Option<Arc<dyn HttpService>>,
+    ) -> Result<(Arc<Broker>, JoinHandle<()>), StartError> {
+        refuse_used_store(self.broker.root())?;
+        let kv_path = self.namesrv.kv_config_path.clone();
+        let name_server = NameServer::new(self.namesrv.clone())
+            .map_err(|source| StartError::File { path: kv_path, source })?;
+        let share = |broker: Arc<dyn Router>| -> Arc<dyn Router> {
+            let http = broker.http().map(|broker| -> Arc<dyn HttpService> {
+                Arc::new(SharedHttp { broker, console: console.clone() })
+            });
+            Arc::new(SharedPort { name_server: name_server.router(), broker, http })
+        };
+        let broker = Broker::start_on_one_port(self.broker.clone(), self.file.clone(), &share);
+        Ok((broker.await.map_err(explain)?, name_server.expire()))
     }
 }
 

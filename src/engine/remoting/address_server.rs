@@ -17,6 +17,8 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::engine::util::generics::boxed;
+
 /// Default domain of the address server (`rocketmq.namesrv.domain`).
 pub const DEFAULT_DOMAIN: &str = "jmenv.tbsite.net";
 /// Default for the last part of the page's path (`rocketmq.namesrv.domain.subgroup`).
@@ -129,7 +131,7 @@ pub async fn get(
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // Stops the task of the connection when this function returns.
     let mut tasks = JoinSet::new();
-    tasks.spawn(connection);
+    tasks.spawn(boxed(connection));
     let request = Request::get(path)
         .header(HOST, authority)
         .header(CONNECTION, "close")

@@ -21,6 +21,7 @@ use super::connection::{CallError, Connection, Router};
 use super::frame::{Frame, Request};
 use super::tls::ClientTls;
 use crate::engine::protocol::request::signature::{ACCESS_KEY, Credentials, SIGNATURE};
+use crate::engine::util::generics::spawn;
 
 /// Time limit for connecting (`connectTimeoutMillis`).
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -268,7 +269,7 @@ impl Client {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let (router, driven) = (self.router.clone(), connection.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             let reason = driven.clone().run(stream, router, IDLE_LIMIT).await;
             tracing::debug!(peer = %driven.peer(), %reason, "connection closed");
         });

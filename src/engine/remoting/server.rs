@@ -16,6 +16,7 @@ use super::connection::{CloseReason, Connection, Router};
 use super::http::{self, HttpService, HttpStream};
 use super::tls::{Accepted, Refusal, ServerTls};
 use super::unread::Unread;
+use crate::engine::util::generics::spawn;
 
 /// Connections the kernel may queue before they are accepted (`serverSocketBacklog`).
 const BACKLOG: u32 = 1024;
@@ -63,7 +64,7 @@ impl Server {
         let unread = Arc::<Unread>::default();
         let waiting = unread.clone();
         let doorway = Doorway { router, idle_limit, tls, open: open.clone(), unread, stopped };
-        let accepting = tokio::spawn(doorway.accept(listener));
+        let accepting = spawn(doorway.accept(listener));
         Ok(Self { local, open, unread: waiting, stop, accepting })
     }
 
@@ -134,7 +135,7 @@ impl Doorway {
         self.open.lock().insert(connection.id(), connection.clone());
         let listed = Listed { open: self.open.clone(), id: connection.id() };
         let mut doorway = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let _listed = listed;
             let accepted = tokio::select! {
                 accepted = doorway.tls.accept(stream, doorway.idle_limit) => accepted,

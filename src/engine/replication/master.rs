@@ -22,6 +22,7 @@ use super::admission::{self, Admission, NotAdmitted};
 use super::wire::{self, TransferHead};
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::Store;
+use crate::engine::util::generics::{boxed, spawn_blocking};
 
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: u32 = 64;
@@ -102,9 +103,9 @@ impl Master {
         let (settings, admission) = (Box::new(settings), Box::new(admission));
         let shared = Arc::new(Shared { store, settings, admission, acknowledged, grown });
         let mut tasks = JoinSet::new();
-        tasks.spawn(accept(listener, shared.clone()));
+        tasks.spawn(boxed(accept(listener, shared.clone())));
         let expiring = shared.clone();
-        tasks.spawn(async move { expiring.acknowledged.expire().await });
+        tasks.spawn(boxed(async move { expiring.acknowledged.expire().await }));
         Ok(Self { local, shared, tasks })
     }
 
@@ -127,7 +128,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
-                slaves.spawn(serve(shared.clone(), stream, peer));
+                slaves.spawn(boxed(serve(shared.clone(), stream, peer)));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a slave");
@@ -272,7 +273,7 @@ async fn warm(store: &Arc<Store>, at: PhysicalOffset) -> PhysicalOffset {
     let end = at.plus(bytes.len() as i64);
     let touch = move || bytes.iter().step_by(PAGE).fold(0u8, |sum, byte| sum.wrapping_add(*byte));
     // If the data cannot be read, the transfer fails later.
-    drop(tokio::task::spawn_blocking(move || std::hint::black_box(touch())).await);
+    drop(spawn_blocking(move || std::hint::black_box(touch())).await);
     end
 }
 

@@ -1,6 +1,8 @@
 //! Computes Java's `String.hashCode` and the iteration order of Java's `HashMap`. Apache RocketMQ
 //! 4.9 stores these hash codes in files and compares them between nodes.
 
+use crate::engine::util::generics::SortIndirect;
+
 /// Java's `String.hashCode`: a hash over UTF-16 code units in 32-bit arithmetic with overflow.
 pub fn string_hash(text: &str) -> i32 {
     if text.is_ascii() {
@@ -18,7 +20,7 @@ pub fn hash_map_order<T>(mut items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> 
     while items.len() > buckets / 4 * 3 {
         buckets *= 2;
     }
-    items.sort_by_key(|item| {
+    items.order_by_key(|item| {
         let hash = string_hash(key(item)) as u32;
         ((hash ^ (hash >> 16)) as usize) & (buckets - 1)
     });

@@ -6,6 +6,7 @@ pub mod clock;
 pub mod config_keys;
 pub mod cursor;
 pub mod file_lock;
+pub(crate) mod generics;
 pub mod holder;
 pub mod java_hash;
 pub mod monitor;

@@ -18,6 +18,7 @@ use prometheus_client::registry::Registry;
 use tokio::sync::Mutex;
 
 use super::platform;
+use crate::engine::util::generics::spawn_blocking;
 
 /// A server that can be monitored.
 pub trait Monitored: Send + Sync + 'static {
@@ -166,7 +167,7 @@ impl<S: Monitored> Monitor<S> {
             Asked::Metrics => false,
         };
         let _alone = self.collecting.lock().await;
-        let text = tokio::task::spawn_blocking(move || written(&*server, is_open)).await;
+        let text = spawn_blocking(move || written(&*server, is_open)).await;
         Some(match text {
             Ok(Ok(text)) => page(StatusCode::OK, if is_open { OPEN } else { PLAIN }, text),
             _ => page(StatusCode::INTERNAL_SERVER_ERROR, PLAIN, "the figures are not available\n"),

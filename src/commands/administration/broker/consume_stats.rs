@@ -12,6 +12,7 @@ use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::protocol::names::{BrokerName, GroupName, QueueId, QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// Show the lag of all consumer groups in each queue
 ///
@@ -66,7 +67,7 @@ impl Command for BrokerConsumeStats {
         })?;
         let mut rows = rows;
         rows.retain(|row| row.lag >= self.behind);
-        rows.sort_by(|a, b| {
+        rows.order_by(|a, b| {
             let key = |row: &LagRow| {
                 let names = (row.group.clone(), row.topic.clone(), row.broker_name.clone());
                 (names, row.queue_id)

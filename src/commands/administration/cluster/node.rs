@@ -14,6 +14,7 @@ use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::headers::members::ChangeMembersHeader;
 use crate::engine::protocol::names::BrokerName;
+use crate::engine::util::generics::CollectSorted;
 
 /// Pause between two questions whether the change is made.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
@@ -168,7 +169,7 @@ fn missing_members(group: &BrokerName, brokers: &[BrokerRow]) -> CommandResult<V
             .hint("rmq cluster node remove removes a member without a loss"));
     }
     let running: Vec<_> = brokers.iter().filter_map(|row| row.group.as_ref()).collect();
-    let all: BTreeSet<&String> = running.iter().flat_map(|place| &place.members).collect();
+    let all: BTreeSet<&String> = running.iter().flat_map(|place| &place.members).collect_sorted();
     let is_missing = |name: &&String| running.iter().all(|place| place.member != **name);
     let missing: Vec<String> = all.iter().copied().filter(is_missing).cloned().collect();
     if missing.len() * 2 >= all.len() {

@@ -12,6 +12,7 @@ use crate::commands::output::view::{Column, View};
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
 use crate::engine::protocol::version::version_name;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// List the online members of a consumer group
 ///
@@ -77,7 +78,7 @@ fn rows(online: ConsumerConnection) -> Vec<MemberRow> {
         .subscription_table
         .into_iter()
         .map(|(topic, subscription)| (topic, subscription.sub_string))
-        .collect();
+        .collect_sorted();
     let row =
         |member: crate::engine::protocol::bodies::groups::connections::Connection| MemberRow {
             client_id: member.client_id,
@@ -90,7 +91,7 @@ fn rows(online: ConsumerConnection) -> Vec<MemberRow> {
             subscriptions: subscriptions.clone(),
         };
     let mut rows: Vec<MemberRow> = online.connection_set.into_iter().map(row).collect();
-    rows.sort_by(|a, b| a.client_id.cmp(&b.client_id));
+    rows.order_by(|a, b| a.client_id.cmp(&b.client_id));
     rows
 }
 

@@ -14,6 +14,7 @@ use crate::engine::admin::view::{QueueRow, TopicStatus};
 use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
 use crate::engine::protocol::names::{BrokerName, ClusterName, GroupName, TopicName};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// Show brokers, messages and consumer groups of a topic
 ///
@@ -129,7 +130,7 @@ fn rows(route: &TopicRouteData, status: &TopicStatus) -> Vec<HoldRow> {
         }
     };
     let mut rows: Vec<HoldRow> = route.queue_datas.iter().map(row).collect();
-    rows.sort_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
+    rows.order_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
     rows
 }
 

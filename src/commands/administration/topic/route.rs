@@ -12,6 +12,7 @@ use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
+use crate::engine::util::generics::SortIndirect;
 
 /// Show the brokers and queues of a topic
 ///
@@ -70,7 +71,7 @@ fn rows(route: TopicRouteData) -> Vec<RouteRow> {
             }
         })
         .collect();
-    rows.sort_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
+    rows.order_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
     rows
 }
 

@@ -23,6 +23,7 @@ use crate::engine::protocol::name_rules::OFFSET_MOVED_TOPIC;
 use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
 use crate::engine::protocol::version::version_name;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// Consumer group of Apache's `startMonitoring`. It receives an event when a group requests an
 /// offset outside a queue.
@@ -107,7 +108,7 @@ pub fn consumer_status(call: &Call<'_>) -> CommandResult {
             .connection_set
             .into_iter()
             .map(|member| (member.client_id, member.version))
-            .collect();
+            .collect_sorted();
         let clients = versions.keys().cloned().collect();
         let answers = admin.running_infos(&group, clients, with_stacks).await;
         let now = TimestampMs::now();
@@ -205,7 +206,7 @@ fn write_running_info(info: &ConsumerRunningInfo, out: &mut String) -> std::fmt:
     }
     writeln!(out, "\n\n#Consumer Subscription#")?;
     let mut subscriptions: Vec<_> = info.subscription_set.iter().collect();
-    subscriptions.sort_by_key(|data| (&data.topic, &data.sub_string));
+    subscriptions.order_by_key(|data| (&data.topic, &data.sub_string));
     for (at, data) in subscriptions.into_iter().enumerate() {
         writeln!(
             out,
@@ -340,8 +341,10 @@ async fn check_group(call: &Call<'_>, admin: &Admin, group: &GroupName) -> Resul
     }
     let clients = online.connection_set.into_iter().map(|member| member.client_id).collect();
     let answers = admin.running_infos(group, clients, false).await;
-    let infos: BTreeMap<_, _> =
-        answers.into_iter().filter_map(|(client, info)| Some((client, info.ok()?))).collect();
+    let infos: BTreeMap<_, _> = answers
+        .into_iter()
+        .filter_map(|(client, info)| Some((client, info.ok()?)))
+        .collect_sorted();
     let now = TimestampMs::now();
     let head = format!("[NOTIFY] reportConsumerRunningInfo: ConsumerGroup: {group}");
     if !subscriptions_agree(&infos, now) {

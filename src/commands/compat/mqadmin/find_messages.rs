@@ -23,6 +23,7 @@ use crate::engine::protocol::names::{
     ClientId, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::java_hash::hash_map_order;
 
 /// Directory for the bodies of printed messages, as in Apache's mqadmin.
@@ -132,7 +133,7 @@ pub fn by_unique_key(call: &Call<'_>) -> CommandResult {
     let query = key_query(call, id, true, 32)?;
     call.with_admin(async |admin| {
         let mut messages = admin.messages_by_key(&query).await?;
-        messages.sort_by_key(|message| message.store_timestamp);
+        messages.order_by_key(|message| message.store_timestamp);
         let Some(first) = messages.first() else {
             let headline = format!("topic {} has no message {id}", query.topic);
             return Err(CommandError::not_found(headline));

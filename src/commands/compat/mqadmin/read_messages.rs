@@ -13,6 +13,7 @@ use crate::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// Maximum number of messages per pull.
 const MAX_PULLED: i32 = 32;
@@ -134,7 +135,7 @@ pub fn print_queue(call: &Call<'_>) -> CommandResult {
     })?;
     if counts {
         let mut tags: Vec<(String, usize)> = tags.into_iter().collect();
-        tags.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
+        tags.order_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
         for (tag, count) in tags {
             call.line(format_args!("Tag: {tag:<30} Count: {count}"));
         }

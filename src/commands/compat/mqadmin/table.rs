@@ -31,6 +31,8 @@ const fn command(
     run: Run,
     options: &'static [Opt],
 ) -> SubCommand {
+    // Unit tests run no commands, and compile faster without their code.
+    let run: Run = if cfg!(test) { |_| Ok(()) } else { run };
     SubCommand { name, alias: "", about, options, run }
 }
 

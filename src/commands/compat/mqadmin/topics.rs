@@ -20,6 +20,7 @@ use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::bodies::route::{QueueData, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::{ClientId, ClusterName, TopicName};
+use crate::engine::util::generics::SortIndirect;
 
 /// Bits of `topicSysFlag` (Apache's `TopicSysFlag`).
 const UNIT: i32 = 1;
@@ -74,7 +75,7 @@ async fn set_order(
 ) -> CommandResult {
     let mut names: Vec<String> =
         admin.masters_of(target).await?.iter().map(|broker| broker.name.to_string()).collect();
-    names.sort();
+    names.order();
     let own: Vec<String> =
         names.iter().map(|name| format!("{name}:{}", spec.write_queues)).collect();
     let own = own.join(";");
@@ -358,7 +359,7 @@ pub fn allocate(call: &Call<'_>) -> CommandResult {
     let queues = TopicRoute::new(&topic, route).readable;
     // Clients also sort the members before they divide the queues.
     let mut sorted = members.clone();
-    sorted.sort();
+    sorted.order();
     let share = |member| json!(averagely::assign(&queues, &sorted, member));
     let shares: Map<String, Value> =
         members.iter().map(|member| (member.to_string(), share(member))).collect();

@@ -38,7 +38,8 @@ pub struct Script {
 }
 
 const fn script(path: &'static str, about: &'static str, program: Program) -> Script {
-    Script { path, about, program: Some(program) }
+    // Unit tests run no scripts, and compile faster without their code.
+    Script { path, about, program: Some(if cfg!(test) { Client(|_, _| Ok(())) } else { program }) }
 }
 
 const fn class_script(path: &'static str) -> Script {
@@ -64,7 +65,7 @@ pub static SCRIPTS: &[Script] = &[
 
 /// The known Java classes.
 #[rustfmt::skip]
-static CLASSES: &[(&str, Program)] = &[
+const CLASSES: &[(&str, Program)] = &[
     ("org.apache.rocketmq.example.quickstart.Producer", Client(quickstart::producer)),
     ("org.apache.rocketmq.example.quickstart.Consumer", Client(quickstart::consumer)),
     ("org.apache.rocketmq.example.benchmark.Producer", Client(benchmark::producer)),

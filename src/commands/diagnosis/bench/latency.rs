@@ -21,6 +21,7 @@ use crate::engine::bench::report::{Figures, Report, Settings};
 use crate::engine::bench::senders::{Producers, Senders, Template, Way};
 use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::protocol::name_rules::{BENCHMARK_TOPIC, TOOLS_GROUP};
+use crate::engine::util::generics::spawn;
 
 /// Maximum number of requests in flight.
 const WINDOW: usize = 64;
@@ -88,7 +89,7 @@ impl Command for BenchLatency {
             let reading = Reading::all(self.topic.as_str().into(), Start::Last);
             let reader = Reader::start(consumer, &reading).await?;
             let arrivals = Arc::new(Mutex::new(Latencies::default()));
-            let receiving = tokio::spawn(receive(reader, stamps.clone(), arrivals.clone()));
+            let receiving = spawn(receive(reader, stamps.clone(), arrivals.clone()));
             let lanes = senders.clone();
             let request = move |lane, turn: Turn| {
                 let (senders, body) = (lanes.clone(), stamps.body(&turn));

@@ -9,6 +9,7 @@ use crate::commands::messages::message_view::MessageView;
 use crate::engine::admin::messages::message::KeyQuery;
 use crate::engine::protocol::names::TopicName;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// Find messages by key
 ///
@@ -54,7 +55,7 @@ impl Command for MessageByKey {
         let views = cli.with_admin(async |admin| {
             let finder = Finder::new(&admin).await?;
             let mut messages = admin.messages_by_key(&query).await?;
-            messages.sort_by_key(|message| (message.store_timestamp, message.physical_offset));
+            messages.order_by_key(|message| (message.store_timestamp, message.physical_offset));
             Ok(messages.iter().map(|message| finder.view(message)).collect::<Vec<_>>())
         })?;
         if views.is_empty() {

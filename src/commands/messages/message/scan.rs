@@ -13,6 +13,7 @@ use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{MessageQueue, QueueId, TopicName};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// Limit for a search in bodies, which can take long.
 const MOST_SEARCHED: usize = 1_000_000;
@@ -102,7 +103,7 @@ impl Scan {
             Ok(())
         })
         .await?;
-        found.sort_by_key(|(queue, message)| {
+        found.order_by_key(|(queue, message)| {
             (message.store_timestamp, queue.clone(), message.queue_offset)
         });
         Ok(found)

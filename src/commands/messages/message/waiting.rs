@@ -18,6 +18,7 @@ use crate::engine::client::error::Result;
 use crate::engine::protocol::delay_level::DelayLevels;
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// Show messages that consumers cannot receive yet
 ///
@@ -108,7 +109,7 @@ async fn waiting_on(admin: &Admin, broker: &BrokerAt) -> Result<Vec<WaitingRow>>
             ..row(Cause::Delay, delay.max.since(delay.next), delay.due)
         });
     }
-    rows.sort_by_key(|row| row.level);
+    rows.order_by_key(|row| row.level);
     let timers = figures.get("timerMessages").and_then(|count| count.parse().ok());
     rows.extend(timers.filter(|count| *count > 0).map(|count| row(Cause::Timer, count, None)));
     let half = admin.half_messages(&broker.address).await;

@@ -4,6 +4,7 @@ use crate::engine::admin::view::ClientRow;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
 use crate::engine::protocol::version::version_name;
+use crate::engine::util::generics::SortIndirect;
 
 impl Admin {
     /// Returns all clients that brokers know, each once for each of its groups.
@@ -48,7 +49,7 @@ impl Admin {
             }));
         }
         // A producer is connected to several brokers.
-        rows.sort_by(|a, b| {
+        rows.order_by(|a, b| {
             (&a.client_id, &a.group, a.kind).cmp(&(&b.client_id, &b.group, b.kind))
         });
         rows.dedup_by(|next, row| {

@@ -15,6 +15,7 @@ use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, MessageMod
 use crate::engine::protocol::bodies::stats::{ConsumeStats, OffsetWrapper};
 use crate::engine::protocol::names::GroupName;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// Progress of the groups of one broker, by topic.
 type Progress = HashMap<GroupName, Vec<ConsumeStats>>;
@@ -25,7 +26,7 @@ impl Admin {
         let groups: Arc<[GroupName]> = self.group_names().await?.into();
         // The master of each name, or a slave in its place.
         let mut brokers = self.all_brokers().await?;
-        brokers.sort_by_key(|broker| (broker.name.clone(), broker.id));
+        brokers.order_by_key(|broker| (broker.name.clone(), broker.id));
         brokers.dedup_by(|next, first| next.name == first.name);
         let parts = for_all(brokers, |broker| {
             let (admin, groups) = (self.clone(), groups.clone());
@@ -37,7 +38,7 @@ impl Admin {
         let parts = Arc::new(parts.await);
         let known = parts.iter().filter_map(|(_, progress)| progress.as_ref().ok());
         let known = known.flat_map(|progress| progress.keys()).filter(|group| is_user_group(group));
-        let groups: BTreeSet<GroupName> = groups.iter().chain(known).cloned().collect();
+        let groups: BTreeSet<GroupName> = groups.iter().chain(known).cloned().collect_sorted();
         let rows = for_all(groups, |group| {
             let (admin, parts) = (self.clone(), parts.clone());
             async move { admin.row_of(group, &parts).await }

@@ -11,6 +11,7 @@ use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueO
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
 
 /// A time that stands for the end of every queue.
 pub const END_OF_QUEUES: TimestampMs = TimestampMs(-1);
@@ -117,7 +118,7 @@ impl Admin {
                 (!knows).then_some(broker.broker_name)
             }
         });
-        asked.await.into_iter().flatten().collect()
+        asked.await.into_iter().flatten().collect_sorted()
     }
 
     async fn place(

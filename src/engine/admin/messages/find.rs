@@ -11,6 +11,7 @@ use crate::engine::protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, GroupName, RETRY_TOPIC_PREFIX, TopicName,
 };
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// Most messages with the same key from each topic.
 const MAX_PER_TOPIC: i32 = 32;
@@ -54,7 +55,7 @@ impl Admin {
             topic: Some(message.topic),
             ..Found::new(FoundKind::Message)
         }));
-        found.sort_by_key(|found| found.kind);
+        found.order_by_key(|found| found.kind);
         Ok((found, problem.or(other_problem)))
     }
 
@@ -93,7 +94,7 @@ impl Admin {
                 Err(error) => problem = Some(error),
             }
         }
-        found.sort_by_key(|message: &ReceivedMessage| {
+        found.order_by_key(|message: &ReceivedMessage| {
             (message.store_timestamp, message.offset_message_id())
         });
         Ok((found, problem))

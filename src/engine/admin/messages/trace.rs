@@ -9,6 +9,7 @@ use crate::engine::client::error::Result;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{GroupName, TopicName};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// Maximum number of messages from each broker (`QueryMsgTraceByIdSubCommand`).
 const MOST: i32 = 64;
@@ -152,12 +153,12 @@ pub fn as_way(mut steps: Vec<TraceRow>) -> Vec<TraceRow> {
             None => steps.push(begin),
         }
     }
-    steps.sort_by_key(|step| step.time);
+    steps.order_by_key(|step| step.time);
     let mut first: HashMap<String, usize> = HashMap::new();
     for (at, step) in steps.iter().enumerate() {
         first.entry(step.msg_id.clone()).or_insert(at);
     }
-    steps.sort_by_key(|step| first.get(&step.msg_id).copied());
+    steps.order_by_key(|step| first.get(&step.msg_id).copied());
     steps
 }
 

@@ -10,6 +10,7 @@ use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
 
 /// The consumer group of transaction checks (Apache's `TransactionalMessageUtil`).
 const CHECKING_GROUP: &str = "CID_RMQ_SYS_TRANS";
@@ -69,7 +70,7 @@ impl Admin {
             .offset_table
             .iter()
             .map(|(queue, ends)| (queue.queue_id.0 + 1, (ends.min_offset, ends.max_offset)))
-            .collect();
+            .collect_sorted();
         for (key, value) in figures {
             let level = key.strip_prefix(DELAY_FIGURE).and_then(|level| level.parse::<i32>().ok());
             let offsets = value.split_once(',').and_then(|(next, max)| {

@@ -9,6 +9,7 @@ use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::route::{ClusterInfo, MASTER_ID};
 use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
 use crate::engine::remoting::frame::{Frame, Request};
+use crate::engine::util::generics::SortIndirect;
 
 /// The brokers to which an operation applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +59,7 @@ pub fn brokers_in(info: &ClusterInfo) -> Vec<BrokerAt> {
             }));
         }
     }
-    brokers.sort();
+    brokers.order();
     brokers
 }
 

@@ -20,6 +20,7 @@ use crate::engine::protocol::names::{
 };
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 impl Admin {
     /// Returns the type of the messages that `topic` accepts on the broker at `address`; `None` if it
@@ -36,7 +37,7 @@ impl Admin {
     pub async fn topic_names(&self) -> Result<Vec<TopicName>> {
         let request = Request::bare(RequestCode::GetAllTopicListFromNameserver);
         let mut list: TopicList = self.body_of_namesrv(&request).await?;
-        list.topic_list.sort();
+        list.topic_list.order();
         list.topic_list.dedup();
         Ok(list.topic_list)
     }
@@ -139,7 +140,7 @@ impl Admin {
         }
         status
             .queues
-            .sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
+            .order_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
         Ok(status)
     }
 
@@ -184,7 +185,7 @@ impl Admin {
 
 fn clusters(route: &TopicRouteData) -> Vec<ClusterName> {
     let names: BTreeSet<ClusterName> =
-        route.broker_datas.iter().map(|broker| broker.cluster.clone()).collect();
+        route.broker_datas.iter().map(|broker| broker.cluster.clone()).collect_sorted();
     names.into_iter().collect()
 }
 

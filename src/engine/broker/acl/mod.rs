@@ -43,6 +43,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::addresses::Addresses;
+use crate::engine::util::generics::{SortIndirect, spawn_blocking};
 
 /// Time between two checks whether the files have changed (`FileWatchService`).
 const WATCH_PERIOD: Duration = Duration::from_millis(500);
@@ -320,7 +321,7 @@ pub async fn run(acl: Arc<Acl>, mut stop: watch::Receiver<bool>) {
         }
         let acl = acl.clone();
         // A panic while reading is already reported. The next round tries again.
-        drop(tokio::task::spawn_blocking(move || acl.refresh()).await);
+        drop(spawn_blocking(move || acl.refresh()).await);
     }
 }
 
@@ -394,7 +395,7 @@ fn default_file(home: &Path) -> PathBuf {
 fn read_files(home: &Path) -> Result<Vec<(PathBuf, String)>, AclError> {
     let mut paths = Vec::new();
     collect(&home.join("conf").join("acl"), MAX_DEPTH, &mut paths)?;
-    paths.sort();
+    paths.order();
     paths.push(default_file(home));
     let mut files = Vec::with_capacity(paths.len());
     for path in paths {

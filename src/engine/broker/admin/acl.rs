@@ -19,6 +19,7 @@ use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::generics::CollectSorted;
 
 /// Splits a list that is separated by commas; `None` if it is absent.
 fn list(text: Option<&str>) -> Option<Vec<String>> {
@@ -104,8 +105,10 @@ pub fn set_white_list(
 /// GET_BROKER_CLUSTER_ACL_INFO (52): versions of the access control files.
 pub fn versions(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
     let (version, files) = acl_of(broker, ResponseCode::SystemError)?.versions();
-    let files: BTreeMap<String, DataVersion> =
-        files.into_iter().map(|(path, version)| (path.display().to_string(), version)).collect();
+    let files: BTreeMap<String, DataVersion> = files
+        .into_iter()
+        .map(|(path, version)| (path.display().to_string(), version))
+        .collect_sorted();
     let config = broker.config();
     Ok(Reply::with_header(&AclInfoReply {
         version: String::from_utf8_lossy(&version.encode()).into_owned(),

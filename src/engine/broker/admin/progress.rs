@@ -20,6 +20,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// Value for an unknown time.
 const NO_TIME: TimestampMs = TimestampMs(-1);
@@ -56,7 +57,7 @@ pub fn all_groups(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resu
     let mut list =
         ConsumeStatsList { broker_addr: config.broker_address(), ..ConsumeStatsList::default() };
     let mut groups: Vec<GroupName> = broker.groups.snapshot().entries.into_keys().collect();
-    groups.sort();
+    groups.order();
     let mut topics = HashMap::<GroupName, BTreeSet<TopicName>>::new();
     for (topic, group) in broker.offsets.pairs() {
         if broker.topics.get(&topic).is_some_and(|topic| topic.order || !is_order) {
@@ -113,7 +114,7 @@ pub fn clone_offsets(
 pub fn correction(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: QueryCorrectionOffsetHeader = request.header()?;
     let left_out: BTreeSet<&str> =
-        header.filter_groups.as_deref().unwrap_or_default().split(',').collect();
+        header.filter_groups.as_deref().unwrap_or_default().split(',').collect_sorted();
     let mut least: BTreeMap<QueueId, QueueOffset> = BTreeMap::new();
     for group in broker.offsets.groups_of(&header.topic) {
         if left_out.contains(&*group) {

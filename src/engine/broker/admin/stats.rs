@@ -22,6 +22,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
 
 /// Most queues in one answer. Each queue takes more than 64 bytes, so more would not fit into a
 /// frame.
@@ -101,7 +102,8 @@ pub fn consumed_by_whom(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let TopicHeader { topic } = request.header()?;
-    let mut groups: BTreeSet<GroupName> = broker.consumers.groups_of(&topic).into_iter().collect();
+    let mut groups: BTreeSet<GroupName> =
+        broker.consumers.groups_of(&topic).into_iter().collect_sorted();
     groups.extend(broker.offsets.groups_of(&topic));
     Ok(Reply::with_body(GroupList { group_list: groups.into_iter().collect() }.encode()))
 }

@@ -20,6 +20,7 @@ use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::generics::SortIndirect;
 
 /// UPDATE_AND_CREATE_TOPIC (17). Answers after the name servers know the topic.
 pub fn update(
@@ -132,6 +133,6 @@ pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Repl
 /// GET_SYSTEM_TOPIC_LIST_FROM_BROKER (305).
 pub fn system(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
     let mut topic_list: Vec<_> = broker.topics.system().names().cloned().collect();
-    topic_list.sort();
+    topic_list.order();
     Reply::with_body(TopicList { broker_addr: None, topic_list }.encode())
 }

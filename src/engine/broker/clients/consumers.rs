@@ -24,6 +24,7 @@ use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// Memory limit for the subscriptions of all online groups, in bytes: enough for half a million
 /// heartbeats with usual subscriptions.
@@ -47,7 +48,7 @@ impl Subscription {
     /// Prepares a subscription for pulls.
     pub fn new(data: SubscriptionData) -> Self {
         let mut codes = data.code_set.clone();
-        codes.sort_unstable();
+        codes.order();
         codes.dedup();
         Self { data, codes, _room: None }
     }
@@ -192,7 +193,7 @@ impl Consumers {
         let group = groups.get(group)?;
         let subscriptions = group.subscriptions.iter();
         let subscription_table: BTreeMap<_, _> =
-            subscriptions.map(|(topic, s)| (topic.clone(), s.data.clone())).collect();
+            subscriptions.map(|(topic, s)| (topic.clone(), s.data.clone())).collect_sorted();
         Some(ConsumerConnection {
             connection_set: group.members.to_connections(),
             consume_from_where: group.consume_from_where,

@@ -8,6 +8,7 @@ use crate::engine::protocol::bodies::groups::connections;
 use crate::engine::protocol::names::ClientId;
 use crate::engine::protocol::version::Language;
 use crate::engine::remoting::connection::Connection;
+use crate::engine::util::generics::SortIndirect;
 
 /// A client in a group.
 #[derive(Clone, Debug)]
@@ -90,7 +91,7 @@ impl Members {
                 version: member.version,
             })
             .collect();
-        list.sort_by(|a, b| a.client_id.cmp(&b.client_id));
+        list.order_by(|a, b| a.client_id.cmp(&b.client_id));
         list
     }
 }

@@ -16,6 +16,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::{CallError, Connection};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::util::generics::spawn;
 
 /// Timeout for the consumer's answer.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -84,7 +85,7 @@ fn forward(
     let room = broker.relayed.take(request.wire_len()).ok_or_else(|| busy(OVERLOAD))?;
     let (connection, group, client) = (connection.clone(), group.to_owned(), client.to_owned());
     let request = request.for_answer();
-    tokio::spawn(async move {
+    spawn(async move {
         let reply = match member.connection.call(&asked, PATIENCE).await {
             Ok(answer) => verbatim(&answer),
             Err(error @ CallError::Timeout { .. }) => {

@@ -23,6 +23,7 @@ use crate::engine::protocol::version::Language;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{CollectSorted, boxed, spawn};
 
 /// The timestamp that stands for the end of the queue.
 const END_OF_QUEUE: TimestampMs = TimestampMs(-1);
@@ -116,18 +117,18 @@ fn ask_members(
     for member in members {
         if only.as_ref().is_none_or(|only| *only == member.client_id) {
             let question = question.clone();
-            asked.spawn(async move {
+            asked.spawn(boxed(async move {
                 let answer = member.connection.call(&question, STATUS_PATIENCE).await.ok()?;
                 let body = ConsumerStatusBody::decode(answer.body()).ok()?;
                 (answer.response_code() == ResponseCode::Success)
                     .then_some((member.client_id, body.message_queue_table))
-            });
+            }));
         }
     }
     let (connection, request) = (connection.clone(), request.for_answer());
-    tokio::spawn(async move {
+    spawn(async move {
         let answers = asked.join_all().await;
-        let consumer_table: BTreeMap<_, _> = answers.into_iter().flatten().collect();
+        let consumer_table: BTreeMap<_, _> = answers.into_iter().flatten().collect_sorted();
         let body = ConsumerStatusBody { consumer_table, ..ConsumerStatusBody::default() };
         let mut reply = Reply::refuse(ResponseCode::Success, NO_REMARK);
         reply.body = body.encode().into();

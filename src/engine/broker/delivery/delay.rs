@@ -27,6 +27,7 @@ use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::store::{Arrivals, Store};
+use crate::engine::util::generics::spawn_blocking;
 use crate::engine::util::text_file;
 
 /// Pause between two checks whether the log is flushed far enough to save the progress.
@@ -178,7 +179,7 @@ pub async fn keep_saved(broker: Arc<Broker>) {
         }
         let saver = broker.clone();
         // A panic while saving is already reported. The next round tries again.
-        drop(tokio::task::spawn_blocking(move || saver.delay.save(table)).await);
+        drop(spawn_blocking(move || saver.delay.save(table)).await);
     }
 }
 

@@ -18,6 +18,7 @@ use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use crate::engine::store::{AppendStatus, Appended, StoreError, Unit};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::spawn_blocking;
 
 /// Most messages of a level that are delivered together.
 const BATCH: usize = 256;
@@ -56,7 +57,7 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     while !*stop.borrow() {
         if levels.iter().any(|level| level.may_be_due(&broker)) {
             let working = broker.clone();
-            let round = tokio::task::spawn_blocking(move || {
+            let round = spawn_blocking(move || {
                 levels.iter_mut().for_each(|level| level.deliver(&working));
                 levels
             });

@@ -22,6 +22,7 @@ use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::store::Appended;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::spawn;
 
 /// Timeout for the waiting client to accept the reply.
 const PUSH_PATIENCE: Duration = Duration::from_secs(10);
@@ -51,7 +52,7 @@ fn start_passing_on(broker: &Arc<Broker>, connection: &Arc<Connection>, request:
         return connection.reply(&request, &busy(OVERLOAD));
     };
     let passing = pass_on(broker.clone(), connection.clone(), request.detached());
-    tokio::spawn(async move {
+    spawn(async move {
         passing.await;
         drop(room);
     });

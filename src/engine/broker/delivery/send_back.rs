@@ -24,6 +24,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::store::Kind;
+use crate::engine::util::generics::spawn;
 
 /// Delay level of the first retry, by default 10 s. Each further retry uses the next level.
 const FIRST_RETRY_LEVEL: i32 = 3;
@@ -37,7 +38,7 @@ pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame)
             Ok((outcome, group, topic)) => {
                 let (broker, connection) = (broker.clone(), connection.clone());
                 let request = request.for_answer();
-                tokio::spawn(async move {
+                spawn(async move {
                     let answer = match outcome.first().await {
                         Ok(_) => {
                             // Producers can set this topic in a property, so it may not exist.

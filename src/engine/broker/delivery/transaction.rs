@@ -30,6 +30,7 @@ use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::store::AppendStatus;
+use crate::engine::util::generics::spawn;
 
 /// The queue in which new half messages are stored.
 pub const HALF_QUEUE: QueueId = QueueId(0);
@@ -67,7 +68,7 @@ pub fn end(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
         };
         let (broker, connection) = (broker.clone(), connection.clone());
         let request = request.for_answer();
-        tokio::spawn(async move {
+        spawn(async move {
             let answer = match outcome.first().await {
                 Ok(_) => ended(decision),
                 Err(error) => not_ended(&broker, &error),

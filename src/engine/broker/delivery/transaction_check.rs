@@ -38,6 +38,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::store::{ReadLimits, ReadStatus};
+use crate::engine::util::generics::spawn_blocking;
 
 /// The group whose offsets are the progress of the checks.
 pub const CHECK_GROUP: &str = "CID_RMQ_SYS_TRANS";
@@ -62,7 +63,7 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
         }
         let (working, stop) = (broker.clone(), stop.clone());
         // If a round panics, the panic is already reported, and the next round tries again.
-        drop(tokio::task::spawn_blocking(move || check(&working, &stop)).await);
+        drop(spawn_blocking(move || check(&working, &stop)).await);
         last = Instant::now();
     }
 }

@@ -27,6 +27,7 @@ use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, Subsc
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::names::{GroupName, TopicName, check_len};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text_file;
 
 /// At startup, the groups in the file count as offline since this many milliseconds.
@@ -314,7 +315,7 @@ impl<P> Dead<P> {
 
 /// The oldest of `all` that must be dropped so that the others count as at most `most`.
 fn oldest_beyond<P: Ord>(most: usize, mut all: Vec<Dead<P>>) -> Vec<P> {
-    all.sort_unstable();
+    all.order();
     let mut weight = 0;
     let youngest_gone = all.iter().rposition(|dead| {
         weight += dead.weight;

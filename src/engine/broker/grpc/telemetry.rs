@@ -27,6 +27,7 @@ use crate::engine::protocol::names::{MessageQueue, QueueId};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::version_name;
 use crate::engine::remoting::frame::{Frame, HeaderForm, Reply};
+use crate::engine::util::generics::spawn;
 
 /// Telemetry: answers the settings of the client. Returns the stream of commands for the client.
 pub fn open(
@@ -35,7 +36,7 @@ pub fn open(
 ) -> Receiver<Result<TelemetryCommand, tonic::Status>> {
     let (telemetry, commands) = session::telemetry();
     call.session.open_telemetry(telemetry.clone());
-    tokio::spawn(async move {
+    spawn(async move {
         while let Ok(Some(TelemetryCommand { status, command })) = incoming.message().await {
             call.session.touch();
             let settings = match command {

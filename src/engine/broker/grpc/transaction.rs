@@ -21,6 +21,7 @@ use crate::engine::protocol::names::GroupName;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::{Frame, Request};
+use crate::engine::util::generics::spawn_blocking;
 
 /// EndTransaction.
 pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusResponse, Status> {
@@ -35,7 +36,7 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
         }
     };
     let (broker, id) = (call.broker.clone(), request.transaction_id);
-    let found = tokio::task::spawn_blocking(move || find_half(&broker, &id)).await.ok().flatten();
+    let found = spawn_blocking(move || find_half(&broker, &id)).await.ok().flatten();
     let unknown = || status(Code::InvalidTransactionId, "there is no such transaction");
     let header = EndTransactionHeader {
         commit_or_rollback: decision,

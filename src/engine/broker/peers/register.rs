@@ -41,6 +41,7 @@ use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::remoting::tls::ClientTls;
+use crate::engine::util::generics::{CollectSorted, boxed};
 
 /// Pause after a failed attempt at startup, when the name servers may still be starting.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -158,7 +159,7 @@ impl Registration {
     pub fn status(&self) -> BTreeMap<String, bool> {
         let servers = self.servers.lock();
         let status = |server: &NameServer| (server.address.clone(), server.knows == Some(true));
-        servers.iter().map(status).collect()
+        servers.iter().map(status).collect_sorted()
     }
 
     /// On a slave: address of the master, as last reported by the name servers.
@@ -195,7 +196,7 @@ impl Registration {
     pub fn spawn(broker: &Arc<Broker>, tasks: &mut JoinSet<()>) {
         broker.registration.runtime.get_or_init(Handle::current);
         let broker = broker.clone();
-        tasks.spawn(async move { Self::keep_all(&broker).await });
+        tasks.spawn(boxed(async move { Self::keep_all(&broker).await }));
     }
 
     /// Runs one task for each name server in the list, and follows changes of the list.
@@ -214,7 +215,9 @@ impl Registration {
             for address in addresses.iter() {
                 kept.entry(address.clone()).or_insert_with(|| {
                     let (broker, address) = (broker.clone(), address.clone());
-                    tasks.spawn(async move { broker.registration.keep(&broker, &address).await })
+                    tasks.spawn(boxed(
+                        async move { broker.registration.keep(&broker, &address).await },
+                    ))
                 });
             }
         }
@@ -392,18 +395,18 @@ impl Registration {
         let timeout = timeout_of(&config);
         let (answered, answers) = std::sync::mpsc::channel();
         let known = self.status().into_iter().filter(|(_, knows)| *knows);
-        let mut asked: BTreeSet<String> = known.map(|(server, _)| server).collect();
+        let mut asked: BTreeSet<String> = known.map(|(server, _)| server).collect_sorted();
         for server in asked.clone() {
             let (client, request, answered) =
                 (self.client.clone(), request.clone(), answered.clone());
-            runtime.spawn(async move {
+            runtime.spawn(boxed(async move {
                 let result = client.call(&server, &request, timeout).await;
                 if let Err(error) = &result {
                     tracing::warn!(%server, %error, "a topic is not registered yet");
                 }
                 // The caller may have stopped waiting.
                 let _ = answered.send(server);
-            });
+            }));
         }
         drop(answered);
         let until = Instant::now() + patience.min(timeout);
@@ -488,11 +491,11 @@ impl Registration {
             servers.into_iter().filter(|server| server.knows == Some(true))
         {
             let (client, request) = (self.client.clone(), request.clone());
-            calls.spawn(async move {
+            calls.spawn(boxed(async move {
                 if let Err(error) = client.call(&server, &request, LEAVE_TIMEOUT).await {
                     tracing::warn!(%server, %error, "not unregistered");
                 }
-            });
+            }));
         }
         while calls.join_next().await.is_some() {}
         self.client.close().await;

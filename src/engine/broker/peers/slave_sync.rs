@@ -29,6 +29,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, NoRequests};
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::spawn_blocking;
 
 /// Pause between two rounds.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -173,7 +174,7 @@ async fn copy<T: Body + Send + 'static>(
     let table = request(client, master, code).await?;
     let broker = broker.clone();
     // If `use_table` panics, the panic is already reported, and the next round tries again.
-    drop(tokio::task::spawn_blocking(move || use_table(&broker, table)).await);
+    drop(spawn_blocking(move || use_table(&broker, table)).await);
     Ok(())
 }
 

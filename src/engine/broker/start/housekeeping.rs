@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
 use crate::engine::broker::{Broker, clients};
+use crate::engine::util::generics::spawn_blocking;
 
 /// Period of the counters.
 const SECOND: Duration = Duration::from_secs(1);
@@ -46,7 +47,7 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
             unsaved = Duration::ZERO;
             let saver = broker.clone();
             // A panic while saving is already reported. The next round tries again.
-            let saving = tokio::task::spawn_blocking(move || {
+            let saving = spawn_blocking(move || {
                 saver.offsets.save();
                 save_tables(&saver);
             });
@@ -54,11 +55,11 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
         } else if broker.topics.has_recent() || broker.groups.has_recent() {
             // After a kill, an Apache broker would read the tables without new entries.
             let saver = broker.clone();
-            drop(tokio::task::spawn_blocking(move || save_tables(&saver)).await);
+            drop(spawn_blocking(move || save_tables(&saver)).await);
         }
         if seconds.is_multiple_of(FILTER_PERIOD_S) {
             let saver = broker.clone();
-            drop(tokio::task::spawn_blocking(move || saver.save_filters()).await);
+            drop(spawn_blocking(move || saver.save_filters()).await);
         }
     }
 }

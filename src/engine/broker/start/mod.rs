@@ -65,6 +65,7 @@ use crate::engine::replication::master::Master;
 use crate::engine::store::inspect::unconverted_log;
 use crate::engine::store::{Arrival, ArrivalListener, Arrivals, Disk, OsDisk, Store};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::boxed;
 
 /// Maximum memory of requests that wait for the answer of another client, in bytes.
 const MAX_RELAYED: usize = 128 * 1024 * 1024;
@@ -293,16 +294,16 @@ impl Broker {
         };
         let stop = watch::Sender::new(false);
         let mut tasks = JoinSet::new();
-        tasks.spawn(housekeeping::run(self.clone(), stop.subscribe()));
-        tasks.spawn(flow_control::run(self.clone(), stop.subscribe()));
-        tasks.spawn(grpc::expire(sessions));
+        tasks.spawn(boxed(housekeeping::run(self.clone(), stop.subscribe())));
+        tasks.spawn(boxed(flow_control::run(self.clone(), stop.subscribe())));
+        tasks.spawn(boxed(grpc::expire(sessions)));
         if let Some(acl) = &self.acl {
-            tasks.spawn(acl::run(acl.clone(), stop.subscribe()));
+            tasks.spawn(boxed(acl::run(acl.clone(), stop.subscribe())));
         }
-        tasks.spawn(delay::keep_saved(self.clone()));
+        tasks.spawn(boxed(delay::keep_saved(self.clone())));
         Registration::spawn(self, &mut tasks);
         let mut finishing = JoinSet::new();
-        finishing.spawn(pull::answer_held(self.clone(), woken, stop.subscribe()));
+        finishing.spawn(boxed(pull::answer_held(self.clone(), woken, stop.subscribe())));
         let role = match config.group_member().ok().flatten() {
             None => {
                 group::forget(&config).map_err(StartError::FormerGroup)?;

@@ -10,6 +10,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::delivery::{delay_delivery, timer, transaction_check};
 use crate::engine::broker::peers::{replicate, slave_sync};
 use crate::engine::broker::pull::pop;
+use crate::engine::util::generics::boxed;
 
 /// The running tasks of one role.
 pub struct RoleTasks {
@@ -29,12 +30,12 @@ impl RoleTasks {
             if !config.enable_dleger_commit_log {
                 tasks.spawn_blocking(replicate::following(broker, stop.subscribe()));
             }
-            tasks.spawn(slave_sync::run(broker.clone(), stop.subscribe()));
+            tasks.spawn(boxed(slave_sync::run(broker.clone(), stop.subscribe())));
         } else {
-            tasks.spawn(delay_delivery::run(broker.clone(), stop.subscribe()));
-            tasks.spawn(timer::deliver::run(broker.clone(), stop.subscribe()));
-            tasks.spawn(transaction_check::run(broker.clone(), stop.subscribe()));
-            tasks.spawn(pop::saved::run(broker.clone(), stop.subscribe()));
+            tasks.spawn(boxed(delay_delivery::run(broker.clone(), stop.subscribe())));
+            tasks.spawn(boxed(timer::deliver::run(broker.clone(), stop.subscribe())));
+            tasks.spawn(boxed(transaction_check::run(broker.clone(), stop.subscribe())));
+            tasks.spawn(boxed(pop::saved::run(broker.clone(), stop.subscribe())));
         }
         Self { tasks, stop }
     }

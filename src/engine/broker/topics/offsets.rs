@@ -31,6 +31,7 @@ use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text_file;
 
 /// Once the saved table would have this size in bytes, it accepts no new offsets of groups and
@@ -169,7 +170,7 @@ impl Offsets {
         let table = self.table.read();
         let mut topics: Vec<TopicName> =
             table.iter().filter(|(_, g)| g.contains_key(group)).map(|(t, _)| t.clone()).collect();
-        topics.sort();
+        topics.order();
         topics
     }
 

@@ -27,6 +27,7 @@ use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueOffset, TopicName};
 use crate::engine::protocol::version::CURRENT_VERSION_NAME;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
 
 /// Answers the requests of brokers to a push consumer.
 pub struct BrokerRequests {
@@ -151,5 +152,5 @@ fn properties(config: &PushConfig, started: TimestampMs) -> BTreeMap<String, Str
         ("pullThresholdForQueue", config.limits.messages.to_string()),
         ("maxReconsumeTimes", config.max_attempts().to_string()),
     ];
-    properties.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    properties.into_iter().map(|(name, value)| (name.to_owned(), value)).collect_sorted()
 }

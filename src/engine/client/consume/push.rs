@@ -27,6 +27,7 @@ use super::queues::assigned_queues::AssignedQueues;
 use super::queues::lock::QueueLocks;
 use super::queues::offset_store::OffsetStore;
 pub use super::queues::offset_store::StartAt;
+pub use super::queues::process_queue::FlowLimits;
 use super::rates::Rates;
 use super::rebalance::Rebalance;
 use super::subscription::{Filter, Subscription};
@@ -40,6 +41,7 @@ use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::{check_group, check_topic};
 use crate::engine::protocol::names::{ClientId, MessageQueue, TopicName, retry_topic};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{SortIndirect, boxed};
 
 /// Fixed instance name of broadcasting consumers, so that local offsets are found after a restart.
 const BROADCAST_INSTANCE: &str = "DEFAULT";
@@ -166,11 +168,11 @@ impl PushConsumer {
             locks: self.locks.clone(),
             pull_loops: self.pull_loops.clone(),
         };
-        self.tasks.spawn(rebalance.run(config.rebalance_interval));
+        self.tasks.spawn(boxed(rebalance.run(config.rebalance_interval)));
         let interval = config.client.persist_offset_interval;
-        self.tasks.spawn(store_offsets(self.queues.clone(), self.offsets.clone(), interval));
+        self.tasks.spawn(boxed(store_offsets(self.queues.clone(), self.offsets.clone(), interval)));
         if let Some(locks) = &self.locks {
-            self.tasks.spawn(locks.clone().renew(self.queues.clone(), config.lock_interval));
+            self.tasks.spawn(boxed(locks.clone().renew(self.queues.clone(), config.lock_interval)));
         }
     }
 
@@ -213,7 +215,7 @@ impl PushConsumer {
     /// Returns the queues assigned to this member, sorted.
     pub fn queues(&self) -> Vec<MessageQueue> {
         let mut queues: Vec<_> = self.queues.all().iter().map(|p| p.queue.clone()).collect();
-        queues.sort();
+        queues.order();
         queues
     }
 

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::engine::protocol::bodies::groups::running_info::ConsumeStatus;
 use crate::engine::protocol::names::TopicName;
+use crate::engine::util::generics::CollectSorted;
 
 /// Period of the rates, and length of its parts.
 const MINUTE: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(10));
@@ -103,7 +104,7 @@ impl Rates {
             };
             (topic.clone(), status)
         });
-        rates.collect()
+        rates.collect_sorted()
     }
 }
 

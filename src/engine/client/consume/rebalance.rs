@@ -22,6 +22,7 @@ use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
 use crate::engine::protocol::names::{BrokerName, ClientId, MessageQueue, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::SortIndirect;
 
 /// An incomplete rebalance is repeated after a pause. The first pause is twice this value. Each
 /// further pause is twice as long as the previous one, but not longer than the rebalance interval.
@@ -174,7 +175,7 @@ impl Rebalance {
                     let mut members =
                         list.map_err(unreadable_body(code, address))?.consumer_id_list;
                     if members.contains(&session.id) {
-                        members.sort();
+                        members.order();
                         members.dedup();
                         return Ok(members);
                     }

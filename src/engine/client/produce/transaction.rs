@@ -22,6 +22,7 @@ use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::{GroupName, PhysicalOffset};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::spawn;
 
 /// State of a local transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +93,7 @@ impl Checks {
         message: ReceivedMessage,
     ) {
         // A panic counts as an unknown state: the broker asks again.
-        let state = tokio::spawn((self.check)(message.clone())).await.unwrap_or_else(|error| {
+        let state = spawn((self.check)(message.clone())).await.unwrap_or_else(|error| {
             tracing::error!(%error, "a transaction's state could not be told");
             LocalState::Unknown
         });

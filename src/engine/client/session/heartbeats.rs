@@ -23,6 +23,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::{boxed, spawn};
 
 /// Producer group that every client joins, so that brokers can send requests to it (`MixAll`).
 const INNER_PRODUCER_GROUP: &str = "CLIENT_INNER_PRODUCER";
@@ -91,7 +92,7 @@ impl Heartbeats {
         let mut calls = JoinSet::new();
         for address in addresses {
             let heartbeats = self.clone();
-            calls.spawn(async move { heartbeats.register_again(&address, started).await });
+            calls.spawn(boxed(async move { heartbeats.register_again(&address, started).await }));
         }
         while calls.join_next().await.is_some() {}
     }
@@ -122,7 +123,7 @@ impl Heartbeats {
         let registration = self.registration(address);
         let Ok(mut last) = registration.last.clone().try_lock_owned() else { return };
         let (heartbeats, address) = (self.clone(), address.to_owned());
-        tokio::spawn(async move { heartbeats.send(&address, &registration, &mut last).await });
+        spawn(async move { heartbeats.send(&address, &registration, &mut last).await });
     }
 
     fn is_registered(&self, address: &str) -> bool {
@@ -180,7 +181,7 @@ impl Heartbeats {
             }
             let (client, timeout) = (self.client.clone(), self.timeout);
             let requests = requests.clone();
-            calls.spawn(async move {
+            calls.spawn(boxed(async move {
                 for request in requests {
                     if let Err(error) = client.call(&address, &request, timeout).await {
                         // The broker removes a disconnected client by itself.
@@ -188,7 +189,7 @@ impl Heartbeats {
                         return;
                     }
                 }
-            });
+            }));
         }
         while calls.join_next().await.is_some() {}
     }

@@ -35,6 +35,7 @@ use crate::engine::protocol::names::{BrokerName, ClientId};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::{Frame, Request};
+use crate::engine::util::generics::boxed;
 
 /// Pause between the loss of a connection and the heartbeat over a new one.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
@@ -87,17 +88,17 @@ impl Session {
         let mut tasks = self.tasks.lock();
         let session = Arc::downgrade(self);
         let every = self.config.poll_namesrv_interval;
-        tasks.spawn(async move {
+        tasks.spawn(boxed(async move {
             loop {
                 tokio::time::sleep(every).await;
                 let Some(session) = session.upgrade() else { return };
                 session.routes.refresh_all(&session.namesrv).await;
             }
-        });
+        }));
         let session = Arc::downgrade(self);
         let (every, connection_lost) =
             (self.config.heartbeat_interval, self.connection_lost.clone());
-        tasks.spawn(async move {
+        tasks.spawn(boxed(async move {
             loop {
                 tokio::select! {
                     () = tokio::time::sleep(every) => {}
@@ -108,7 +109,7 @@ impl Session {
                 let Some(session) = session.upgrade() else { return };
                 session.heartbeat_all().await;
             }
-        });
+        }));
     }
 
     /// Sends a heartbeat to all known masters, and to slaves if this client has a consumer group.

@@ -17,6 +17,7 @@ use crate::engine::client::error::{ClientError, Result};
 use crate::engine::remoting::address_server::{AddressServer, REFRESH};
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::{Frame, Request};
+use crate::engine::util::generics::{boxed, spawn};
 
 /// When a name server has not answered after this time, the request is also sent to the next one. A
 /// healthy name server answers from memory within milliseconds.
@@ -88,9 +89,9 @@ impl NameServers {
                 let (client, request, timeout) =
                     (self.client.clone(), request.clone(), self.timeout);
                 let addresses = addresses.clone();
-                calls.spawn(async move {
+                calls.spawn(boxed(async move {
                     (index, client.call(&addresses[index], &request, timeout).await)
-                });
+                }));
             }
             tokio::select! {
                 ended = calls.join_next() => match ended {
@@ -135,7 +136,7 @@ impl FetchedList {
         if Instant::now() >= *next_fetch {
             *next_fetch = Instant::now() + REFRESH;
             let list = self.clone();
-            tokio::spawn(async move {
+            spawn(async move {
                 if let Err(error) = list.fetch().await {
                     tracing::warn!(%error, "the name servers stay as they were");
                 }

@@ -24,6 +24,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::spawn;
 
 /// Returns the decoded part of a request. If it could not be decoded, ends the function with an
 /// error response.
@@ -66,7 +67,7 @@ pub fn check_transaction(
     match listeners.transactions(group) {
         Some(producer) => {
             let address = connection.peer().to_string();
-            tokio::spawn(producer.check(address, header, message));
+            spawn(producer.check(address, header, message));
         }
         None => tracing::debug!(group, "asked about a half message of a group that is not here"),
     }
@@ -90,7 +91,7 @@ pub fn reset_offsets(listeners: &Listeners, _: &Arc<Connection>, request: &Frame
     let body = decoded!(ResetOffsetBody::decode(request.body()));
     if let Some(consumer) = listeners.consumer(&header.group) {
         let targets = body.offset_table.iter().map(|(queue, offset)| (queue.clone(), *offset));
-        tokio::spawn(consumer.reset_offsets(targets.collect()));
+        spawn(consumer.reset_offsets(targets.collect()));
     }
     Some(Reply::success())
 }
@@ -130,7 +131,7 @@ pub fn consume_directly(
     let message = decoded!(ReceivedMessage::decode(&request.body_bytes()));
     let (connection, request) = (connection.clone(), request.for_answer());
     let result = consumer.consume_directly(message, header.broker_name.unwrap_or_default());
-    tokio::spawn(async move {
+    spawn(async move {
         connection.reply(&request, &Reply::with_body(result.await.encode()));
     });
     None

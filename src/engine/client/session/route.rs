@@ -20,6 +20,7 @@ use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicNam
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// Number of queues that a producer requests when its message creates the topic
 /// (`defaultTopicQueueNums`).
@@ -90,7 +91,7 @@ fn writable_queues(topic: &TopicName, data: &TopicRouteData) -> Vec<MessageQueue
     let with_master = data.broker_datas.iter().filter(|broker| broker.master_addr().is_some());
     let with_master: HashSet<&BrokerName> = with_master.map(|broker| &broker.broker_name).collect();
     let mut parts: Vec<_> = data.queue_datas.iter().collect();
-    parts.sort_by(|a, b| a.broker_name.cmp(&b.broker_name));
+    parts.order_by(|a, b| a.broker_name.cmp(&b.broker_name));
     parts
         .into_iter()
         .filter(|part| part.perm & PERM_WRITE != 0 && with_master.contains(&part.broker_name))
@@ -114,7 +115,7 @@ fn readable_queues(topic: &TopicName, data: &TopicRouteData) -> Vec<MessageQueue
         })
         .take(MAX_ROUTE_QUEUES)
         .collect();
-    queues.sort();
+    queues.order();
     queues.dedup();
     queues
 }
@@ -269,6 +270,6 @@ impl RouteTable {
             .flat_map(|broker| &broker.broker_addrs)
             .filter(|(id, _)| with_slaves || **id == MASTER_ID)
             .map(|(_, address)| address.clone())
-            .collect()
+            .collect_sorted()
     }
 }

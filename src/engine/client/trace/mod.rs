@@ -23,6 +23,8 @@ use crate::engine::protocol::names::{GroupName, TopicName};
 use crate::engine::util::clock::TimestampMs;
 use encode::{Consumed, Line, Published, Subject, TransactionEnd};
 
+use crate::engine::util::generics::spawn;
+
 /// Maximum number of events that wait to be sent.
 const WAITING: usize = 1024;
 /// Timeout for sending a batch, and for the last batches when a client shuts down.
@@ -92,7 +94,7 @@ impl Tracer {
         F: Future<Output = ()> + Send + 'static,
     {
         let (sender, lines) = mpsc::channel(WAITING);
-        let task = tokio::spawn(gather::run(lines, send));
+        let task = spawn(gather::run(lines, send));
         Arc::new(Self {
             group: without_namespace(namespace, group),
             namespace: namespace.map(str::to_owned),

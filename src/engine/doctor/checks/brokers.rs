@@ -9,6 +9,7 @@ use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::util::addresses::odd_address::OddAddress;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
 
 /// Clock differences above these values are a warning, or an error.
 const SKEW_WARNING_MS: i64 = 2000;
@@ -84,9 +85,13 @@ fn origin(broker: &Broker, host: &str) -> String {
 
 pub(in crate::engine::doctor) fn no_master(facts: &Facts) -> Vec<Hit> {
     let with: BTreeSet<&BrokerName> =
-        facts.brokers.iter().filter(|b| b.is_master()).map(|b| &b.at.name).collect();
-    let without: BTreeSet<&BrokerName> =
-        facts.brokers.iter().map(|b| &b.at.name).filter(|name| !with.contains(name)).collect();
+        facts.brokers.iter().filter(|b| b.is_master()).map(|b| &b.at.name).collect_sorted();
+    let without: BTreeSet<&BrokerName> = facts
+        .brokers
+        .iter()
+        .map(|b| &b.at.name)
+        .filter(|name| !with.contains(name))
+        .collect_sorted();
     let hit = |name: &BrokerName| {
         Hit::new(Severity::Error, name, "only slaves are registered").with("BROKER", name)
     };

@@ -12,6 +12,7 @@ use crate::engine::protocol::bodies::groups::running_info::{ConsumerRunningInfo,
 use crate::engine::protocol::names::{ClientId, MessageQueue, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::version::version_name;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// Number of unconsumed messages at which a client stops pulling a queue (`pullThresholdForQueue`).
 const FULL: i32 = 1000;
@@ -85,7 +86,7 @@ fn wanted(data: &SubscriptionData) -> String {
         return format!("{} with `{}`", data.topic, data.sub_string);
     }
     let mut tags: Vec<&str> = data.sub_string.split("||").map(str::trim).collect();
-    tags.sort_unstable();
+    tags.order();
     match tags.as_slice() {
         [] | ["" | "*"] => data.topic.to_string(),
         tags => format!("{} with tag {}", data.topic, tags.join(" || ")),
@@ -102,7 +103,7 @@ pub(in crate::engine::doctor) fn unowned(facts: &Facts) -> Vec<Hit> {
             continue;
         }
         let owned: BTreeSet<&MessageQueue> =
-            group.told().flat_map(|(_, info)| info.mq_table.keys()).collect();
+            group.told().flat_map(|(_, info)| info.mq_table.keys()).collect_sorted();
         let is_wanted = |queue: &MessageQueue| online.subscription_table.contains_key(&queue.topic);
         let unowned: Vec<String> = group
             .backlog()

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::listed;
 use crate::engine::doctor::facts::{Facts, Known};
 use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::util::generics::CollectSorted;
 
 pub(in crate::engine::doctor) fn silent(facts: &Facts) -> Vec<Hit> {
     let failed = facts.name_servers.iter().filter_map(|server| {
@@ -42,7 +43,7 @@ pub(in crate::engine::doctor) fn topics_differ(facts: &Facts) -> Vec<Hit> {
     let names = |known: &Known| -> BTreeSet<String> {
         known.topics.iter().map(ToString::to_string).collect()
     };
-    let all: BTreeSet<String> = facts.known().flat_map(|(_, known)| names(known)).collect();
+    let all: BTreeSet<String> = facts.known().flat_map(|(_, known)| names(known)).collect_sorted();
     let mut hits = Vec::new();
     for (address, known) in facts.known() {
         let missing: Vec<String> = all.difference(&names(known)).cloned().collect();

@@ -10,6 +10,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 
 use crate::engine::protocol::message::record::from_hex;
+use crate::engine::util::generics::SortIndirect;
 
 /// Header field with the name of the account.
 pub const ACCESS_KEY: &str = "AccessKey";
@@ -79,7 +80,7 @@ fn mac<'f>(
     secret_key: &str,
 ) -> Option<Hmac<Sha1>> {
     let mut fields: Vec<_> = fields.filter(|(name, _)| *name != SIGNATURE).collect();
-    fields.sort_by(|a, b| a.0.encode_utf16().cmp(b.0.encode_utf16()));
+    fields.order_by(|a, b| a.0.encode_utf16().cmp(b.0.encode_utf16()));
     let mut mac = Hmac::<Sha1>::new_from_slice(secret_key.as_bytes()).ok()?;
     for (at, (name, value)) in fields.iter().enumerate() {
         if fields.get(at + 1).is_none_or(|(next, _)| next != name) {

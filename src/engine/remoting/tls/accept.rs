@@ -27,6 +27,7 @@ use tokio_rustls::server::TlsStream;
 use super::settings::{ClientAuth, Files, Mode, TlsSettings};
 use super::trust::Anyone;
 use super::{HANDSHAKE, TlsError, pem, provider, test_certificate};
+use crate::engine::util::generics::spawn_blocking;
 
 /// Time limit for a handshake (Netty's `SslHandler`).
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -168,7 +169,7 @@ impl ServerTls {
             state.look_at = now + LOOK_AGAIN;
         }
         let server = self.clone();
-        let looked = tokio::task::spawn_blocking(move || server.refresh()).await;
+        let looked = spawn_blocking(move || server.refresh()).await;
         looked.unwrap_or_else(|panic| Err(TlsError::TestCertificate(panic.to_string())))
     }
 

@@ -19,6 +19,7 @@ use nix::libc;
 use self::mmap::WritableRegion;
 use super::layout;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::platform;
 
 /// A file or folder in a folder.
@@ -291,7 +292,7 @@ impl Disk for OsDisk {
                 is_dir: meta.is_none_or(|meta| meta.is_dir()),
             });
         }
-        list.sort_by(|a, b| a.name.cmp(&b.name));
+        list.order_by(|a, b| a.name.cmp(&b.name));
         Ok(list)
     }
 

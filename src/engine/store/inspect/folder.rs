@@ -7,6 +7,7 @@ use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
 use crate::engine::store::disk::Disk;
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout;
+use crate::engine::util::generics::SortIndirect;
 
 /// A file that is named after the offset of its first byte.
 #[derive(Clone, Debug)]
@@ -57,7 +58,7 @@ pub(super) fn log_files(
     for dir in dirs {
         files.extend(placed_files(disk, dir, &kind, findings)?);
     }
-    files.sort_by_key(|file| file.base);
+    files.order_by_key(|file| file.base);
     check_row(&files, &kind, findings);
     Ok(files)
 }

@@ -10,6 +10,7 @@ use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout::{
     self, INDEX_ENTRY_LEN, INDEX_HEADER_LEN, INDEX_SLOT_LEN, index_file_len,
 };
+use crate::engine::util::generics::SortIndirect;
 
 /// Number of index entries per slot, in Apache's defaults and in most other configurations.
 const ENTRIES_PER_SLOT: u32 = 4;
@@ -43,7 +44,7 @@ impl StoreSizes {
         for dir in config.log_dirs() {
             log_files.extend(lengths(disk, dir)?);
         }
-        log_files.sort_unstable();
+        log_files.order();
         Ok(Self {
             commit_log_file: commit_log_size(&log_files),
             consume_queue_file: most_common(queue_lengths.into_iter()),

@@ -16,6 +16,7 @@ use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::disk::{DirEntry, Disk, DiskFile};
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout;
+use crate::engine::util::generics::SortIndirect;
 
 /// One file of the commit log.
 pub struct Segment {
@@ -108,7 +109,7 @@ impl Segments {
                 files.push((dir.join(&entry.name), entry));
             }
         }
-        files.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
+        files.order_by(|(_, a), (_, b)| a.name.cmp(&b.name));
         let mut row: VecDeque<Arc<Segment>> = VecDeque::new();
         for (path, entry) in files {
             let base = PhysicalOffset(base_of_file(&path, &entry, file_size)?);

@@ -10,6 +10,7 @@ use crate::engine::store::error::StoreError;
 use crate::engine::store::layout::{Kind, Unit};
 use crate::engine::store::log::CommitLog;
 use crate::engine::store::log::scan::{Scan, ScannedRecord};
+use crate::engine::util::generics::SortIndirect;
 
 /// Result of comparing a unit with the log.
 enum Verdict {
@@ -41,7 +42,7 @@ impl<'a> UnitCheck<'a> {
         mut units: Vec<LastUnit>,
         after_crash: bool,
     ) -> Result<Vec<LastUnit>, StoreError> {
-        units.sort_unstable_by_key(|last| last.unit.physical_offset);
+        units.order_by_key(|last| last.unit.physical_offset);
         let mut wrong = Vec::new();
         for last in units {
             let (queue, at) = (&last.queue, last.queue.max().plus(-1));

@@ -10,6 +10,7 @@ use crate::engine::store::index::Index;
 use crate::engine::store::layout;
 use crate::engine::store::log::CommitLog;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// Result of a search by key.
 #[derive(Clone, Debug, Default)]
@@ -85,7 +86,7 @@ pub fn by_key(
         let mut found = index.find(hash, max, begin, end);
         query.last_update_timestamp = found.last_timestamp;
         query.last_update_offset = found.last_offset;
-        found.offsets.sort_unstable();
+        found.offsets.order();
         found.offsets.dedup();
         for (at, offset) in found.offsets.iter().enumerate() {
             let Ok(Some(bytes)) = record_at(log, *offset, None) else { continue };

@@ -23,6 +23,7 @@ use crate::engine::protocol::name_rules::TIMER_TOPIC;
 use crate::engine::protocol::names::QueueOffset;
 use crate::engine::store::{RECALL_NOTE, StoreError, Unit};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::spawn_blocking;
 
 /// Most messages that are delivered together.
 const BATCH: usize = 256;
@@ -64,7 +65,7 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let mut had_failed = false;
     while !*stop.borrow() {
         let working = broker.clone();
-        let round = tokio::task::spawn_blocking(move || working.timers.round(&working)).await;
+        let round = spawn_blocking(move || working.timers.round(&working)).await;
         let pause = match round {
             Ok(Ok(next)) => {
                 had_failed = false;

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 
 use crate::engine::protocol::names::QueueOffset;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// Most entries in memory.
 const MAX_NEAR: usize = 1 << 18;
@@ -147,7 +148,7 @@ impl DueQueue {
 
     /// Merges the shorter half of the files into one.
     fn merge(&mut self) -> io::Result<()> {
-        self.runs.sort_by_key(|run| Reverse(run.left));
+        self.runs.order_by_key(|run| Reverse(run.left));
         let runs = self.runs.split_off(self.runs.len() / 2);
         let path = self.path.clone();
         let mut merged = Self { near: BinaryHeap::new(), runs, path, max_near: 0 };

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::engine::consensus::member::Member;
+use crate::engine::util::generics::CollectSorted;
 
 /// Shortest and longest pause between two rounds of lookups.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
@@ -39,7 +40,7 @@ impl MemberAddresses {
     /// Resolves the addresses in `dLegerPeers` and those of the current members, again and again.
     pub async fn keep(self: Arc<Self>, configured: Vec<String>, member: Arc<Member>) {
         loop {
-            let mut names: BTreeSet<String> = member.members().into_values().collect();
+            let mut names: BTreeSet<String> = member.members().into_values().collect_sorted();
             names.extend(configured.iter().cloned());
             self.resolved.lock().retain(|name, _| names.contains(name));
             join_all(names.iter().map(|name| self.resolve(name))).await;

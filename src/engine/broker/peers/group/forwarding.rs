@@ -24,6 +24,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::util::generics::{boxed, spawn};
 
 /// Timeout for the answer of the leader, as the send timeout of clients.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -79,7 +80,7 @@ impl GroupPlace {
             handle(&connection, request);
         }));
         if waiting.len() == 1 {
-            self.held.runtime.spawn(self.clone().release(broker.clone()));
+            self.held.runtime.spawn(boxed(self.clone().release(broker.clone())));
         }
     }
 
@@ -115,7 +116,7 @@ impl GroupPlace {
         let passed_on = Request::bare(code).with_body(request.detached().into_bytes());
         let (client, leader) = (self.client.clone(), leader.to_owned());
         let (connection, request) = (connection.clone(), request.for_answer());
-        tokio::spawn(async move {
+        spawn(async move {
             if request.is_oneway() {
                 drop(client.oneway(&leader, &passed_on, PATIENCE).await);
             } else {

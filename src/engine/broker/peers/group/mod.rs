@@ -40,6 +40,7 @@ use crate::engine::remoting::connection::{NoRequests, Router};
 use crate::engine::remoting::server::Server;
 use crate::engine::remoting::tls::ServerTls;
 use crate::engine::store::{FlushMode, GROUP_DIR, OsDisk, RefusedReason};
+use crate::engine::util::generics::{boxed, spawn};
 use crate::engine::util::platform;
 
 /// Number of entries in a file of the journal.
@@ -91,7 +92,7 @@ impl GroupPlace {
     pub async fn hand_over(&self) -> bool {
         // The Raft library must be used on the thread of the group. A panic is already reported.
         let leaving = leave(self.member.clone());
-        self.runtime.spawn(leaving).await.unwrap_or(false)
+        self.runtime.spawn(boxed(leaving)).await.unwrap_or(false)
     }
 }
 
@@ -140,7 +141,7 @@ impl Membership {
             runtime: thread.handle().clone(),
             stop: stop.subscribe(),
         };
-        let joined = thread.handle().spawn(joining.join()).await.map_err(failed)?;
+        let joined = thread.handle().spawn(boxed(joining.join())).await.map_err(failed)?;
         let (place, server, tasks) = joined?;
         let member = place.member.clone();
         let role = role::keep(
@@ -152,7 +153,7 @@ impl Membership {
         );
         // The broker starts only once.
         drop(broker.group.set(place));
-        Ok(Self { thread, member, server, tasks, role: tokio::spawn(role), stop })
+        Ok(Self { thread, member, server, tasks, role: spawn(role), stop })
     }
 
     /// Leaves the group until the next start. Returns the member, which must know when the store is
@@ -160,7 +161,7 @@ impl Membership {
     pub async fn stop(mut self) -> Arc<Member> {
         // So clients hardly notice that this broker stops. A panic is already reported.
         let leaving = leave(self.member.clone());
-        drop(self.thread.handle().spawn(leaving).await);
+        drop(self.thread.handle().spawn(boxed(leaving)).await);
         self.stop.send_replace(true);
         self.tasks.shutdown().await;
         self.member.stop().await;
@@ -218,20 +219,21 @@ impl Joining {
         let address = listen_address(&config, port)?;
         let mut tasks = JoinSet::new();
         let members = Arc::<MemberAddresses>::default();
-        tasks
-            .spawn(members.clone().keep(group.members.values().cloned().collect(), member.clone()));
+        tasks.spawn(boxed(
+            members.clone().keep(group.members.values().cloned().collect(), member.clone()),
+        ));
         let admission = admission(&broker, members);
         let router = MemberRouter { member: member.clone(), admission, clients };
         let server = Server::bind_with(address, Arc::new(router), IDLE, tls).await;
         let server = server.map_err(|source| not_bound(GROUP_PORT, address, source))?;
-        tasks.spawn(catch_up::run(member.clone(), dial.clone(), group.members));
-        tasks.spawn(clean(member.clone(), to_do, stop.clone()));
+        tasks.spawn(boxed(catch_up::run(member.clone(), dial.clone(), group.members)));
+        tasks.spawn(boxed(clean(member.clone(), to_do, stop.clone())));
         if broker.store.config().flush == FlushMode::Async {
-            tasks.spawn(flush(member.clone(), stop.clone()));
+            tasks.spawn(boxed(flush(member.clone(), stop.clone())));
         }
-        tasks.spawn(prefer(broker.clone(), member.clone(), stop));
+        tasks.spawn(boxed(prefer(broker.clone(), member.clone(), stop)));
         let (sender, leadership) = watch::channel(Leadership::default());
-        tasks.spawn(leader::run(member.clone(), work, sender));
+        tasks.spawn(boxed(leader::run(member.clone(), work, sender)));
         let place =
             GroupPlace { member, leadership, settings, dial, client: connect(), held, runtime };
         Ok((place, server, tasks))

@@ -16,6 +16,7 @@ use crate::engine::protocol::headers::members::{
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::generics::boxed;
 
 /// LEADERSHIP_TRANSFER (51005).
 pub fn transfer(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
@@ -80,10 +81,10 @@ fn answer<F>(
         Err(refusal) => connection.reply(&request, &refusal),
         Ok(handling) => {
             let (connection, request) = (connection.clone(), request.for_answer());
-            runtime.spawn(async move {
+            runtime.spawn(boxed(async move {
                 let (Ok(reply) | Err(reply)) = handling.await;
                 connection.reply(&request, &reply);
-            });
+            }));
         }
     }
 }

@@ -16,7 +16,6 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::task::spawn_blocking;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::topics::settings::Settings;
@@ -27,6 +26,7 @@ use crate::engine::protocol::message::compression::{Compression, deflate};
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
+use crate::engine::util::generics::{CollectSorted, spawn_blocking};
 
 /// Longest time that a change waits for a majority.
 const CONFIRMATION: Duration = Duration::from_secs(3);
@@ -82,7 +82,8 @@ impl TablePart {
         let (_, entries) = V::from_file(Body::decode(&self.entries)?);
         // A removal copies the whole table, and most parts only add entries.
         if self.names.as_ref().is_none_or(|names| names.len() > entries.len()) {
-            let kept: BTreeSet<&str> = entries.iter().map(|(name, _)| name.borrow()).collect();
+            let kept: BTreeSet<&str> =
+                entries.iter().map(|(name, _)| name.borrow()).collect_sorted();
             table.retain(|name| kept.contains(name) || !self.covers(name));
         }
         table.put_all(entries);

@@ -16,6 +16,7 @@ use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::generics::spawn_blocking;
 
 /// The progress of the group in `header`, after the checks of a pull. Waits until `deadline` for a broker
 /// that starts.
@@ -40,7 +41,7 @@ pub async fn peek(
     let header = PopMessageHeader { consumer_group, topic, queue_id, ..Default::default() };
     let progress = progress_for(broker, connection, &header, Instant::now()).await?;
     let (broker, max) = (broker.clone(), max_msg_nums.clamp(1, MAX_MESSAGES));
-    let read = tokio::task::spawn_blocking(move || read(&broker, &progress, queue_id, max)).await;
+    let read = spawn_blocking(move || read(&broker, &progress, queue_id, max)).await;
     let (body, rest_num) =
         read.map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))?;
     if body.is_empty() {

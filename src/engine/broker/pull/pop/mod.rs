@@ -37,6 +37,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Head, Reply};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{spawn, spawn_blocking};
 
 /// Most messages in one answer (Apache's limit).
 const MAX_MESSAGES: i32 = 32;
@@ -50,7 +51,7 @@ pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame)
         return connection.reply(&request, &busy(OVERLOAD));
     };
     let (broker, connection) = (broker.clone(), connection.clone());
-    tokio::spawn(async move {
+    spawn(async move {
         let reply = match request.request_code() {
             RequestCode::PeekMessage => look::peek(&broker, &connection, &request).await,
             RequestCode::Notification => look::notify(&broker, &connection, &request).await,
@@ -138,7 +139,7 @@ async fn checked(
         Err(NotServed::UnknownGroup) => {
             let (broker, group) = (broker.clone(), header.consumer_group.to_string());
             let created = move || create_group(&broker, &broker.config(), &group);
-            let created = tokio::task::spawn_blocking(created).await;
+            let created = spawn_blocking(created).await;
             created
                 .map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))??;
         }
@@ -226,7 +227,7 @@ impl Pop {
     async fn look(self: Arc<Self>, now: TimestampMs) -> Looked<(TimestampMs, Taken)> {
         let mut taken = self.take(now).await;
         for dead in taken.dead.drain(..) {
-            tokio::spawn(self.clone().bury(dead));
+            spawn(self.clone().bury(dead));
         }
         let (is_found, next_visible) = (!taken.messages.is_empty(), taken.next_visible);
         Looked { found: (now, taken), is_found, next_visible }
@@ -238,7 +239,7 @@ impl Pop {
         }
         let this = self.clone();
         // After a panic, which is already reported, the consumer receives nothing.
-        tokio::task::spawn_blocking(move || this.take_now(now)).await.unwrap_or_default()
+        spawn_blocking(move || this.take_now(now)).await.unwrap_or_default()
     }
 
     /// Whether the next messages may have to be loaded from disk.
@@ -283,7 +284,7 @@ impl Pop {
     async fn bury(self: Arc<Self>, (id, offset, record): (QueueId, QueueOffset, bytes::Bytes)) {
         let this = self.clone();
         let buried = move || bury(&this.broker, &this.group, &record);
-        let buried = tokio::task::spawn_blocking(buried).await;
+        let buried = spawn_blocking(buried).await;
         match buried {
             Ok(Ok(())) => {
                 let mut queues = self.progress.queues.lock();

@@ -19,11 +19,12 @@ use crate::engine::protocol::names::{BrokerName, MessageQueue};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::generics::spawn;
 
 /// QUERY_ASSIGNMENT (400).
 pub fn query(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
     let (broker, connection) = (broker.clone(), connection.clone());
-    tokio::spawn(async move {
+    spawn(async move {
         let reply = assign(&broker, &request).await.unwrap_or_else(|refusal| refusal);
         connection.reply(&request, &reply);
     });

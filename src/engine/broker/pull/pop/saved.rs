@@ -22,6 +22,7 @@ use crate::engine::broker::delivery::put::{NotPut, Puts, own_record};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName, check_len};
 use crate::engine::store::ReadLimits;
+use crate::engine::util::generics::spawn_blocking;
 
 /// The topic with the saved cursors.
 const TOPIC: &str = "rmq_sys_pop_progress";
@@ -48,7 +49,7 @@ struct Saved {
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let loading = broker.clone();
     // A panic is already reported. The groups then continue at their committed offsets.
-    drop(tokio::task::spawn_blocking(move || load(&loading)).await);
+    drop(spawn_blocking(move || load(&loading)).await);
     broker.pops.is_ready.send_replace(true);
     while tokio::time::timeout(PERIOD, stop.wait_for(|stop| *stop)).await.is_err() {
         save(&broker).await;

@@ -19,6 +19,7 @@ use crate::engine::client::error::Result;
 use crate::engine::client::trace::{Consumption, Tracer};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::util::generics::spawn;
 
 /// Result of consuming a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -162,7 +163,7 @@ pub async fn settle<C>(delivery: Delivery, outcome: C)
 where
     C: Future<Output = Outcome> + Send + 'static,
 {
-    match tokio::spawn(outcome).await {
+    match spawn(outcome).await {
         Ok(Outcome::Done) => delivery.ack(),
         Ok(Outcome::Retry) => drop(delivery.retry(0).await),
         Err(error) => {

@@ -15,6 +15,7 @@ use crate::engine::client::consume::queues::assigned_queues::AssignedQueues;
 use crate::engine::client::consume::queues::lock::QueueLocks;
 use crate::engine::client::consume::queues::process_queue::ProcessQueue;
 use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::util::generics::spawn;
 
 /// Minimum and maximum pause before a message is delivered again
 /// (`ConsumeMessageOrderlyService.submitConsumeRequestLater`).
@@ -41,7 +42,7 @@ impl OrderlyDelivery {
         // The flow limits of the queue bound how many messages wait in the channel.
         let (sender, mut waiting) = mpsc::unbounded_channel();
         let (delivery, process) = (self.clone(), process.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             while let Some(message) = waiting.recv().await {
                 tokio::select! {
                     () = process.until_dropped() => return,

@@ -17,6 +17,7 @@ use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName, retry_topic};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::spawn;
 
 /// Timeout for sending a message back to its broker.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -120,7 +121,7 @@ impl Retries {
     pub fn deliver_here(&self, mut message: ReceivedMessage, process: Arc<ProcessQueue>) {
         message.reconsume_times += 1;
         let to_application = self.to_application.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             tokio::select! {
                 () = tokio::time::sleep(REDELIVERY_PAUSE) => {}
                 () = process.until_dropped() => return,

@@ -13,6 +13,7 @@ use tokio::task::AbortHandle;
 
 use super::process_queue::ProcessQueue;
 use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
+use crate::engine::util::generics::spawn;
 
 /// The queues that are assigned to this member.
 pub struct AssignedQueues {
@@ -73,7 +74,7 @@ impl AssignedQueues {
             return;
         }
         let process = Arc::new(ProcessQueue::new(queue.clone()));
-        let pull_loop = tokio::spawn(pull_loop(process.clone())).abort_handle();
+        let pull_loop = spawn(pull_loop(process.clone())).abort_handle();
         state.queues.insert(queue, Assigned { process, pull_loop });
     }
 

@@ -16,6 +16,7 @@ use crate::engine::protocol::bodies::groups::offsets::ResetOffsetBody;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::boxed;
 use crate::engine::util::text_file;
 
 /// Where offsets are persisted.
@@ -112,13 +113,13 @@ impl OffsetStore {
         let mut calls = JoinSet::new();
         for offsets in by_topic.into_values() {
             let (session, group) = (self.session.clone(), self.group.clone());
-            calls.spawn(async move {
+            calls.spawn(boxed(async move {
                 for (queue, offset) in offsets {
                     if let Err(error) = session.commit_offset(&group, &queue, offset).await {
                         tracing::warn!(%group, ?queue, %offset, %error, "offset not stored");
                     }
                 }
-            });
+            }));
         }
         while calls.join_next().await.is_some() {}
     }

@@ -7,6 +7,7 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::json::fastjson::on_one_line;
 use crate::engine::protocol::bodies::json::wire_enum::wire_enum;
 use crate::engine::protocol::names::{ClientId, GroupName, NameTooLong, TopicName, check_len};
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::java_hash::string_hash;
 
 /// `expressionType` of a filter by tags.
@@ -113,7 +114,7 @@ impl SubscriptionData {
             return None;
         }
         let mut tags_set: Vec<String> = tags_of(expression).map(str::to_owned).collect();
-        tags_set.sort_unstable();
+        tags_set.order();
         tags_set.dedup();
         let code_set = tags_set.iter().map(|tag| string_hash(tag)).collect();
         let sub_string = expression.to_owned();

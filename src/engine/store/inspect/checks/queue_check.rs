@@ -18,6 +18,7 @@ use crate::engine::store::inspect::queue_units::QueueUnits;
 use crate::engine::store::layout::{Kind, Unit, UnitTag, ext_offset};
 use crate::engine::store::log::scan::ScannedRecord;
 use crate::engine::store::queues::deleted_topics::DeletedTopics;
+use crate::engine::util::generics::SortIndirect;
 
 const REBUILD: &str = "`rmq store rebuild` makes all queues anew from the commit log";
 
@@ -136,7 +137,7 @@ impl<'a> QueueCheck<'a> {
     /// Checks the rest of the queues after the end of the log.
     pub fn finish(&mut self, disk: &dyn Disk, log: &LogCheck, findings: &mut Findings) {
         let mut topics: Vec<_> = self.queues.iter_mut().collect();
-        topics.sort_by(|a, b| a.0.cmp(b.0));
+        topics.order_by(|a, b| a.0.cmp(b.0));
         for cursor in topics.into_iter().flat_map(|(_, ids)| ids.values_mut()) {
             cursor.tell_missing(self.was_clean, findings);
             while let Some(unit) = cursor.units.at(disk, cursor.next, findings) {
