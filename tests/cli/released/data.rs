@@ -1,0 +1,289 @@
+//! Starts clusters that released versions have written, and checks that all their data is there.
+//!
+//! `tests/released/write-data.py` wrote the data. The expected values do not depend on its age.
+
+use std::fmt::Debug;
+
+use rmq::engine::protocol::headers::messages::pop::PopMessageHeader;
+use rmq::engine::protocol::headers::messages::transaction::EndTransactionHeader;
+use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
+use rmq::engine::protocol::message::sys_flag::TRANSACTION_COMMIT;
+use rmq::engine::protocol::names::{PhysicalOffset, QueueOffset};
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::Request;
+use rmq::engine::util::clock::TimestampMs;
+use rmq::engine::util::platform::boot_id;
+use serde_json::{Value, json};
+
+use super::archive::{set_boot, unpack};
+use crate::support::connection::Peer;
+use crate::support::waiting::{eventually, until_ok};
+use crate::world::World;
+
+/// Number of messages in the two queues of the topic `Orders`.
+const ORDERS: usize = 120;
+
+/// A running cluster with the data of an archive.
+struct Cluster {
+    world: World,
+    /// Values that differ between archives (`facts.json`).
+    facts: Value,
+    /// Ports of the brokers that have the data. The master or leader is first.
+    ports: Vec<u16>,
+}
+
+impl Cluster {
+    fn open(archive: &str, copies: usize) -> Self {
+        let world = World::without_cluster();
+        unpack(archive, &world);
+        Self::start(world, copies)
+    }
+
+    /// Starts the unpacked cluster, and waits until `copies` brokers offer the topic `Orders`.
+    fn start(world: World, copies: usize) -> Self {
+        let facts = std::fs::read(world.path().join("facts.json")).unwrap();
+        let facts = serde_json::from_slice(&facts).unwrap();
+        let mut cluster = Self { world, facts, ports: Vec::new() };
+        // The old context leads to the old cluster, even before `rmq up` selects it again.
+        let contexts = json!([
+            ["default", true, cluster.world.namesrv()],
+            ["staging", false, "staging.invalid:9876"]
+        ]);
+        assert_eq!(cluster.rows("context list", &["name", "current", "namesrv"]), Ok(contexts));
+        cluster.rows("up", &[]).unwrap_or_else(|error| panic!("{error}"));
+        cluster.ports = eventually("all copies are registered", || {
+            let routes = cluster.rows("topic route Orders", &["brokerAddrs"]).ok()?;
+            let mut brokers: Vec<_> = routes[0][0].as_object()?.iter().collect();
+            brokers.sort_by_key(|(id, _)| *id);
+            let port = |address: &Value| address.as_str()?.split_once(':')?.1.parse().ok();
+            let ports = brokers.iter().map(|(_, address)| port(address)).collect();
+            (brokers.len() == copies && brokers[0].0 == "0").then_some(ports)?
+        });
+        cluster
+    }
+
+    /// Runs a command in the current context. Returns the values of `keys` for each row.
+    fn rows(&self, line: &str, keys: &[&str]) -> Result<Value, String> {
+        let mut command = self.world.command(&line.split(' ').collect::<Vec<_>>());
+        for variable in ["NAMESRV_ADDR", "RMQ_BASE_PORT", "RMQ_NAMESRV_PORT"] {
+            command.env_remove(variable);
+        }
+        let output = command.args(["-o", "jsonl"]).output().unwrap();
+        if !output.status.success() {
+            return Err(format!("{line}: {}", String::from_utf8_lossy(&output.stderr)));
+        }
+        let rows = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+        let pick = |row: Value| -> Value {
+            keys.iter().map(|key| row.pointer(&format!("/{key}")).cloned()).collect()
+        };
+        Ok(rows.map(|row| pick(row.unwrap())).collect())
+    }
+
+    #[track_caller]
+    fn expect_rows(&self, line: &str, keys: &[&str], expected: Value) {
+        until_equal(line, || self.rows(line, keys), &Ok(expected));
+    }
+
+    fn master(&self) -> Peer {
+        Peer::local(self.ports[0])
+    }
+
+    fn bodies(&self, topic: &str) -> Vec<String> {
+        self.master().read_queue(topic, 0).iter().map(body).collect()
+    }
+
+    /// Returns how many messages wait for `cause` (at the delay level `level`).
+    fn waiting(&self, cause: &str, level: Option<u8>) -> u64 {
+        let rows = until_ok(|| self.rows("message waiting", &["cause", "level", "messages"]));
+        let rows = rows.as_array().unwrap().iter();
+        let rows = rows.filter(|row| row[0] == cause && row[1] == json!(level));
+        rows.map(|row| row[2].as_u64().unwrap()).sum()
+    }
+
+    /// Checks the data that all releases could write.
+    fn check_basics(&self) {
+        self.check_orders();
+        let offsets = json!([[0, 17, ORDERS / 2], [1, 42, ORDERS / 2]]);
+        self.expect_rows(
+            "offset show Billing Orders",
+            &["queueId", "offset", "maxOffset"],
+            offsets,
+        );
+        let queues = ["readQueueNums", "writeQueueNums", "perm"];
+        self.expect_rows("topic route Orders", &queues, json!([[2, 2, 6]]));
+        let groups = self.master().ask(&Request::bare(RequestCode::GetAllSubscriptionGroupConfig));
+        let groups: Value = serde_json::from_slice(groups.body()).unwrap();
+        assert_eq!(groups["subscriptionGroupTable"]["Billing"]["retryMaxTimes"], 5);
+        self.expect_rows("kv list shop", &["key", "value"], json!([["region", "north"]]));
+        for n in 0..3 {
+            self.expect_rows(&format!("topic route Late{n}"), &queues, json!([[4, 4, 6]]));
+            assert_eq!(self.bodies(&format!("Late{n}")), [format!("late {n}")]);
+        }
+    }
+
+    fn check_orders(&self) {
+        let text = |n: usize| format!("{:.<300}", format!("order {n} "));
+        for n in [0, 64, ORDERS - 1] {
+            let (line, found) = (format!("message by-key Orders key-{n}"), [n % 2, n / 2]);
+            self.expect_rows(&line, &["queueId", "queueOffset"], json!([found]));
+        }
+        for (port, queue) in self.ports.iter().flat_map(|port| [(*port, 0), (*port, 1)]) {
+            let numbers = (queue..ORDERS).step_by(2);
+            let expected = numbers.map(|n| {
+                json!([text(n), format!("Tag{}", n % 3), [format!("key-{n}")], n.to_string()])
+            });
+            let described = |message: &ReceivedMessage| {
+                let keys: Vec<_> = message.keys().collect();
+                json!([body(message), message.tags(), keys, message.property("number")])
+            };
+            let read = || Peer::local(port).read_queue("Orders", queue as i32);
+            let found = || read().iter().map(described).collect::<Vec<_>>();
+            until_equal(&format!("queue {queue} on port {port}"), found, &expected.collect());
+        }
+    }
+
+    /// One message was delivered before the stop, one is due since, and one waits for 100 years.
+    fn check_delay_levels(&self) {
+        until_equal("delayed", || self.bodies("Delayed").join(", "), &"delivered, due".into());
+        assert_eq!(self.waiting("delay", Some(3)), 1);
+    }
+
+    /// One timer was delivered before the stop, and two are due since. The last one must wait
+    /// until its time, a year after the archive was written.
+    fn check_timers(&self) {
+        let far = self.facts["farTimer"].as_i64().unwrap();
+        until_ok(|| {
+            let found = (self.bodies("Timed").join(", "), self.waiting("timer", None));
+            let expected = match TimestampMs::now().0 < far {
+                true => ("delivered, due 1, due 2".to_owned(), 1),
+                false => ("delivered, due 1, due 2, far".to_owned(), 0),
+            };
+            if found == expected { Ok(()) } else { Err(format!("{found:?}, not {expected:?}")) }
+        });
+    }
+
+    /// The group received the jobs 0 to 5, and acknowledged 0, 2 and 3.
+    fn check_unacknowledged(&self) {
+        let header = PopMessageHeader {
+            consumer_group: "Workers".into(),
+            topic: "Jobs".into(),
+            max_msg_nums: 32,
+            invisible_time: 3_600_000,
+            ..PopMessageHeader::default()
+        };
+        let mut received = Vec::new();
+        eventually("five jobs are delivered", || {
+            let answer = self.master().ask(&Request::new(RequestCode::PopMessage, &header));
+            let (messages, _) = decode_records(answer.body_bytes());
+            received.extend(messages.iter().map(|job| (body(job), job.reconsume_times)));
+            (received.len() >= 5).then_some(())
+        });
+        received.sort();
+        let expected = [(1, 1), (4, 1), (5, 1), (6, 0), (7, 0)];
+        assert_eq!(received, expected.map(|(n, again)| (format!("job {n}"), again)));
+    }
+
+    /// The open transaction is hidden, and its producer can still commit it.
+    fn check_transaction(&self) {
+        assert_eq!(self.bodies("Payments"), [""; 0]);
+        let fact = |name: &str| self.facts[name].as_i64().unwrap();
+        let header = EndTransactionHeader {
+            producer_group: "Shop".into(),
+            tran_state_table_offset: QueueOffset(fact("halfQueueOffset")),
+            commit_log_offset: PhysicalOffset(fact("halfOffset")),
+            commit_or_rollback: TRANSACTION_COMMIT,
+            msg_id: "0A".repeat(16),
+            ..EndTransactionHeader::default()
+        };
+        let answer = self.master().ask(&Request::new(RequestCode::EndTransaction, &header));
+        assert_eq!(answer.code, 0, "{:?}", answer.remark);
+        until_equal("committed", || self.bodies("Payments"), &vec!["open".to_owned()]);
+    }
+
+    /// A new message follows the old ones.
+    fn check_appending(&self) {
+        let sent = self.rows("produce Orders new --queue 1", &["queueOffset"]);
+        assert_eq!(sent, Ok(json!([[ORDERS / 2]])));
+    }
+
+    fn check_ec4eeba(&self) {
+        self.check_basics();
+        self.check_delay_levels();
+        self.check_appending();
+    }
+
+    fn check_bf524d3(&self) {
+        self.check_basics();
+        self.check_delay_levels();
+        self.check_timers();
+        self.check_unacknowledged();
+        self.check_transaction();
+        self.check_appending();
+    }
+}
+
+fn body(message: &ReceivedMessage) -> String {
+    String::from_utf8(message.body.to_vec()).unwrap()
+}
+
+#[track_caller]
+fn until_equal<T: Debug + PartialEq>(what: &str, mut read: impl FnMut() -> T, expected: &T) {
+    until_ok(|| match read() {
+        found if found == *expected => Ok(()),
+        found => Err(format!("{what}: found {found:?}, expected {expected:?}")),
+    });
+}
+
+fn open_killed_group(boot_id: &str) -> Cluster {
+    let world = World::without_cluster();
+    set_boot(&unpack("bf524d3-group-killed", &world), boot_id);
+    Cluster::start(world, 3)
+}
+
+#[test]
+fn stopped_masters_and_slaves_of_ec4eeba_open_whole() {
+    Cluster::open("ec4eeba-slaves-stopped", 2).check_ec4eeba();
+}
+
+#[test]
+fn killed_masters_and_slaves_of_ec4eeba_open_whole() {
+    Cluster::open("ec4eeba-slaves-killed", 2).check_ec4eeba();
+}
+
+#[test]
+fn stopped_masters_and_slaves_of_bf524d3_open_whole() {
+    Cluster::open("bf524d3-slaves-stopped", 2).check_bf524d3();
+}
+
+#[test]
+fn killed_masters_and_slaves_of_bf524d3_open_whole() {
+    Cluster::open("bf524d3-slaves-killed", 2).check_bf524d3();
+}
+
+#[test]
+fn a_stopped_group_of_bf524d3_opens_whole() {
+    Cluster::open("bf524d3-group-stopped", 3).check_bf524d3();
+}
+
+#[test]
+fn a_killed_group_of_bf524d3_opens_whole() {
+    open_killed_group(&boot_id().unwrap()).check_bf524d3();
+}
+
+#[test]
+fn a_killed_group_of_bf524d3_opens_whole_after_a_reboot() {
+    open_killed_group("an earlier boot").check_bf524d3();
+}
+
+/// A timer can be at most a year ahead, so these brokers ran with a clock that was 50 years ahead.
+#[test]
+fn timers_of_bf524d3_that_are_decades_ahead_still_wait() {
+    for archive in ["bf524d3-future-stopped", "bf524d3-future-killed"] {
+        let cluster = Cluster::open(archive, 1);
+        // The delivery of a new timer shows that the broker has looked at the old ones.
+        let soon = TimestampMs::now().0 + 300;
+        cluster.rows(&format!("produce Timed new --at {soon}"), &[]).unwrap();
+        until_equal("timers", || cluster.bodies("Timed").join(", "), &"delivered, new".into());
+        until_equal("waiting timers", || cluster.waiting("timer", None), &3);
+    }
+}

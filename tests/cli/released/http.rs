@@ -1,0 +1,149 @@
+//! Checks the HTTP addresses and the metrics of brokers, name servers and the console.
+
+use std::collections::HashMap;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::Request;
+use serde_json::{Value, json};
+
+use super::{Verdict, assert_reported, assert_true, check, list, run};
+use crate::support::connection::Peer;
+use crate::support::node_process::NodeProcess;
+use crate::support::ports::free_port;
+use crate::support::waiting::{PATIENCE, until, until_ok};
+use crate::world::World;
+
+/// A cluster and a console.
+struct Servers {
+    _console: NodeProcess,
+    console_port: u16,
+    world: World,
+}
+
+impl Servers {
+    fn with_console(world: World) -> Self {
+        let port = free_port();
+        let mut command = world.command(&["console", "--port", &port.to_string()]);
+        let console = NodeProcess::spawn(&mut command).listening(port);
+        Self { _console: console, console_port: port, world }
+    }
+
+    /// Returns the status and the body of the answer; `None` for an unknown kind of server.
+    fn ask(&self, server: &str, method: &str, path: &str) -> Option<(u16, String)> {
+        let address = match server {
+            "broker" => self.world.broker(),
+            "namesrv" => self.world.namesrv(),
+            "console" => format!("127.0.0.1:{}", self.console_port),
+            _ => return None,
+        };
+        let mut connection = TcpStream::connect(&address).unwrap();
+        connection.set_read_timeout(Some(PATIENCE)).unwrap();
+        let request = format!(
+            "{method} {path} HTTP/1.1\r\nHost: {address}\r\nOrigin: http://{address}\r\n\
+             Content-Type: application/x-www-form-urlencoded\r\nContent-Length: 0\r\n\
+             Connection: close\r\n\r\n"
+        );
+        connection.write_all(request.as_bytes()).unwrap();
+        let mut answer = String::new();
+        connection.read_to_string(&mut answer).unwrap();
+        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+        Some((head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned()))
+    }
+
+    fn address(&self, line: &str) -> Verdict {
+        let ["address", server, method, path] = line.split(' ').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let (status, body) = self.ask(server, method, &path.replace(['{', '}'], ""))?;
+        Some(match (method, status) {
+            // A broker takes an unknown path for a gRPC call, and answers 200 without a body.
+            ("GET", 200) => !body.is_empty(),
+            ("GET", _) => (300..400).contains(&status),
+            // A server may reject the empty form of a POST request.
+            _ => ![404, 405].contains(&status),
+        })
+    }
+
+    /// Returns a check for lines about metrics. The check fetches the metrics of each server once.
+    fn metrics(&self) -> impl FnMut(&str) -> Verdict {
+        let mut pages = HashMap::new();
+        move |line| {
+            let ["metric", server, name, labels] = line.split(' ').collect::<Vec<_>>()[..] else {
+                return None;
+            };
+            let page = pages.entry(server.to_owned());
+            let (_, page) = page.or_insert_with(|| self.ask(server, "GET", "/metrics")).as_ref()?;
+            let mut samples = page.lines().filter_map(|sample| sample.split_once('{'));
+            Some(samples.any(|(found, rest)| {
+                let has = |label| format!(",{rest}").contains(&format!(",{label}=\""));
+                found == name && labels.split(',').all(has)
+            }))
+        }
+    }
+}
+
+/// Connects a producer and a member of the group `G`.
+fn connect_clients(port: u16) -> Peer {
+    let consumer = json!({
+        "groupName": "G",
+        "consumeType": "CONSUME_ACTIVELY",
+        "messageModel": "CLUSTERING",
+        "consumeFromWhere": "CONSUME_FROM_FIRST_OFFSET",
+        "subscriptionDataSet": [{"topic": "Orders", "subString": "*"}],
+    });
+    let heartbeat = json!({
+        "clientID": "client",
+        "consumerDataSet": [consumer],
+        "producerDataSet": [{"groupName": "P"}],
+    });
+    let request = Request::bare(RequestCode::HeartBeat).with_body(heartbeat.to_string());
+    let mut peer = Peer::local(port);
+    peer.write(&request.encode(1, true)).unwrap();
+    peer
+}
+
+#[test]
+fn addresses_remain_and_invented_ones_are_reported() {
+    let servers = Servers::with_console(World::with_cluster());
+    assert_true(&list("addresses"), |line| servers.address(line));
+    let invented = [
+        "address console GET /invented",
+        "address console GET /topics/{topic}/invented",
+        "address console POST /console.css",
+        "address namesrv GET /invented",
+        "address broker GET /invented",
+    ];
+    assert_reported(&invented, |line| servers.address(line));
+}
+
+#[test]
+fn metrics_remain_and_invented_ones_are_reported() {
+    // Some metrics appear only with slaves, clients, offsets or dead letters.
+    let world = World::without_cluster();
+    run(&world, "up --topology 2m-2s-async");
+    for topic in ["Orders", "%DLQ%G"] {
+        run(&world, &format!("topic create {topic} --broker broker-a"));
+        run(&world, &format!("produce {topic} x --count 8"));
+    }
+    run(&world, "consume Orders --group G --from first --count 2");
+    let _clients = connect_clients(world.base_port());
+    // The console takes a sample every 30 s. Its first one must already find the rate of a topic.
+    until("the broker knows the rate of the topic", || {
+        run(&world, "produce Orders x");
+        let stats = world.rmq(&["stats", "Orders", "-o", "json"]).stdout;
+        let stats: Value = serde_json::from_slice(&stats).unwrap_or_default();
+        stats[0]["inTps"].as_f64() > Some(0.0)
+    });
+    let servers = Servers::with_console(world);
+    let lines = list("metrics");
+    until_ok(|| check(&lines, servers.metrics()));
+    let invented = [
+        "metric broker rocketmq_invented node_type",
+        "metric broker rocketmq_messages_in node_type",
+        "metric broker rocketmq_messages_in_total node_type,type",
+        "metric namesrv rocketmq_messages_in_total node_type",
+    ];
+    assert_reported(&invented, servers.metrics());
+}

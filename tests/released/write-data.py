@@ -1,0 +1,185 @@
+#!/usr/bin/env python3
+"""Writes a local cluster with a released binary and packs its files. See README.md.
+
+Usage: write-data.py RMQ RELEASE {slaves|group|future} {stopped|killed}
+"""
+
+import json
+import os
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+RMQ, RELEASE, LAYOUT, ENDING = sys.argv[1:]
+# tests/cli/released/data.rs replaces this directory and these ports.
+ROOT = Path("/tmp/rmq-data")
+NAMESRV_PORT, BASE_PORT = 11400, 11404
+ENV = {
+    "PATH": os.environ["PATH"],
+    "HOME": str(ROOT / "home"),
+    "XDG_STATE_HOME": str(ROOT / "state"),
+    "RMQ_CONFIG_DIR": str(ROOT / "config"),
+    "RMQ_RUN_DIR": str(ROOT / "run"),
+}
+SETTINGS = {
+    "mappedFileSizeCommitLog": 16384,
+    "mappedFileSizeConsumeQueue": 400,
+    "maxHashSlotNum": 50,
+    "maxIndexNum": 100,
+    "messageDelayLevel": "1s 30s 36500d",
+    # Neither age nor a nearly full disk may delete files or transactions.
+    "fileReservedTime": 876000,
+    "cleanFileForciblyEnable": "false",
+}
+TOPOLOGIES = {"slaves": "2m-2s-sync", "group": "dledger", "future": "single"}
+YEAR_MS = 365 * 86_400_000
+SHIFT_MS = 50 * YEAR_MS if LAYOUT == "future" else 0
+
+
+def rmq(*words, env=ENV):
+    command = [RMQ, *map(str, words), "-o", "jsonl"]
+    done = subprocess.run(command, env=env, check=True, stdout=subprocess.PIPE)
+    return [json.loads(line) for line in done.stdout.splitlines()]
+
+
+def now():
+    return int(time.time() * 1000) + SHIFT_MS
+
+
+class Broker:
+    """A remoting connection."""
+
+    def __init__(self, address):
+        host, port = address.split(":")
+        self.stream = socket.create_connection((host, int(port)), 20).makefile("rwb")
+
+    def call(self, code, body=b"", **fields):
+        fields = {name: str(value) for name, value in fields.items()}
+        head = {"code": code, "language": "JAVA", "version": 407, "opaque": 1, "flag": 0}
+        head = json.dumps({**head, "extFields": fields}).encode()
+        self.stream.write(struct.pack(">II", 4 + len(head) + len(body), len(head)) + head + body)
+        self.stream.flush()
+        size, head_size = struct.unpack(">II", self.stream.read(8))
+        answer = json.loads(self.stream.read(head_size))
+        self.stream.read(size - 4 - head_size)
+        assert answer["code"] == 0, answer
+        return answer.get("extFields")
+
+    def send(self, topic, body, queue=0, sys_flag=0, **properties):
+        return self.call(
+            10,
+            body.encode(),
+            producerGroup="Shop",
+            topic=topic,
+            defaultTopic="TBW102",
+            defaultTopicQueueNums=4,
+            queueId=queue,
+            sysFlag=sys_flag,
+            bornTimestamp=now(),
+            flag=0,
+            properties="".join(f"{name}\x01{value}\x02" for name, value in properties.items()),
+        )
+
+
+def start():
+    options = [word for pair in SETTINGS.items() for word in ("--set", "{}={}".format(*pair))]
+    env = dict(ENV)
+    if SHIFT_MS:
+        env["LD_PRELOAD"] = str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")))
+        env["FAKETIME"] = f"+{SHIFT_MS // 1000}"
+        env["FAKETIME_DONT_FAKE_MONOTONIC"] = "1"
+    ports = ["--base-port", BASE_PORT, "--namesrv-port", NAMESRV_PORT]
+    rmq("up", "--topology", TOPOLOGIES[LAYOUT], *ports, *options, env=env)
+    return next(row["address"] for row in rmq("cluster", "list") if row["brokerId"] == 0)
+
+
+def send_orders(broker, numbers):
+    for n in numbers:
+        body = f"order {n} ".ljust(300, ".")
+        broker.send("Orders", body, n % 2, TAGS=f"Tag{n % 3}", KEYS=f"key-{n}", number=n)
+
+
+def write_settled(broker, address):
+    """Writes the data that every release has, and waits until the brokers have saved it."""
+    rmq("topic", "create", "Orders", "--queues", 2, "--broker", address)
+    for topic in ("Delayed", "Timed", "Jobs", "Payments"):
+        rmq("topic", "create", topic, "--queues", 1, "--broker", address)
+    rmq("group", "create", "Billing", "--retries", 5, "--broker", address)
+    rmq("kv", "put", "shop", "region", "north")
+    rmq("context", "add", "staging", "-n", "staging.invalid:9876")
+    send_orders(broker, range(110))
+    for queue, offset in enumerate((17, 42)):
+        broker.call(15, consumerGroup="Billing", topic="Orders", queueId=queue, commitOffset=offset)
+    broker.send("Delayed", "delivered", DELAY=1)
+    broker.send("Delayed", "far", DELAY=3)
+    facts = {}
+    if RELEASE != "ec4eeba":
+        facts["farTimer"] = now() + YEAR_MS
+        broker.send("Timed", "far", TIMER_DELIVER_MS=facts["farTimer"])
+        broker.send("Timed", "delivered", TIMER_DELIVER_MS=now() + 1000)
+    time.sleep(25)
+    return facts
+
+
+def write_unfinished(broker, name):
+    """Leaves messages unacknowledged, a transaction open, and timers about to be due."""
+    for n in range(8):
+        broker.send("Jobs", f"job {n}")
+    time.sleep(1)
+    job = {"consumerGroup": "Workers", "topic": "Jobs", "queueId": 0}
+    popped = broker.call(
+        200050, **job, maxMsgNums=6, invisibleTime=30000, pollTime=0, bornTime=now(), initMode=0
+    )
+    for n in (0, 2, 3):
+        handle = f"0 {popped['popTime']} 30000 {popped['reviveQid']} 0 {name} 0 {n}"
+        broker.call(200051, **job, extraInfo=handle, offset=n)
+    half = broker.send("Payments", "open", 0, 4, TRAN_MSG="true", PGROUP="Shop", UNIQ_KEY="0A" * 16)
+    time.sleep(3)
+    for n in (2, 1):
+        broker.send("Timed", f"due {n}", TIMER_DELIVER_MS=now() + 30000 + 1000 * n)
+    return {"halfQueueOffset": int(half["queueOffset"]), "halfOffset": int(half["msgId"][16:], 16)}
+
+
+def write():
+    address = start()
+    pids = [row["pid"] for row in rmq("ps")]
+    broker = Broker(address)
+    facts = write_settled(broker, address)
+    if RELEASE != "ec4eeba":
+        facts |= write_unfinished(broker, rmq("topic", "route", "Jobs")[0]["brokerName"])
+    broker.send("Delayed", "due", DELAY=2)
+    send_orders(broker, range(110, 120))
+    for n in range(3):
+        broker.send(f"Late{n}", f"late {n}")
+    if ENDING == "killed":
+        for stop in (signal.SIGSTOP, signal.SIGKILL):
+            for pid in pids:
+                os.kill(pid, stop)
+        time.sleep(1)
+    return facts
+
+
+def main():
+    ROOT.mkdir()
+    try:
+        (ROOT / "facts.json").write_text(json.dumps(write()))
+    finally:
+        rmq("down")
+    # The journal of a group has 48 MiB of reserved space, which tar skips only if it is a hole.
+    for journal in ROOT.rglob("entries-*"):
+        subprocess.run(["cp", "-p", "--sparse=always", journal, ROOT / "copy"], check=True)
+        (ROOT / "copy").replace(journal)
+    archive = Path(__file__).resolve().with_name(f"{RELEASE}-{LAYOUT}-{ENDING}.tar.gz")
+    options = ["--sparse", "--format=gnu", "--sort=name", "--exclude=*.log"]
+    options += ["--owner=0", "--group=0", "--numeric-owner", "-I", "gzip -9n"]
+    content = ["facts.json", "config", "state/rmq/clusters/default"]
+    subprocess.run(["tar", "-c", *options, "-f", archive, *content], cwd=ROOT, check=True)
+    shutil.rmtree(ROOT)
+
+
+main()
