@@ -30,6 +30,7 @@ mod messages;
 mod messaging;
 mod mqadmin;
 mod offsets;
+mod released;
 mod shims;
 mod standalone;
 mod store;
