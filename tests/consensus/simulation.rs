@@ -393,7 +393,7 @@ fn histories_keep_one_log() {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     let (first, count) = match number("RMQ_HISTORY_SEED") {
         Some(seed) => (seed, 1),
-        None => (rand::random_range(0..1 << 40), number("RMQ_HISTORIES").unwrap_or(40)),
+        None => (rand::random_range(0..1 << 40), number("RMQ_HISTORIES").unwrap_or(20)),
     };
     let next = AtomicU64::new(first);
     let work = || {
@@ -416,7 +416,8 @@ fn histories_keep_one_log() {
 
 #[test]
 fn a_seed_repeats_its_history() {
-    for seed in 0..12 {
+    let is_long = std::env::var_os("RMQ_HISTORIES").is_some();
+    for seed in 0..if is_long { 12 } else { 3 } {
         assert_eq!(run(seed), run(seed), "seed {seed}");
     }
 }

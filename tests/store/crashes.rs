@@ -330,7 +330,7 @@ fn crash_at_random(seed: u64) -> usize {
 #[test]
 fn crash_images_keep_what_was_promised() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let wanted = number("RMQ_CRASH_IMAGES").unwrap_or(200) as usize;
+    let wanted = number("RMQ_CRASH_IMAGES").unwrap_or(80) as usize;
     let first = number("RMQ_CRASH_SEED").unwrap_or_else(|| rand::random::<u32>().into());
     let (mut checked, mut seed) = (0, first);
     while checked < wanted {

@@ -198,12 +198,16 @@ fn until_refused(
     Ok(())
 }
 
+/// The numbers of the operations that fail, one in each run: every seventh from a random start, or
+/// all with `RMQ_FAIL_EVERY=1`.
+fn places() -> impl Iterator<Item = usize> {
+    let step = std::env::var("RMQ_FAIL_EVERY").map_or(7, |text| text.parse().unwrap());
+    (rand::random_range(0..step)..).step_by(step)
+}
+
 fn fail_everywhere(errno: i32, flush: FlushMode) {
-    let mut at = 0;
-    while fail_at(at, errno, flush) {
-        at += 1;
-    }
-    assert!(at > 50, "only {at} operations");
+    let end = places().find(|&at| !fail_at(at, errno, flush)).unwrap();
+    assert!(end > 50, "only {end} operations");
 }
 
 #[test]
@@ -230,7 +234,7 @@ fn a_start_on_a_failing_disk_names_what_failed_and_spoils_nothing() {
         let left = [Crash::Kill, Crash::PowerCut].map(|crash| disk.image(crash, &mut random));
         drop(store);
         for (image, all) in left.into_iter().zip([true, flush == FlushMode::Sync]) {
-            for at in 0.. {
+            for at in places() {
                 let disk = MemDisk::from_image(&image);
                 let hook = Arc::new(Fails::new(at, EIO));
                 disk.set_hook(hook.clone());

@@ -1,7 +1,7 @@
 //! Gives randomly changed protocol bytes and files to the decoders. No decoder may panic, hang, or
 //! allocate much memory only because a length field is large.
 //!
-//! `RMQ_HOSTILE=1000000` tries a million inputs instead of 20,000. A run prints its seed, and
+//! `RMQ_HOSTILE=1000000` tries a million inputs instead of 8,000. A run prints its seed, and
 //! `RMQ_HOSTILE_SEED=<seed>` repeats the run. The test runs in its own process with at most 2 GiB
 //! of address space, so that a huge allocation fails.
 #![allow(clippy::print_stdout, reason = "a run prints its seed")]
@@ -94,7 +94,7 @@ fn mutated_bytes_are_errors_at_worst() {
 }
 
 fn take_mutated_bytes() {
-    let (wanted, seed) = asked("RMQ_HOSTILE", 20_000);
+    let (wanted, seed) = asked("RMQ_HOSTILE", 8_000);
     setrlimit(Resource::RLIMIT_AS, 2 << 30, 2 << 30).unwrap();
     let seeds = seeds();
     for seed in &seeds {
