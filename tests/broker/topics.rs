@@ -23,6 +23,13 @@ fn open(root: &std::path::Path, properties: &str) -> (BrokerConfig, Topics) {
     (config, topics)
 }
 
+/// Makes the table so large that new entries go to the second file.
+fn fill(topics: &Topics) {
+    topics.create_all(
+        (0..1000).map(|number| TopicConfig::new(format!("old{number}").as_str(), 1)).collect(),
+    );
+}
+
 /// What a send does that needs a new topic: creates `topic` after `default_topic`, if that is allowed.
 fn send(
     (config, topics): &(BrokerConfig, Topics),
@@ -61,6 +68,7 @@ fn what_exists_waits_for_no_write() {
     let (config, topics) = open(root.path(), "");
     let topic = |name| topics.for_send(&config, name, "TBW102", 4, false).unwrap();
     let (known, new) = (topic("known"), topic("new"));
+    fill(&topics);
     topics.create_all(vec![known.clone()]);
     topics.save_if_behind();
     // Like a disk that hangs: who opens the file for writing waits for a reader.
@@ -125,8 +133,48 @@ fn topics_survive_a_restart() {
     assert_eq!(topics.version(), version);
 }
 
-/// New entries are in a second file until the whole table is written. The same state must result if
-/// the broker is killed at any point between.
+/// Apache reads only the first file.
+#[test]
+fn a_small_table_and_every_replaced_entry_are_written_at_once() {
+    let root = tempfile::tempdir().unwrap();
+    let table = || std::fs::read_to_string(root.path().join("config/topics.json")).unwrap();
+    let (_, topics) = open(root.path(), "");
+    for name in ["first", "second", "third"] {
+        topics.create_all(vec![TopicConfig::new(name, 1)]);
+        assert!(table().contains(name));
+    }
+    fill(&topics);
+    topics.create_all(vec![TopicConfig::new("fourth", 1)]);
+    assert!(!table().contains("fourth"));
+    topics.put(TopicConfig::new("first", 5));
+    assert!(table().contains("fourth") && !topics.has_recent());
+}
+
+#[test]
+fn new_topics_survive_a_kill_after_which_apache_has_rewritten_the_table() {
+    let root = tempfile::tempdir().unwrap();
+    let (_, topics) = open(root.path(), "");
+    fill(&topics);
+    topics.create_all(vec![TopicConfig::new("ours", 1), TopicConfig::new("both", 1)]);
+    let other = tempfile::tempdir().unwrap();
+    let (_, apache) = open(other.path(), "");
+    apache.create_all(vec![TopicConfig::new("theirs", 2)]);
+    apache.create_all(vec![TopicConfig::new("both", 2)]);
+    apache.put(TopicConfig::new("both", 3));
+    let file = "config/topics.json";
+    std::fs::copy(other.path().join(file), root.path().join(file)).unwrap();
+
+    let (_, topics) = open(root.path(), "");
+    let queues = |name| topics.get(name).map(|topic| topic.write_queue_nums);
+    assert_eq!(["ours", "theirs", "both", "old0"].map(queues), [Some(1), Some(2), Some(3), None]);
+    // Slaves and name servers must see that the table differs from Apache's.
+    assert_eq!(topics.version().counter, apache.version().counter + 1);
+    assert!(topics.remove("ours"));
+    assert!(open(root.path(), "").1.get("ours").is_none());
+}
+
+/// New entries of a large table are in a second file until the whole table is written. The same state
+/// must result if the broker is killed at any point between.
 #[test]
 fn new_topics_survive_a_kill() {
     let root = tempfile::tempdir().unwrap();
@@ -143,7 +191,7 @@ fn new_topics_survive_a_kill() {
         (known, topics.get("a").map(|topic| topic.write_queue_nums))
     };
     let (_, topics) = open(root.path(), "");
-    create(&topics, "a");
+    fill(&topics);
     assert!(table.exists() && !recent.exists(), "the first change writes the table");
     create(&topics, "b");
     let version = topics.put(TopicConfig::new("a", 5)).version;
@@ -165,10 +213,7 @@ fn new_topics_survive_a_kill() {
         std::fs::write(&recent, left).unwrap();
         assert_eq!(reopened(version), ([true; 4], Some(5)));
     }
-    // Nor do changes count that belong to another table.
-    std::fs::write(&table, "{}").unwrap();
-    assert!(open(root.path(), "").1.get("a").is_none());
-    // All of them count after the table that they followed.
+    // All changes count after the table that they followed.
     std::fs::write(&table, old_table).unwrap();
     assert_eq!(reopened(version), ([true; 4], Some(5)));
 }

@@ -2,8 +2,9 @@
 //! others.
 //!
 //! `X.recent` has one line for each change of the table in `X`: the new entries and the version that
-//! they led to, as JSON. A line counts if the table in `X` has the version of an earlier line. After
-//! `X` was written, the lines before are therefore ignored, and the file can be removed at any time.
+//! they led to, as JSON. If `X` has the version of a line, the later lines are applied to it. If `X` has
+//! another version, an Apache broker has rewritten it without reading this file, and the entries that
+//! `X` lacks are added.
 
 use std::fs::{self, File};
 use std::io;
@@ -30,16 +31,15 @@ impl RecentChanges {
         Self { path: path.into(), file: None }
     }
 
-    /// Reads the changes that followed `version`. An incomplete last line was never acknowledged.
-    pub fn load<V: Settings>(&self, version: DataVersion) -> io::Result<Vec<Listed<V>>> {
+    /// Reads all lines. An incomplete last line was never acknowledged.
+    pub fn load<V: Settings>(&self) -> io::Result<Vec<Listed<V>>> {
         let text = match fs::read(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             text => text?,
         };
         let lines =
             text.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
-        let changes = lines.map_while(|line| V::File::decode(line).ok().map(V::from_file));
-        Ok(changes.skip_while(|(of_line, _)| *of_line != version).skip(1).collect())
+        Ok(lines.map_while(|line| V::File::decode(line).ok().map(V::from_file)).collect())
     }
 
     /// Whether there are changes since the table was written.
@@ -73,10 +73,11 @@ impl RecentChanges {
         Ok(())
     }
 
-    /// Removes the file, because the table was written with all changes.
+    /// Removes the file, because the table was written with all changes. The removal is flushed: after
+    /// a power cut, the file would otherwise bring deleted entries back.
     pub fn clear(&mut self) {
         self.file = None;
-        if let Err(error) = fs::remove_file(&self.path)
+        if let Err(error) = fs::remove_file(&self.path).and_then(|()| sync_directory_of(&self.path))
             && error.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!(path = %self.path.display(), %error, "an outdated file is not removed");

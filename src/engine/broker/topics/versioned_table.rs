@@ -1,5 +1,6 @@
 //! Stores the settings of topics or of consumer groups in a table, which is persisted in a JSON file.
-//! New entries first go to a second file (`recent_changes.rs`).
+//! New entries of a large table first go to a second file (`recent_changes.rs`), which Apache does not
+//! read. Every other change rewrites the file.
 //!
 //! Invariants:
 //! - Every change raises the data version, and is on disk before readers see it. Otherwise, the
@@ -11,7 +12,7 @@
 //!   from the file or the master, the numbers are lowered to the limit.
 
 use std::borrow::Borrow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -30,6 +31,10 @@ use crate::engine::util::text_file;
 
 /// Bytes of recent changes after which the whole table is written at once.
 const MAX_RECENT: u64 = 64 << 20;
+
+/// A table with up to this many entries is rewritten for each new entry, so that an Apache broker finds
+/// the entry after a kill. Encoding such a table takes about as long as flushing it.
+const SMALL_TABLE: usize = 1000;
 
 /// A table of named settings and its file.
 pub struct VersionedTable<V: Settings> {
@@ -189,7 +194,8 @@ impl<V: Settings> VersionedTable<V> {
         }
         let added = Snapshot { version: before.next(), entries };
         let len = recent.len();
-        let is_added = !self.unsaved.load(Ordering::Acquire)
+        let is_added = self.may_be_recent(&added.entries)
+            && !self.unsaved.load(Ordering::Acquire)
             && len < MAX_RECENT
             && recent.add(before, &added).is_ok();
         if is_added {
@@ -205,6 +211,16 @@ impl<V: Settings> VersionedTable<V> {
         state.entries.extend(added.entries.clone());
         self.tell_changes(added.entries.keys());
         added
+    }
+
+    /// Whether `added` may be saved in the second file. A replaced entry may not: if Apache rewrote the
+    /// table afterwards, nothing would show which of the two values is newer.
+    fn may_be_recent(&self, added: &Entries<V>) -> bool {
+        let entries = &self.state.read().entries;
+        entries.len() > SMALL_TABLE
+            && added
+                .iter()
+                .all(|(name, new)| entries.get::<V::Name>(name).is_none_or(|old| old == new))
     }
 
     /// Changes the entries with `edit`, and saves the table. `edit` returns whether it has changed
@@ -295,17 +311,29 @@ impl<V: Settings> VersionedTable<V> {
     }
 }
 
-/// Reads the version and the entries of a table, later ones last, and whether the file at `path` has
-/// all of them.
+/// Reads the version and the entries of a table, later ones last, and whether the file at `path` is
+/// the only one.
 fn load<V: Settings>(path: &Path, recent: &RecentChanges) -> io::Result<(Listed<V>, bool)> {
     let file = text_file::load(path, |text| V::File::decode(text.as_bytes()))?;
     let Some(file) = file else { return Ok(((DataVersion::start(), Vec::new()), false)) };
     let (mut version, mut entries) = V::from_file(file);
-    let changes = recent.load::<V>(version)?;
+    let changes = recent.load::<V>()?;
     let is_saved = changes.is_empty();
-    for (of_change, added) in changes {
-        version = of_change;
-        entries.extend(added);
+    if let Some(saved) = changes.iter().position(|(of_change, _)| *of_change == version) {
+        for (of_change, added) in changes.into_iter().skip(saved + 1) {
+            version = of_change;
+            entries.extend(added);
+        }
+    } else if !is_saved {
+        // Another program has rewritten the file. Its entries are newer than the recent ones.
+        let known: HashSet<V::Name> = entries.iter().map(|(name, _)| name.clone()).collect();
+        let (added, count) = (changes.into_iter().flat_map(|(_, added)| added), entries.len());
+        entries.extend(added.filter(|(name, _)| !known.contains::<V::Name>(name)));
+        if entries.len() > count {
+            let (path, restored) = (path.display(), entries.len() - count);
+            tracing::warn!(%path, restored, "the file lacks recent entries; they are added again");
+            version = version.next();
+        }
     }
     Ok(((version, entries), is_saved))
 }
