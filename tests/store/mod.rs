@@ -9,6 +9,7 @@ mod dledger;
 mod ext;
 mod failing;
 mod faults;
+mod file_systems;
 mod flips;
 mod golden;
 mod inspect;

@@ -90,6 +90,10 @@ impl Op {
 pub trait Hook: Send + Sync {
     /// Decides what happens to `op` on `path`.
     fn before(&self, disk: &MemDisk, op: Op, path: &Path) -> Verdict;
+    /// Whether each write needs new disk space, as on btrfs.
+    fn copies_on_write(&self) -> bool {
+        false
+    }
     /// Returns the free and used space of the disk.
     fn space(&self) -> DiskSpace {
         DiskSpace { used: 5 << 30, available: 95 << 30 }
@@ -397,6 +401,10 @@ impl DiskFile for MemFile {
     fn reserve(&self, at: u64, len: u64) -> io::Result<()> {
         self.ask(Op::Reserve)?;
         self.inode.bytes.reserve(at, len)
+    }
+
+    fn overwrites_in_place(&self) -> bool {
+        !self.disk.0.hook.read().copies_on_write()
     }
 
     fn zero(&self, at: u64, len: u64) -> io::Result<()> {

@@ -81,8 +81,14 @@ pub trait DiskFile: Send + Sync {
     fn read_at(&self, out: &mut [u8], at: u64) -> io::Result<()>;
     /// Writes all `parts` one after the other, starting at position `at`.
     fn write_at(&self, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()>;
-    /// Reserves disk space for a range, without changing content or file size.
+    /// Reserves disk space for a range, without changing content or file size. Later writes to the range
+    /// can still need space, unless [`DiskFile::overwrites_in_place`] is true.
     fn reserve(&self, at: u64, len: u64) -> io::Result<()>;
+    /// Whether writes to a reserved range never need further disk space. If not, a write through a
+    /// mapping can kill the process when the disk is full.
+    fn overwrites_in_place(&self) -> bool {
+        true
+    }
     /// Fills a range with zeros. May release its disk space.
     fn zero(&self, at: u64, len: u64) -> io::Result<()>;
     /// Truncates the file, or extends it with zeros.
@@ -399,6 +405,10 @@ impl DiskFile for OsFile {
 
     fn reserve(&self, at: u64, len: u64) -> io::Result<()> {
         platform::reserve(&self.0, at, len)
+    }
+
+    fn overwrites_in_place(&self) -> bool {
+        platform::overwrites_in_place(&self.0)
     }
 
     fn zero(&self, at: u64, len: u64) -> io::Result<()> {

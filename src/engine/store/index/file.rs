@@ -1,19 +1,23 @@
 //! Reads and writes one index file. An index file is a hash table on disk that maps the hashes of
 //! message keys to records (`store.md` 2.3).
 //!
-//! Index files are derived from the commit log. They are the only files that are written through a
-//! memory mapping. Disk space is reserved before the mapped memory is written, so that a full disk
-//! causes an error and not a signal that ends the process.
+//! Index files are derived from the commit log. They are the only files that may be written through a
+//! memory mapping (`content.rs`). Disk space is reserved before the mapped memory is written, so that a
+//! full disk causes an error and not a signal that ends the process.
+//!
+//! A key is added by writing its entry and then its slot. If either write fails, the file is as valid as
+//! before. The header is written last, and again after a failure.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
 
+use super::content::Content;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::config::StoreConfig;
 use crate::engine::store::disk::DiskFile;
-use crate::engine::store::disk::mmap::WritableRegion;
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout;
 use crate::engine::store::layout::{INDEX_ENTRY_LEN, INDEX_HEADER_LEN, IndexEntry, IndexHeader};
@@ -29,6 +33,9 @@ const FOLIO: u64 = 2 << 20;
 
 /// Number of slots that are read together before entries are added to them.
 const TOUCHED_AHEAD: usize = 16;
+
+/// Number of entries that are read at once when the slots are rebuilt.
+const READ_ENTRIES: u32 = 1 << 12;
 
 /// The key of a record, to be added to the index.
 #[derive(Clone, Copy, Debug)]
@@ -72,13 +79,15 @@ pub struct IndexFile {
 
 struct Inner {
     header: IndexHeader,
-    region: Box<dyn WritableRegion>,
+    content: Content,
+    /// Whether the header in the file is older than `header`, because a write failed.
+    is_header_unwritten: bool,
     /// First entry number without reserved disk space; 0 if the slots have none either.
     reserved: u32,
 }
 
 impl IndexFile {
-    /// Maps `file`, which must have the given dimensions. If it has no entries, its header starts
+    /// Opens `file`, which must have the given dimensions. If it has no entries, its header starts
     /// with the values of `inherited`.
     pub fn new(
         path: PathBuf,
@@ -87,7 +96,7 @@ impl IndexFile {
         inherited: IndexHeader,
     ) -> Result<Self, StoreError> {
         let len = usize::try_from(shape.file_len()).unwrap_or(usize::MAX);
-        let region = file.map_write(len).or_io("map", &path)?;
+        let content = Content::of(&file, len).or_io("map", &path)?;
         // Not read through the mapping: on tmpfs, even that needs space.
         let mut bytes = [0; INDEX_HEADER_LEN];
         file.read_at(&mut bytes, 0).or_io("read", &path)?;
@@ -95,7 +104,7 @@ impl IndexFile {
         if header.entry_count <= 0 {
             header = IndexHeader { slot_count: 0, entry_count: 1, ..inherited };
         }
-        let inner = Inner { header, region, reserved: 0 };
+        let inner = Inner { header, content, is_header_unwritten: false, reserved: 0 };
         Ok(Self { path, shape, file, inner: RwLock::new(inner) })
     }
 
@@ -108,31 +117,38 @@ impl IndexFile {
         if end <= 1 || !has_them || self.reserve(&mut inner, end - 1).is_err() {
             return false;
         }
-        let Inner { header, region, .. } = &mut *inner;
-        let region = region.bytes_mut();
-        let Some(slots) = region.get_mut(layout::index_slot_at(0)..) else { return false };
-        slots[..4 * self.shape.slots as usize].fill(0);
+        self.rebuild_slots(&mut inner, end).unwrap_or(false)
+    }
+
+    /// Writes slots and header for the entries before number `end`. Returns whether these are intact.
+    fn rebuild_slots(&self, inner: &mut Inner, end: u32) -> io::Result<bool> {
+        let Inner { header, content, .. } = inner;
+        let mut slots = vec![[0; 4]; self.shape.slots as usize];
+        let mut entries = vec![[0; INDEX_ENTRY_LEN]; READ_ENTRIES as usize];
         (header.slot_count, header.end_offset) = (0, header.begin_offset);
-        for number in 1..end {
-            let at = layout::index_entry_at(self.shape.slots, number);
-            let Some(entry) = region.get(at..).and_then(|bytes| bytes.first_chunk()) else {
-                return false;
-            };
-            let entry = IndexEntry::decode(entry);
-            if entry.physical_offset < header.end_offset || entry.previous >= number as i32 {
-                return false;
+        for first in (1..end).step_by(READ_ENTRIES as usize) {
+            let entries = &mut entries[..READ_ENTRIES.min(end - first) as usize];
+            content.read(
+                layout::index_entry_at(self.shape.slots, first),
+                entries.as_flattened_mut(),
+            )?;
+            for (number, entry) in (first as i32..).zip(entries.iter().map(IndexEntry::decode)) {
+                if entry.physical_offset < header.end_offset || entry.previous >= number {
+                    return Ok(false);
+                }
+                let slot = &mut slots[(entry.key_hash.unsigned_abs() % self.shape.slots) as usize];
+                header.slot_count += i32::from(*slot == [0; 4]);
+                *slot = number.to_be_bytes();
+                header.end_offset = entry.physical_offset;
+                // The entry has no milliseconds.
+                let since = i64::from(entry.seconds) * 1000 + 999;
+                header.end_timestamp = TimestampMs(header.begin_timestamp.0.saturating_add(since));
             }
-            let slot_at = self.slot_at(entry.key_hash);
-            header.slot_count += i32::from(int_at(region, slot_at) == 0);
-            put_at(region, slot_at, &(number as i32).to_be_bytes());
-            header.end_offset = entry.physical_offset;
-            // The entry has no milliseconds.
-            let since = i64::from(entry.seconds) * 1000 + 999;
-            header.end_timestamp = TimestampMs(header.begin_timestamp.0.saturating_add(since));
         }
         header.entry_count = end as i32;
-        put_at(region, 0, &header.encode());
-        true
+        content.write(layout::index_slot_at(0), slots.as_flattened())?;
+        content.write(0, &header.encode())?;
+        Ok(true)
     }
 
     /// Path of the file.
@@ -164,13 +180,28 @@ impl IndexFile {
         let result = keys.chunks(TOUCHED_AHEAD).try_for_each(|some| {
             // The slots are spread over the whole file: reading several in a row lets their cache
             // misses overlap.
-            let slots = some.iter().map(|key| int_at(inner.region.bytes(), self.slot_at(key.hash)));
-            std::hint::black_box(slots.fold(0, |all, slot| all ^ slot));
+            if let Content::Mapped(region) = &inner.content {
+                let bytes = region.bytes();
+                let slots = some.iter().filter_map(|key| bytes.get(self.slot_at(key.hash)));
+                std::hint::black_box(slots.fold(0, |all, slot| all ^ slot));
+            }
             some.iter().try_for_each(|key| self.put_one(&mut inner, key))
         });
-        let header = inner.header.encode();
-        put_at(inner.region.bytes_mut(), 0, &header);
-        result.map(|()| keys.len())
+        result.and(self.write_header(&mut inner)).map(|()| keys.len())
+    }
+
+    fn write_header(&self, inner: &mut Inner) -> Result<(), StoreError> {
+        let written = inner.content.write(0, &inner.header.encode());
+        inner.is_header_unwritten = written.is_err();
+        written.or_io("write", &self.path)
+    }
+
+    /// Writes the header again if its last write failed.
+    pub fn repair_header(&self) -> Result<(), StoreError> {
+        if !self.inner.read().is_header_unwritten {
+            return Ok(());
+        }
+        self.write_header(&mut self.inner.write())
     }
 
     fn slot_at(&self, key_hash: i32) -> usize {
@@ -181,13 +212,13 @@ impl IndexFile {
     fn put_one(&self, inner: &mut Inner, key: &IndexedKey) -> Result<(), StoreError> {
         let number = inner.header.entry_count as u32;
         self.reserve(inner, number)?;
-        let header = &mut inner.header;
+        let Inner { header, content, .. } = inner;
         if number <= 1 {
             header.begin_offset = key.offset;
             header.begin_timestamp = key.stored;
         }
         let slot_at = self.slot_at(key.hash);
-        let previous = int_at(inner.region.bytes(), slot_at);
+        let previous = content.int(slot_at).or_io("read", &self.path)?;
         let previous = if previous > 0 && previous < header.entry_count { previous } else { 0 };
         let seconds = key.stored.since(header.begin_timestamp) / 1000;
         let entry = IndexEntry {
@@ -196,22 +227,21 @@ impl IndexFile {
             seconds: seconds.clamp(0, i64::from(i32::MAX)) as i32,
             previous,
         };
+        let entry_at = layout::index_entry_at(self.shape.slots, number);
+        content.write(entry_at, &entry.encode()).or_io("write", &self.path)?;
+        content.write(slot_at, &(number as i32).to_be_bytes()).or_io("write", &self.path)?;
         if previous == 0 {
             header.slot_count += 1;
         }
         header.entry_count += 1;
         header.end_offset = key.offset;
         header.end_timestamp = key.stored;
-        let entry_at = layout::index_entry_at(self.shape.slots, number);
-        let region = inner.region.bytes_mut();
-        put_at(region, entry_at, &entry.encode());
-        put_at(region, slot_at, &(number as i32).to_be_bytes());
         Ok(())
     }
 
     /// Reserves disk space for the slots and for entry `number` before they are written.
     fn reserve(&self, inner: &mut Inner, number: u32) -> Result<(), StoreError> {
-        if number < inner.reserved {
+        if number < inner.reserved || matches!(inner.content, Content::Unmapped(_)) {
             return Ok(());
         }
         let reserve = |from: usize, to: usize| {
@@ -244,17 +274,20 @@ impl IndexFile {
             // The slots may have no disk space yet.
             return;
         }
-        let bytes = inner.region.bytes();
         let slot = key_hash.unsigned_abs() % self.shape.slots;
-        let mut number = int_at(bytes, layout::index_slot_at(slot));
+        let failed = |error: &io::Error| {
+            tracing::error!(%error, file = %self.path.display(), "reading the message index");
+        };
+        let first = inner.content.int(layout::index_slot_at(slot));
+        let Ok(mut number) = first.inspect_err(failed) else { return };
         // Entry numbers must decrease along a chain, so that a damaged chain ends too.
         while number > 0 && number < count && found.len() < max {
             let at = layout::index_entry_at(self.shape.slots, number as u32);
-            let Some(entry) = bytes.get(at..).and_then(|b| b.first_chunk::<INDEX_ENTRY_LEN>())
-            else {
+            let mut entry = [0; INDEX_ENTRY_LEN];
+            if inner.content.read(at, &mut entry).inspect_err(failed).is_err() {
                 return;
-            };
-            let entry = IndexEntry::decode(entry);
+            }
+            let entry = IndexEntry::decode(&entry);
             if entry.seconds < 0 {
                 return;
             }
@@ -280,20 +313,12 @@ impl IndexFile {
 
     /// Flushes the file to disk.
     pub fn sync(&self) -> Result<(), StoreError> {
-        if platform::FLUSHES_MAPPINGS {
-            self.inner.read().region.flush().or_io("flush", &self.path)?;
+        if platform::FLUSHES_MAPPINGS
+            && let Content::Mapped(region) = &self.inner.read().content
+        {
+            region.flush().or_io("flush", &self.path)?;
         }
         // Flushes the file instead of the mapping, so that entries can be added in the meantime.
         self.file.sync_data().or_io("flush", &self.path)
-    }
-}
-
-fn int_at(bytes: &[u8], at: usize) -> i32 {
-    bytes.get(at..).and_then(|b| b.first_chunk()).map_or(0, |word| i32::from_be_bytes(*word))
-}
-
-fn put_at(region: &mut [u8], at: usize, value: &[u8]) {
-    if let Some(place) = region.get_mut(at..at + value.len()) {
-        place.copy_from_slice(value);
     }
 }

@@ -3,6 +3,7 @@
 //! The index is derived from the commit log. New entries are added only to the last file.
 
 pub mod catch_up;
+mod content;
 pub mod file;
 mod trust;
 
@@ -182,6 +183,7 @@ impl Index {
     /// is behind, only the thread that catches up may call this.
     pub fn add_missing(&self, keys: &[IndexedKey]) -> Result<(), StoreError> {
         let Some(last) = self.files.read().last().cloned() else { return self.put(keys) };
+        last.repair_header()?;
         let end = last.header().end_offset;
         let new = &keys[keys.partition_point(|key| key.offset < end)..];
         // The keys of the last record may have been split between two files of which only the first

@@ -8,18 +8,20 @@ use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io;
 use std::net::SocketAddr;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, FcntlArg, PosixFadviseAdvice, fallocate, fcntl, posix_fadvise};
 use nix::libc;
 use nix::sys::resource::rlim_t;
+use nix::sys::statfs;
 use nix::unistd::{Whence, lseek};
 use procfs::Current;
 use procfs::net::TcpState;
 use procfs::process::{FDTarget, Process, all_processes};
 
-use super::{FoundLock, first_byte, rewrite, write_zeros};
+use super::{CHUNK, FoundLock, first_byte, rewrite, write_zeros};
 
 /// Names the owner of a port or lock in error messages if its process is not found.
 pub const UNKNOWN_PROCESS: &str = "a process this user cannot see";
@@ -32,6 +34,9 @@ pub const RESERVES_BY_WRITING: bool = false;
 
 /// Highest limit of open files that the system accepts for a process, if `getrlimit` does not tell it.
 pub const MAX_OPEN_FILES: Option<rlim_t> = None;
+
+/// Longest range in bytes that [`reserve`] writes on a file system without `fallocate`.
+const MOST_REWRITTEN: u64 = 8 << 20;
 
 /// Locks `file`, which must be open for writing. Returns false if another open file has a lock.
 pub fn try_lock(file: &File) -> io::Result<bool> {
@@ -76,12 +81,41 @@ pub fn find_lock(file: &File) -> io::Result<Option<FoundLock>> {
 }
 
 /// Reserves disk space for a range of `file`, without changing content or file size.
+///
+/// On a file system without `fallocate`, only ranges of up to 8 MiB are reserved. Writing a longer range
+/// would block the caller for too long, so a full disk is reported by a later write instead.
 pub fn reserve(file: &File, at: u64, len: u64) -> io::Result<()> {
     let flags = FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    // On XFS, `cp` makes files share their blocks, and the first write to such a block needs space.
+    // Other file systems reject this flag.
+    let unsharing = flags | FallocateFlags::FALLOC_FL_UNSHARE_RANGE;
+    if let done @ (Ok(()) | Err(Errno::ENOSPC | Errno::EDQUOT)) =
+        fallocate(file, unsharing, as_off(at)?, as_off(len)?)
+    {
+        return Ok(done?);
+    }
     match fallocate(file, flags, as_off(at)?, as_off(len)?) {
+        Err(Errno::EOPNOTSUPP) if len > MOST_REWRITTEN => Ok(()),
         Err(Errno::EOPNOTSUPP) => rewrite(file, at, len),
         result => Ok(result?),
     }
+}
+
+/// Whether the file system is known to need no further space for writes to a range that [`reserve`] has
+/// reserved. A file system that copies on write, such as btrfs or ZFS, needs new space for each write.
+pub(crate) fn overwrites_in_place(file: &File) -> bool {
+    /// Type of XFS, for which nix has no constant with musl.
+    const XFS: statfs::FsType = statfs::FsType(0x5846_5342);
+    let Ok(system) = statfs::fstatfs(file) else { return false };
+    let is_known = match system.filesystem_type() {
+        statfs::EXT4_SUPER_MAGIC | XFS | statfs::TMPFS_MAGIC => true,
+        // An overlay hides the type of its upper layer, but reports its figures: btrfs has no number
+        // of inodes, and ZFS has blocks of 128 KiB.
+        statfs::OVERLAYFS_SUPER_MAGIC => system.files() > 0 && system.block_size() <= 4096,
+        _ => false,
+    };
+    // ext2 and ext3 have the type of ext4, but no `fallocate`.
+    is_known && fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, 1) != Err(Errno::EOPNOTSUPP)
 }
 
 /// Fills a range of `file` with zeros, and releases its disk space if the file system supports it.
@@ -91,9 +125,26 @@ pub fn zero(file: &File, at: u64, len: u64) -> io::Result<()> {
     }
     let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
     match fallocate(file, flags, as_off(at)?, as_off(len)?) {
-        Err(Errno::EOPNOTSUPP) => write_zeros(file, at, len),
+        Err(Errno::EOPNOTSUPP) => overwrite_data(file, at, len),
         result => Ok(result?),
     }
+}
+
+/// Writes zeros where the range has other bytes. Writing to holes would take time and disk space, and
+/// most of a new log file is a hole.
+fn overwrite_data(file: &File, mut at: u64, len: u64) -> io::Result<()> {
+    let end = at.saturating_add(len).min(file.metadata()?.len());
+    let (mut chunk, zeros) = (vec![0; CHUNK as usize], vec![0; CHUNK as usize]);
+    while let Some(data) = next_data(file, at)?.filter(|data| *data < end) {
+        at = end.min(data + CHUNK);
+        let part = &mut chunk[..(at - data) as usize];
+        file.read_exact_at(part, data)?;
+        if *part != zeros[..part.len()] {
+            let used = part.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+            write_zeros(file, data, used as u64)?;
+        }
+    }
+    Ok(())
 }
 
 /// First position from `at` on that may contain data; `None` if there are only zeros up to the end.

@@ -89,6 +89,12 @@ pub fn reserve(file: &File, at: u64, len: u64) -> io::Result<()> {
     rewrite(file, at, len)
 }
 
+/// Whether the file system is known to need no further space for writes to a reserved range. That is
+/// never known here, and APFS copies on write.
+pub(crate) fn overwrites_in_place(_: &File) -> bool {
+    false
+}
+
 /// Fills a range of `file` with zeros. Does not write where the file has zeros already: this would
 /// need disk space for holes, and most of a log file is a hole.
 pub fn zero(file: &File, mut at: u64, len: u64) -> io::Result<()> {
