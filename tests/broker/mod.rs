@@ -35,6 +35,7 @@ mod replication_broken_connections;
 mod send_backs;
 mod sends;
 mod slave_admission;
+mod stalled_http;
 mod support;
 mod sync_sends;
 mod timers;

@@ -1,4 +1,4 @@
-//! Recognizes clients that speak HTTP on a port for frames.
+//! Serves HTTP connections, and recognizes clients that speak HTTP on a port for frames.
 //!
 //! The first byte decides: HTTP begins with a letter. In a frame, this byte is the highest one of the
 //! length, and no frame is long enough to have a letter there.
@@ -6,22 +6,26 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
-use hyper::body::{Body, Bytes, Incoming};
+use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
 use hyper::service::service_fn;
-use hyper::{Request, Response};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use parking_lot::Mutex;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::stalled::{Activity, Busy, Waiting, WatchedStream};
 use crate::engine::util::addresses::Ends;
+use crate::engine::util::generics::spawn;
 
 /// Size in bytes of the buffer through which the start of a TLS connection is read. Larger reads
 /// bypass it.
@@ -34,6 +38,12 @@ const PING: Duration = Duration::from_secs(40);
 const LAST_ANSWERS: Duration = Duration::from_millis(500);
 /// Most requests of one connection that run at the same time.
 const MAX_REQUESTS: u32 = 2048;
+/// Most HTTP connections of a port that wait for their clients.
+const MOST_WAITING: usize = 1024;
+/// Time for which a port that serves only HTTP waits for a client.
+const IDLE_LIMIT: Duration = Duration::from_secs(30);
+/// Pause after a failed accept, which usually means that no file descriptors are left.
+pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A connection, with or without TLS.
 pub trait HttpStream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -60,32 +70,175 @@ where
     answer.map(|body| body.map_err(Into::into).boxed_unsync())
 }
 
-/// Lets `http` answer the requests on `stream` until it ends. Once `stopped` is true, accepts no more
-/// requests, and ends the connection after the running ones are answered.
+/// The limits for the HTTP connections of one port (`stalled.rs`).
+#[derive(Clone)]
+pub(super) struct Limits {
+    idle: Duration,
+    waiting: Arc<Waiting>,
+}
+
+impl Limits {
+    /// Limits with which the server waits for a client no longer than `idle`.
+    pub(super) fn new(idle: Duration) -> Self {
+        Self { idle, waiting: Waiting::new(MOST_WAITING) }
+    }
+}
+
+/// A request whose answer has not begun.
+struct Unanswered {
+    activity: Arc<Activity>,
+    /// Present once the request has arrived completely.
+    busy: Mutex<Option<Busy>>,
+}
+
+/// Reports that a request has arrived completely, by being dropped.
+///
+/// Until then, the idle limit applies to a request with a body: the server cannot tell whether its service
+/// still waits for the client. A service whose answers can take longer drops this value with the body.
+pub(crate) struct Arrival(Weak<Unanswered>);
+
+impl Arrival {
+    pub(crate) fn of(request: &Request<Incoming>) -> Self {
+        Self(request.extensions().get::<Weak<Unanswered>>().cloned().unwrap_or_default())
+    }
+}
+
+impl Drop for Arrival {
+    fn drop(&mut self) {
+        if let Some(request) = self.0.upgrade() {
+            request.busy.lock().get_or_insert_with(|| request.activity.busy());
+        }
+    }
+}
+
+/// The body of an answer. Its connection is busy while the next part is not ready.
+struct WatchedBody {
+    body: HttpBody,
+    activity: Arc<Activity>,
+    busy: Option<Busy>,
+}
+
+impl Body for WatchedBody {
+    type Data = Bytes;
+    type Error = Box<dyn Error + Send + Sync>;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let Self { body, activity, busy } = &mut *self;
+        let frame = Pin::new(body).poll_frame(cx);
+        if frame.is_ready() {
+            *busy = None;
+        } else {
+            busy.get_or_insert_with(|| activity.busy());
+        }
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// Lets `http` answer `request`. Answers with status 408 if the request does not arrive within `limit`.
+fn answer_watched(
+    http: &dyn HttpService,
+    mut request: Request<Incoming>,
+    connection: Ends,
+    activity: Arc<Activity>,
+    limit: Duration,
+) -> impl Future<Output = Result<Response<WatchedBody>, Infallible>> + use<> {
+    activity.note_progress();
+    let busy = Mutex::new(request.body().is_end_stream().then(|| activity.busy()));
+    let unanswered = Arc::new(Unanswered { activity: activity.clone(), busy });
+    request.extensions_mut().insert(Arc::downgrade(&unanswered));
+    let mut answering = http.answer(request, connection);
+    async move {
+        let answer = match timeout(limit, &mut answering).await {
+            Ok(answer) => answer,
+            Err(_) if unanswered.busy.lock().is_some() => answering.await,
+            Err(_) => {
+                let mut late = Response::new(HttpBody::default());
+                *late.status_mut() = StatusCode::REQUEST_TIMEOUT;
+                late
+            }
+        };
+        Ok(answer.map(|body| WatchedBody { body, activity, busy: None }))
+    }
+}
+
+/// Lets `http` answer the requests on `stream` until it ends, or the client stalls for 30 seconds. Once
+/// `stopped` is true, accepts no more requests, and ends the connection after the running ones are answered.
 pub async fn serve(
+    http: Arc<dyn HttpService>,
+    stream: Box<dyn HttpStream>,
+    connection: Ends,
+    stopped: watch::Receiver<bool>,
+) {
+    serve_within(Limits::new(IDLE_LIMIT), http, stream, connection, stopped).await;
+}
+
+/// Like [`serve`], for a connection of a port with `limits`.
+pub(super) async fn serve_within(
+    limits: Limits,
     http: Arc<dyn HttpService>,
     stream: Box<dyn HttpStream>,
     connection: Ends,
     mut stopped: watch::Receiver<bool>,
 ) {
-    let service = service_fn(|request| {
-        let answer = http.answer(request, connection);
-        async { Ok::<_, Infallible>(answer.await) }
-    });
+    let Limits { idle, waiting } = limits;
+    let activity = Activity::new(waiting);
+    let service =
+        service_fn(|request| answer_watched(&*http, request, connection, activity.clone(), idle));
     let mut server = auto::Builder::new(TokioExecutor::new());
     server.http1().timer(TokioTimer::new());
     server.http2().timer(TokioTimer::new()).keep_alive_interval(PING);
     server.http2().max_concurrent_streams(MAX_REQUESTS);
-    let mut serving = pin!(server.serve_connection(TokioIo::new(stream), service));
+    let stream = TokioIo::new(WatchedStream { stream, activity: activity.clone() });
+    let mut serving = pin!(server.serve_connection(stream, service));
+    let closing = async {
+        tokio::select! {
+            _ = stopped.wait_for(|stop| *stop) => {}
+            () = activity.stalled(idle) => {}
+        }
+    };
     let ended = tokio::select! {
         ended = serving.as_mut() => ended,
-        () = async { drop(stopped.wait_for(|stop| *stop).await) } => {
+        () = activity.evicted() => Err("too many connections wait for their clients".into()),
+        () = closing => {
             serving.as_mut().graceful_shutdown();
             timeout(LAST_ANSWERS, serving).await.unwrap_or(Ok(()))
         }
     };
     if let Err(error) = ended {
         tracing::debug!(peer = %connection.peer, %error, "HTTP connection closed");
+    }
+}
+
+/// Serves a port on which clients speak only HTTP. Dropping the future ends all connections.
+pub(crate) async fn serve_port(listener: TcpListener, http: Arc<dyn HttpService>) {
+    let limits = Limits::new(IDLE_LIMIT);
+    let (_stop, stopped) = watch::channel(false);
+    loop {
+        match listener.accept().await {
+            Ok((stream, peer)) => {
+                // Fails if the peer has already closed the connection.
+                let Ok(local) = stream.local_addr() else { continue };
+                let (stream, ends) = (Box::new(stream), Ends { peer, local });
+                spawn(serve_within(limits.clone(), http.clone(), stream, ends, stopped.clone()));
+                // Lets an evicted connection close before the next one is accepted.
+                tokio::task::yield_now().await;
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
     }
 }
 

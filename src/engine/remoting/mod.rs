@@ -11,6 +11,8 @@ pub mod outbox;
 
 pub mod connection;
 
+mod stalled;
+
 pub mod http;
 
 pub mod server;

@@ -13,15 +13,16 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::connection::{CloseReason, Connection, Router};
-use super::http::{self, HttpService, HttpStream};
+use super::http::{self, ACCEPT_PAUSE, HttpService, HttpStream, Limits};
+use super::stalled::Waiting;
 use super::tls::{Accepted, Refusal, ServerTls};
 use super::unread::Unread;
 use crate::engine::util::generics::spawn;
 
 /// Connections the kernel may queue before they are accepted (`serverSocketBacklog`).
 const BACKLOG: u32 = 1024;
-/// Pause after a failed accept, which usually means that no file descriptors are left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Most connections whose clients have sent nothing yet, or are in the TLS handshake.
+const MOST_SILENT: usize = 16_384;
 /// How long a server that stops waits until its connections have written their answers.
 const STOP_PATIENCE: Duration = Duration::from_secs(3);
 
@@ -63,7 +64,16 @@ impl Server {
         let (stop, stopped) = watch::channel(false);
         let unread = Arc::<Unread>::default();
         let waiting = unread.clone();
-        let doorway = Doorway { router, idle_limit, tls, open: open.clone(), unread, stopped };
+        let doorway = Doorway {
+            router,
+            idle_limit,
+            silent: Waiting::new(MOST_SILENT),
+            http_limits: Limits::new(idle_limit),
+            tls,
+            open: open.clone(),
+            unread,
+            stopped,
+        };
         let accepting = spawn(doorway.accept(listener));
         Ok(Self { local, open, unread: waiting, stop, accepting })
     }
@@ -106,6 +116,8 @@ impl Server {
 struct Doorway {
     router: Arc<dyn Router>,
     idle_limit: Duration,
+    silent: Arc<Waiting>,
+    http_limits: Limits,
     tls: Arc<ServerTls>,
     open: Open,
     unread: Arc<Unread>,
@@ -138,8 +150,11 @@ impl Doorway {
         spawn(async move {
             let _listed = listed;
             let accepted = tokio::select! {
-                accepted = doorway.tls.accept(stream, doorway.idle_limit) => accepted,
+                accepted = doorway.silent.during(doorway.tls.accept(stream, doorway.idle_limit)) => accepted,
                 _ = doorway.stopped.wait_for(|stop| *stop) => return,
+            };
+            let Some(accepted) = accepted else {
+                return tracing::debug!(peer = %connection.peer(), "too many silent connections");
             };
             match accepted {
                 Ok(accepted) => doorway.serve(connection, accepted).await,
@@ -156,7 +171,7 @@ impl Doorway {
     async fn serve(self, connection: Arc<Connection>, accepted: Accepted) {
         let (driven, router, limit) = (connection.clone(), self.router, self.idle_limit);
         let serve_http = |service: Arc<dyn HttpService>, stream: Box<dyn HttpStream>| {
-            http::serve(service, stream, connection.ends(), self.stopped)
+            http::serve_within(self.http_limits, service, stream, connection.ends(), self.stopped)
         };
         let reason = match accepted {
             Accepted::Plain(stream) => {
@@ -171,10 +186,12 @@ impl Doorway {
             // Boxed, so that the many connections without TLS need no memory for it.
             Accepted::Tls(stream) => {
                 let mut stream = BufReader::with_capacity(http::LOOK, *stream);
-                if let Some(http) = router.http()
-                    && http::is_spoken_in(&mut stream, limit).await
-                {
-                    return serve_http(http, Box::new(stream)).await;
+                if let Some(http) = router.http() {
+                    match self.silent.during(http::is_spoken_in(&mut stream, limit)).await {
+                        Some(true) => return serve_http(http, Box::new(stream)).await,
+                        Some(false) => {}
+                        None => return,
+                    }
                 }
                 Box::pin(driven.run(stream, router, limit)).await
             }

@@ -7,7 +7,7 @@ use hyper::body::Incoming;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::grpc::{self, Sessions};
-use crate::engine::remoting::http::{Answering, HttpService, boxed};
+use crate::engine::remoting::http::{Answering, Arrival, HttpService, boxed};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::monitor::Monitor;
 
@@ -25,11 +25,17 @@ impl BrokerHttp {
 }
 
 impl HttpService for BrokerHttp {
-    fn answer(&self, request: Request<Incoming>, ends: Ends) -> Answering {
+    fn answer(&self, mut request: Request<Incoming>, ends: Ends) -> Answering {
         let (sessions, monitor) = (self.sessions.clone(), self.monitor.clone());
         Box::pin(async move {
             if let Some(page) = monitor.answer(&request).await {
                 return boxed(page);
+            }
+            // tonic drops the extensions when a handler takes the decoded request, so a long poll has no
+            // time limit. A telemetry stream keeps its limit until its settings are accepted.
+            if !request.uri().path().ends_with("/Telemetry") {
+                let arrival = Arc::new(Arrival::of(&request));
+                request.extensions_mut().insert(arrival);
             }
             boxed(grpc::answer(sessions, ends, request).await)
         })
