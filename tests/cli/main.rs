@@ -18,6 +18,7 @@ mod at_once;
 mod behaviour;
 mod bench;
 mod console;
+mod console_access;
 mod doctor;
 mod endings;
 mod failover;

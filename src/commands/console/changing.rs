@@ -7,13 +7,13 @@ use axum::response::{IntoResponse, Response};
 use maud::Markup;
 use serde_json::Value;
 
+use super::access::User;
 use super::journal::ConsoleChange;
 use super::layout::{self, Values};
 use super::pages::{Change, Page};
 use super::panel::Outcome;
 use super::site::{Site, Viewer, html, refused};
 use super::template::{filled, typed};
-use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
 use crate::engine::util::clock::TimestampMs;
@@ -34,7 +34,7 @@ impl Site {
                         let mut words = words.clone();
                         let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
                         words.insert(end, DRY_RUN.to_owned());
-                        self.outcome(words, viewer.user.global.clone(), Format::Html).await
+                        self.outcome(words, viewer.user.clone(), Format::Html).await
                     }
                     false => None,
                 };
@@ -58,7 +58,7 @@ impl Site {
     ) -> BTreeMap<String, String> {
         let words = change.filled_by.and_then(|command| filled(command, &values.all()));
         let Some(words) = words else { return BTreeMap::new() };
-        let found = self.outcome(words, viewer.user.global.clone(), Format::Json).await;
+        let found = self.outcome(words, viewer.user.clone(), Format::Json).await;
         let result = found.map(|outcome| outcome.json()["result"].take());
         let Some(Value::Object(fields)) = result else { return BTreeMap::new() };
         let text = |value: Value| match value {
@@ -89,8 +89,9 @@ impl Site {
             return (StatusCode::FORBIDDEN, html(reader.page(page, &content, values)))
                 .into_response();
         }
-        let global = GlobalArgs { yes: true, ..viewer.user.global.clone() };
-        let outcome = self.outcome(words.clone(), global, Format::Html).await;
+        let mut user = viewer.user.clone();
+        user.global.yes = true;
+        let outcome = self.outcome(words.clone(), user, Format::Html).await;
         let record = ConsoleChange {
             time: TimestampMs::now(),
             user: viewer.user.name.clone(),
@@ -98,7 +99,7 @@ impl Site {
             command: typed(&words),
             done: outcome.as_ref().is_some_and(Outcome::is_done),
         };
-        if let Err(error) = record.record() {
+        if let Err(error) = record.record_in(&self.name_servers) {
             tracing::error!(?record, %error, "a change is missing in the records");
         }
         let Some(outcome) = outcome else {
@@ -109,14 +110,9 @@ impl Site {
     }
 
     /// Runs a command to its end. `None` after a panic.
-    async fn outcome(
-        &self,
-        words: Vec<String>,
-        global: GlobalArgs,
-        format: Format,
-    ) -> Option<Outcome> {
+    async fn outcome(&self, words: Vec<String>, user: User, format: Format) -> Option<Outcome> {
         let asked = Asked { most_rows: usize::MAX, ..Asked::default() };
-        self.run(words, global, format, asked).await.ok()
+        self.run(words, user, format, asked).await.ok()
     }
 }
 

@@ -92,7 +92,7 @@ pub async fn identify(State(site): State<Arc<Site>>, mut request: Request, next:
     let wants_json = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let wants_json = wants_json.contains("application/json");
     let address = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|info| info.0.ip());
-    let Some(user) = site.access.user(headers, address) else {
+    let Some(user) = site.access.user(headers, address).await else {
         return match () {
             () if query.contains_key("live") => live::signed_out(),
             () if wants_json => StatusCode::UNAUTHORIZED.into_response(),
@@ -137,7 +137,7 @@ fn found(address: &str) -> Response {
 
 /// Nobody, for the page on which one signs in.
 fn stranger() -> User {
-    User { name: None, global: GlobalArgs::without_options(), may_change: false }
+    User::anonymous(GlobalArgs::without_options(), false)
 }
 
 /// Answers with the form of a login.
@@ -153,6 +153,7 @@ pub async fn sign_in_form(
 /// Checks a login.
 pub async fn sign_in(
     State(site): State<Arc<Site>>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
     headers: HeaderMap,
     Form(form): Form<BTreeMap<String, String>>,
 ) -> Response {
@@ -160,8 +161,10 @@ pub async fn sign_in(
     // Two slashes would lead to another server.
     let next = Some(field("next")).filter(|next| next.starts_with('/') && !next.starts_with("//"));
     let next = next.filter(|next| !next.contains('\\')).unwrap_or("/");
-    match site.access.sign_in(field("name"), field("secret")).await {
+    match site.access.sign_in(Some(peer.ip()), field("name"), field("secret")).await {
         Ok(cookie) => {
+            // The browser replaces its cookie, and could not end the previous login any more.
+            site.access.sign_out(&headers);
             let mut response = found(next);
             if let Ok(cookie) = cookie.parse() {
                 response.headers_mut().append(SET_COOKIE, cookie);

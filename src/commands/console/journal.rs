@@ -1,18 +1,29 @@
 //! Records the changes that were made in consoles of this user. `rmq console changes` shows them.
+//!
+//! A record contains the whole command, which can include the body of a message. Only the owner can read
+//! the file, and a page shows only the records that its user may read.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use super::directory;
+use super::access::{ADMIN, User};
+use super::{directory, panel};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{local_time, or_dash};
+use crate::commands::output::Format;
+use crate::commands::output::html::Asked;
 use crate::commands::output::view::{Column, View};
+use crate::commands::parser::Table;
 use crate::engine::util::clock::TimestampMs;
+
+/// The words of the command that shows the records.
+pub(super) const COMMAND: [&str; 2] = ["console", "changes"];
 
 /// Size in bytes at which a new file is begun. The previous one is kept.
 const LONGEST_FILE: u64 = 4 << 20;
@@ -33,6 +44,16 @@ pub struct ConsoleChange {
     pub done: bool,
 }
 
+/// A line of the file.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Record<C> {
+    #[serde(flatten)]
+    change: C,
+    /// Name servers of the cluster that was changed. Missing in the records of older releases.
+    name_servers: Option<String>,
+}
+
 fn files() -> [PathBuf; 2] {
     ["changes.1.jsonl", "changes.jsonl"].map(|name| directory().join(name))
 }
@@ -40,13 +61,24 @@ fn files() -> [PathBuf; 2] {
 impl ConsoleChange {
     /// Adds the change to the records.
     pub fn record(&self) -> io::Result<()> {
+        self.append(None)
+    }
+
+    /// Adds the change to the records, as one of the cluster with these `name_servers`.
+    pub(super) fn record_in(&self, name_servers: &str) -> io::Result<()> {
+        self.append(Some(name_servers.to_owned()))
+    }
+
+    fn append(&self, name_servers: Option<String>) -> io::Result<()> {
         let [older, file] = files();
         fs::create_dir_all(directory())?;
         if fs::metadata(&file).is_ok_and(|file| file.len() > LONGEST_FILE) {
             fs::rename(&file, older)?;
         }
-        let line = serde_json::to_string(self)? + "\n";
-        OpenOptions::new().create(true).append(true).open(file)?.write_all(line.as_bytes())
+        let line = serde_json::to_string(&Record { change: self, name_servers })? + "\n";
+        let mut file = OpenOptions::new().create(true).append(true).open(file)?;
+        file.set_permissions(Permissions::from_mode(0o600))?;
+        file.write_all(line.as_bytes())
     }
 }
 
@@ -63,25 +95,58 @@ impl Command for ConsoleChanges {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ConsoleChange>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let mut changes: Vec<ConsoleChange> = Vec::new();
-        for file in files() {
-            let text = match fs::read_to_string(&file) {
-                Ok(text) => text,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => {
-                    let what = format!("reading {}", file.display());
-                    return Err(CommandError::io(what, &error));
-                }
-            };
-            // The last line is incomplete if its writer was killed.
-            changes.extend(text.lines().filter_map(|line| serde_json::from_str(line).ok()));
-        }
-        changes.reverse();
-        if changes.is_empty() {
-            cli.out.note("No changes were made");
-        }
-        cli.out.list(&changes)
+        show(cli, &|_| true)
     }
+}
+
+/// Shows the changes that `user` may read in the console of the cluster with these `name_servers`.
+pub(super) fn show_to(user: &User, table: &Table, name_servers: &str, cli: &Cli) -> CommandResult {
+    // The password of `admin` opens all consoles that write to the file.
+    if !user.is_account && user.name.as_deref() == Some(ADMIN) {
+        return show(cli, &|_| true);
+    }
+    let sees_all = user.is_account && is_administrator(user, table);
+    // `viewer` reads with the rights of the console, with which these changes were made.
+    let is_viewer = !user.is_account && user.name.is_some();
+    show(cli, &|record| {
+        let author = record.change.user.as_deref();
+        let is_own = author == user.name.as_deref();
+        let is_of_console = author.is_none_or(|author| author == ADMIN);
+        record.name_servers.as_deref() == Some(name_servers)
+            && (sees_all || is_own || (is_viewer && is_of_console))
+    })
+}
+
+/// Whether the account of `user` is an administrator on all brokers that know it.
+fn is_administrator(user: &User, table: &Table) -> bool {
+    let words = ["acl", "list"].map(str::to_owned);
+    let listed =
+        panel::run(table, user.global.clone(), &words, Format::Json, Asked::default()).json();
+    let rows = listed["result"].as_array().into_iter().flatten();
+    let mut own = rows.filter(|row| row["account"].as_str() == user.name.as_deref()).peekable();
+    own.peek().is_some() && own.all(|row| row["admin"] == true)
+}
+
+fn show(cli: &Cli, is_shown: &dyn Fn(&Record<ConsoleChange>) -> bool) -> CommandResult {
+    let mut changes: Vec<ConsoleChange> = Vec::new();
+    for file in files() {
+        let text = match fs::read_to_string(&file) {
+            Ok(text) => text,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) => {
+                let what = format!("reading {}", file.display());
+                return Err(CommandError::io(what, &error));
+            }
+        };
+        // The last line is incomplete if its writer was killed.
+        let records = text.lines().filter_map(|line| serde_json::from_str(line).ok());
+        changes.extend(records.filter(is_shown).map(|record| record.change));
+    }
+    changes.reverse();
+    if changes.is_empty() {
+        cli.out.note("No changes were made");
+    }
+    cli.out.list(&changes)
 }
 
 impl View for ConsoleChange {

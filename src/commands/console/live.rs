@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
+use futures_util::FutureExt;
 use futures_util::stream::{self, BoxStream, StreamExt, select_all};
 use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
@@ -19,11 +20,16 @@ const AFTER_PANIC: Duration = Duration::from_secs(60);
 
 /// Tells a page that its user has to sign in again.
 pub fn signed_out() -> Response {
-    let event = Event::default().event("signed-out").data("");
-    Sse::new(stream::iter([Ok::<_, Infallible>(event)])).into_response()
+    Sse::new(stream::iter([signed_out_event()])).into_response()
 }
 
-/// Streams the results of all panels. The browser has none yet for those in `late`.
+fn signed_out_event() -> Result<Event, Infallible> {
+    // Browsers ignore an event without data.
+    Ok(Event::default().event("signed-out").data("signed-out"))
+}
+
+/// Streams the results of all panels until the login of the viewer ends. The browser has no results yet
+/// for the panels in `late`.
 pub fn results(
     site: Arc<Site>,
     page: &'static Page,
@@ -50,6 +56,9 @@ pub fn results(
                         continue;
                     };
                     wait = pause;
+                    if !viewer.user.is_admitted().await {
+                        return Some((signed_out_event(), (wait, last)));
+                    }
                     let html = outcome.html(viewer.language).0;
                     if html != last {
                         last = html;
@@ -67,5 +76,8 @@ pub fn results(
         let _ = &permit;
         event
     });
+    let signed_out = viewer.user.signed_out().shared();
+    let last = stream::once(signed_out.clone()).map(|()| signed_out_event());
+    let results = results.take_until(signed_out).chain(last);
     Sse::new(results).keep_alive(KeepAlive::default()).into_response()
 }

@@ -17,7 +17,6 @@ mod server;
 mod site;
 mod template;
 
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,13 +25,14 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use http_body_util::BodyExt;
 use hyper::Request;
 use hyper::body::Incoming;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tower::ServiceExt;
 
-use self::access::{Access, Login, Passwords, password_file};
+use self::access::{Access, Passwords, has_account, password_file};
 use self::history::{History, PERIOD_S, Sample};
 use self::site::{MOST_LIVE_PAGES, Site};
 use super::cli::common_args::GlobalArgs;
@@ -41,7 +41,7 @@ use super::cli::invocation::Cli;
 use super::cli::stopping::Stopping;
 use super::parser::Table;
 use crate::engine::node::host::allocator;
-use crate::engine::node::http::{Answering, HttpService, boxed};
+use crate::engine::node::http::{Answering, Arrival, HttpService, boxed, serve_port};
 use crate::engine::node::{CONSOLE_PORT, state_dir};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::clock::TimestampMs;
@@ -85,7 +85,11 @@ impl Console {
     pub fn serve(&self, table: &'static Table, cli: &Cli) -> CommandResult {
         // Reports wrong options now, not on each page.
         let config = cli.client_config()?;
-        let needs_login = !self.bind.is_loopback() || config.credentials.is_some();
+        let is_public = !self.bind.is_loopback();
+        let needs_passwords = is_public
+            || config.credentials.is_some()
+            || !self.hosts.is_empty()
+            || self.new_passwords;
         cli.serve(async {
             let mut stopping = Stopping::listen()?;
             let address = SocketAddr::new(self.bind, self.port);
@@ -96,33 +100,44 @@ impl Console {
             })?;
             let address = listener.local_addr().unwrap_or(address);
             cli.out.text(&format!("Console of {}: http://{address}", config.namesrv))?;
-            let login = match needs_login {
-                true => Login::Everybody(passwords(cli, self.new_passwords)?),
-                false => Login::Nobody,
-            };
-            let access = Access::new(cli.global.clone(), address.port(), login, self.read_only);
+            if needs_passwords {
+                cli.out.text(&new_passwords(self.new_passwords)?)?;
+            }
+            let access = access(&cli.global, address.port()).restricted(is_public, self.read_only);
             let site = Site {
                 hosts: self.hosts.clone(),
                 is_monitored: !self.no_metrics,
                 ..site(table, config.namesrv.to_string(), access)
             };
-            let served = run(site, cli.global.clone(), listener, stopping.asked()).await;
-            served.map_err(|error| CommandError::failed("the console ended").because(error))
+            run(site, cli.global.clone(), listener, stopping.asked()).await;
+            Ok(())
         })
     }
 }
 
-/// Loads the passwords of this user's consoles. Creates and prints them if there are none yet, or if `renew`
-/// is true.
-fn passwords(cli: &Cli, renew: bool) -> CommandResult<Passwords> {
-    let (passwords, created) = Passwords::open(&password_file(&directory()), renew)?;
-    if let Some([admin, viewer]) = created {
-        cli.out.text(&format!(
-            "Sign in as admin with {admin}, or as viewer, who cannot change anything, with {viewer}\n\
-             These passwords are not shown again; --new-passwords replaces them."
-        ))?;
-    }
-    Ok(passwords)
+/// Creates the passwords of this user's consoles if there are none yet, or if `renew` is true. Returns the
+/// text that tells them to the user; it is empty if the old passwords stay.
+fn new_passwords(renew: bool) -> CommandResult<String> {
+    let Some([admin, viewer]) = Passwords::create(&password_file(&directory()), renew)? else {
+        return Ok(String::new());
+    };
+    Ok(format!(
+        "Sign in as admin with {admin}, or as viewer, who cannot change anything, with {viewer}\n\
+         These passwords are not shown again; `rmq console --new-passwords` replaces them."
+    ))
+}
+
+/// Creates the passwords for the console of a name server, if it has an account and they are missing.
+/// Returns the text that tells them to the user, or an empty text.
+pub(super) fn passwords_beside() -> CommandResult<String> {
+    // With an address, no context applies, as in the console of a name server.
+    let namesrv = Some(format!("{}:9876", Ipv4Addr::LOCALHOST));
+    let global = GlobalArgs { namesrv, ..GlobalArgs::without_options() };
+    if has_account(&global) { new_passwords(false) } else { Ok(String::new()) }
+}
+
+fn access(global: &GlobalArgs, port: u16) -> Access {
+    Access::new(global.clone(), port, password_file(&directory()))
 }
 
 /// Directory with the files of the consoles of this user.
@@ -154,13 +169,11 @@ pub async fn serve_beside(
 ) {
     let port = listener.local_addr().map_or(0, |address| address.port());
     let name_servers = global.namesrv.clone().unwrap_or_default();
-    let access = Access::new(global.clone(), port, Login::Nobody, false);
-    if let Err(error) = run(site(table, name_servers, access), global, listener, stopped).await {
-        tracing::error!(%error, "the console ended");
-    }
+    let site = site(table, name_servers, access(&global, port));
+    run(site, global, listener, stopped).await;
 }
 
-/// The console on the port of a standalone server. Browsers on other machines have to sign in.
+/// The console on the port of a standalone server. Browsers on other machines always have to sign in.
 pub struct SharedConsole {
     table: &'static Table,
     global: GlobalArgs,
@@ -176,9 +189,8 @@ impl SharedConsole {
         port: u16,
         cli: &Cli,
     ) -> CommandResult<Self> {
-        let login = Login::Others(passwords(cli, false)?);
-        let access = Access::new(global.clone(), port, login, false);
-        let site = site(table, global.namesrv.clone().unwrap_or_default(), access);
+        cli.out.text(&new_passwords(false)?)?;
+        let site = site(table, global.namesrv.clone().unwrap_or_default(), access(&global, port));
         let history = site.history.clone();
         Ok(Self { table, global, history, pages: server::router(Arc::new(site)) })
     }
@@ -201,7 +213,15 @@ struct Pages(Router);
 
 impl HttpService for Pages {
     fn answer(&self, request: Request<Incoming>, connection: Ends) -> Answering {
-        let mut request = request.map(Body::new);
+        // Connections with a login that is not checked yet stay within the limits for stalled ones.
+        let arrival = (request.uri().path() != server::SIGN_IN).then(|| Arrival::of(&request));
+        // A page drops the body when it has read it.
+        let mut request = request.map(|body| {
+            Body::new(body.map_frame(move |frame| {
+                let _ = &arrival;
+                frame
+            }))
+        });
         request.extensions_mut().insert(ConnectInfo(connection.peer));
         let answer = self.0.clone().oneshot(request);
         Box::pin(async {
@@ -219,17 +239,15 @@ async fn run(
     global: GlobalArgs,
     listener: TcpListener,
     stopped: impl Future<Output = ()>,
-) -> io::Result<()> {
+) {
     let (table, history) = (site.table, site.history.clone());
-    let pages = server::router(Arc::new(site));
-    let pages = pages.into_make_service_with_connect_info::<SocketAddr>();
+    let pages = Arc::new(Pages(server::router(Arc::new(site))));
     tokio::select! {
-        ended = async { axum::serve(listener, pages).await } => ended?,
+        () = serve_port(listener, pages) => {}
         () = record(table, &global, &history) => {}
         () = stopped => {}
     }
     history.save();
-    Ok(())
 }
 
 async fn record(table: &'static Table, global: &GlobalArgs, history: &Arc<History>) {

@@ -26,6 +26,18 @@ pub fn run(
     format: Format,
     asked: Asked,
 ) -> Outcome {
+    run_with(table, global, words, format, asked, &|row, matches, cli| row.run(matches, cli))
+}
+
+/// Like [`run`], but calls `work` in place of the command.
+pub fn run_with(
+    table: &Table,
+    global: GlobalArgs,
+    words: &[String],
+    format: Format,
+    asked: Asked,
+    work: &dyn Fn(&'static Row, &ArgMatches, &Cli) -> CommandResult,
+) -> Outcome {
     let (row, matches) = match parsed(table, words) {
         Ok(parsed) => parsed,
         Err(error) => return Outcome { text: String::new(), error: Some(error) },
@@ -36,7 +48,7 @@ pub fn run(
         view.sort_by = Some(sort.to_owned());
     }
     let cli = Cli { global, out: Printer::for_browser(format, asked).with_view(view) };
-    let ended = row.run(&matches, &cli);
+    let ended = work(row, &matches, &cli);
     Outcome { text: cli.out.collected(), error: ended.err() }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Extension, Query, RawPathParams, State};
+use axum::extract::{DefaultBodyLimit, Extension, Query, RawPathParams, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::middleware::from_fn_with_state;
@@ -30,6 +30,12 @@ const PATIENCE: Duration = Duration::from_millis(150);
 
 /// Limit for everything else. Commands end earlier by themselves.
 const LONGEST: Duration = Duration::from_secs(3600);
+
+/// Path of the login form.
+pub const SIGN_IN: &str = "/sign-in";
+
+/// Most bytes in the form of a login.
+const LONGEST_LOGIN: usize = 64 << 10;
 
 /// All pages.
 pub fn router(site: Arc<Site>) -> Router {
@@ -58,7 +64,7 @@ pub fn router(site: Arc<Site>) -> Router {
         .layer(from_fn_with_state(site.clone(), identify))
         .route("/console.css", get(css))
         .route("/console.js", get(js))
-        .route("/sign-in", get(sign_in_form).post(sign_in))
+        .route(SIGN_IN, get(sign_in_form).post(sign_in).layer(DefaultBodyLimit::max(LONGEST_LOGIN)))
         .route("/sign-out", post(sign_out))
         .layer(from_fn_with_state((site.clone(), monitor), enter))
         .with_state(site)
@@ -147,8 +153,7 @@ impl Site {
         let Some(words) = words else { return StatusCode::NOT_FOUND.into_response() };
         let name = words.iter().take(2).cloned().collect::<Vec<_>>().join("-");
         let name = format!("attachment; filename=\"{name}\"");
-        let global = viewer.user.global.clone();
-        match self.run(words, global, format, Asked::default()).await {
+        match self.run(words, viewer.user.clone(), format, Asked::default()).await {
             Ok(outcome) => {
                 ([(CONTENT_TYPE, kind), (CONTENT_DISPOSITION, &name)], outcome.into_text())
                     .into_response()

@@ -12,11 +12,12 @@ use tokio::task::JoinHandle;
 use super::access::{Access, User};
 use super::chart;
 use super::history::{History, Line};
+use super::journal;
 use super::layout::{Reader, Values};
 use super::pages::Page;
 use super::panel::{self, Outcome};
 use super::template::filled;
-use crate::commands::cli::common_args::GlobalArgs;
+use crate::commands::cli::invocation::Cli;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
 use crate::commands::output::language::Language;
@@ -70,7 +71,15 @@ impl Site {
         let (format, language) = (viewer.format, viewer.language);
         if panel.is_chart {
             let (history, names) = (self.history.clone(), words.join(" "));
+            let user = viewer.user.clone();
             let drawn = spawn(async move {
+                // Brokers show their figures to every account, but the history may have been recorded
+                // with an account while this user has none.
+                if user.is_refused_by_brokers().await {
+                    return Outcome::refused(
+                        "the brokers refuse this user; sign in with an account",
+                    );
+                }
                 let lines = names.split(" + ").map(|name| (name.to_owned(), history.line(name)));
                 let lines: Vec<(String, Line)> = lines.collect();
                 Outcome::of(match format {
@@ -83,20 +92,28 @@ impl Site {
         let (most_rows, is_wide) = (panel.most_rows, panel.is_wide);
         let query = values.query.clone();
         let asked = Asked { query, table: number, most_rows, is_wide, language };
-        let running = self.run(words.clone(), viewer.user.global.clone(), format, asked);
+        let running = self.run(words.clone(), viewer.user.clone(), format, asked);
         Some((words, running))
     }
 
-    /// Runs a command on a thread of its own.
+    /// Runs a command for `user` on a thread of its own.
     pub fn run(
         &self,
         words: Vec<String>,
-        global: GlobalArgs,
+        user: User,
         format: Format,
         asked: Asked,
     ) -> JoinHandle<Outcome> {
-        let table = self.table;
-        spawn_blocking(move || panel::run(table, global, &words, format, asked))
+        let (table, name_servers) = (self.table, self.name_servers.clone());
+        spawn_blocking(move || {
+            let global = user.global.clone();
+            if words != journal::COMMAND {
+                return panel::run(table, global, &words, format, asked);
+            }
+            // No broker checks who reads this file.
+            let show = |cli: &Cli| journal::show_to(&user, table, &name_servers, cli);
+            panel::run_with(table, global, &words, format, asked, &|_, _, cli| show(cli))
+        })
     }
 }
 

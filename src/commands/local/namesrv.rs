@@ -74,6 +74,13 @@ impl Namesrv {
                 let global = beside(&node);
                 move |stopped| console::serve_beside(table, global, listener, stopped)
             });
+            if console.is_some() {
+                match console::passwords_beside() {
+                    Ok(text) => cli.out.text(&text)?,
+                    // Accounts of the cluster can still sign in.
+                    Err(error) => cli.out.warn(&format!("the console has no passwords: {error}")),
+                }
+            }
             run_with_console(node.run(), console).await;
             Ok(())
         })

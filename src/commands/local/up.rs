@@ -100,6 +100,12 @@ impl Command for Up {
             nodes: self.nodes,
             settings: self.settings,
         };
+        // Before the name server starts, which would print the passwords to its log.
+        let passwords = crate::commands::console::passwords_beside()?;
+        if !passwords.is_empty() {
+            cli.out
+                .warn(&format!("the web console uses your account and needs a login\n{passwords}"));
+        }
         let clusters = Clusters::from_env();
         let view = cli.block_on(async {
             let _spinner = progress::spinner(&cli.out, "starting the nodes");

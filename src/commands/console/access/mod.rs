@@ -1,32 +1,46 @@
 //! Decides who may use the console, and with which rights.
 //!
-//! On this machine, a console without an account of its own needs no login: whoever reaches it can reach the
-//! cluster in the same way. Otherwise people sign in with a password of the console, or with an account of the
-//! cluster. In the second case, the brokers decide what the account may do.
+//! All consoles have one rule. A request needs no login if it comes from this machine, not through a proxy,
+//! and the console has no account of its own: the sender can reach the cluster in the same way. Otherwise
+//! people sign in with a password of the console, or with an account of the cluster. In the second case, the
+//! brokers decide what the account may do.
+
+mod attempts;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::{COOKIE, FORWARDED};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
+use self::attempts::{Attempts, PAUSE};
 use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::engine::admin::Admin;
+use crate::engine::util::generics::spawn_blocking;
 use crate::engine::util::text_file;
 
 /// A login ends after this time without a request.
 const LONGEST_PAUSE: Duration = Duration::from_secs(12 * 3600);
 /// Most logins at the same time.
 const MOST_SESSIONS: usize = 1000;
-/// Time after which a failed login is answered. Only one login is checked at a time.
-const AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// Most logins with one name. A further one ends the one that was unused for the longest time.
+const MOST_SESSIONS_OF_ONE: usize = 100;
+/// Most logins that the brokers check at the same time.
+const MOST_CHECKS: usize = 16;
+/// Names for the two passwords.
+pub const ADMIN: &str = "admin";
+const VIEWER: &str = "viewer";
+/// Answer to a failed login.
+const WRONG: &str = "name or password are wrong";
 /// Header with the address for which a proxy sends a request, besides the standard one.
 const FORWARDED_FOR: &str = "x-forwarded-for";
 /// Characters of new passwords, without those that look alike.
@@ -40,6 +54,51 @@ pub struct User {
     /// Options of the commands that run for the user.
     pub global: GlobalArgs,
     pub may_change: bool,
+    /// Whether `name` is an account of the cluster. Other users have the rights of the console itself.
+    pub is_account: bool,
+    /// Time of the last request of the login. The channel is closed when the login ends.
+    session: Option<watch::Receiver<Instant>>,
+}
+
+impl User {
+    /// A user who has not signed in.
+    pub fn anonymous(global: GlobalArgs, may_change: bool) -> Self {
+        Self { name: None, global, may_change, is_account: false, session: None }
+    }
+
+    /// Ends when the user signs out or the login expires.
+    pub fn signed_out(&self) -> impl Future<Output = ()> + use<> {
+        let session = self.session.clone();
+        async move {
+            let Some(mut last_used) = session else { return std::future::pending().await };
+            loop {
+                let expiry = *last_used.borrow_and_update() + LONGEST_PAUSE;
+                if !matches!(timeout_at(expiry, last_used.changed()).await, Ok(Ok(()))) {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Whether the console may still show something to a user who was admitted earlier.
+    pub async fn is_admitted(&self) -> bool {
+        if self.session.is_some() {
+            return true;
+        }
+        // Commands look for the console's account each time, so it can appear while the console runs.
+        let global = self.global.clone();
+        spawn_blocking(move || !has_account(&global)).await.unwrap_or(false)
+    }
+
+    /// Whether the brokers refuse all requests of the user. False if they cannot be reached.
+    pub async fn is_refused_by_brokers(&self) -> bool {
+        is_accepted(self.global.clone()).await == Ok(false)
+    }
+}
+
+/// Whether commands with the options `global` sign their requests. True if that cannot be found out.
+pub fn has_account(global: &GlobalArgs) -> bool {
+    !Cli::new(global.clone()).client_config().is_ok_and(|config| config.credentials.is_none())
 }
 
 /// The passwords of a console, as they are stored: the SHA-256 of each. They are random and long, so that
@@ -51,31 +110,31 @@ pub struct Passwords {
 }
 
 impl Passwords {
-    /// Loads the passwords from `path`. Creates them if there is no file or if `renew` is true, and then also
-    /// returns the text of both: for `admin` and for `viewer`.
-    pub fn open(path: &Path, renew: bool) -> CommandResult<(Self, Option<[String; 2]>)> {
+    fn load(path: &Path) -> std::io::Result<Option<Self>> {
+        text_file::load(path, |text| serde_json::from_str::<Self>(text))
+    }
+
+    /// Creates passwords if there is no file at `path` or if `renew` is true. Then returns the text of both:
+    /// for `admin` and for `viewer`.
+    pub fn create(path: &Path, renew: bool) -> CommandResult<Option<[String; 2]>> {
         let failed = |what, error| CommandError::io(format!("{what} {}", path.display()), &error);
-        let known = text_file::load(path, |text| serde_json::from_str::<Self>(text));
-        if let Some(known) = known.map_err(|error| failed("reading", error))?
-            && !renew
-        {
-            return Ok((known, None));
+        if !renew && Self::load(path).map_err(|error| failed("reading", error))?.is_some() {
+            return Ok(None);
         }
         let created = [new_password(), new_password()];
         let [admin, viewer] = created.each_ref().map(|password| digest(password));
-        let passwords = Self { admin, viewer };
-        serde_json::to_string(&passwords)
+        serde_json::to_string(&Self { admin, viewer })
             .map_err(std::io::Error::from)
             .and_then(|text| text_file::replace_private(path, &text))
             .map_err(|error| failed("writing", error))?;
-        Ok((passwords, Some(created)))
+        Ok(Some(created))
     }
 
     /// Whether `secret` is the password of `name`.
     fn has(&self, name: &str, secret: &str) -> bool {
         let stored = match name {
-            "admin" => &self.admin,
-            "viewer" => &self.viewer,
+            ADMIN => &self.admin,
+            VIEWER => &self.viewer,
             _ => return false,
         };
         *stored == digest(secret.trim())
@@ -95,96 +154,120 @@ fn digest(text: &str) -> String {
 
 struct Session {
     user: User,
-    last_used: Instant,
+    last_used: watch::Sender<Instant>,
 }
 
-/// Who must sign in.
-pub enum Login {
-    /// Nobody: the console is open to all who can reach it.
-    Nobody,
-    /// Browsers on other machines.
-    Others(Passwords),
-    /// Everybody.
-    Everybody(Passwords),
+impl Session {
+    fn unused_for(&self) -> Duration {
+        self.last_used.borrow().elapsed()
+    }
 }
 
 /// The rules of one console, and its logins.
 pub struct Access {
-    login: Login,
+    /// The file with the passwords. It is read at each login, and may be missing.
+    passwords: PathBuf,
+    /// Whether requests from this machine always need a login too.
+    is_strict: bool,
     /// What `admin` and accounts of the cluster may do.
     user: User,
     /// Name of the cookie. Browsers send cookies to all ports of a host.
     cookie: String,
     sessions: Mutex<HashMap<String, Session>>,
-    checking: tokio::sync::Mutex<()>,
+    attempts: Attempts,
+    checks: Semaphore,
 }
 
 impl Access {
-    /// Rules for the console on `port`.
-    pub fn new(global: GlobalArgs, port: u16, login: Login, is_read_only: bool) -> Self {
-        let user = User { name: None, global, may_change: !is_read_only };
+    /// Rules for the console on `port`, with the passwords in the file `passwords`.
+    pub fn new(global: GlobalArgs, port: u16, passwords: PathBuf) -> Self {
         Self {
-            login,
-            user,
+            passwords,
+            is_strict: false,
+            user: User::anonymous(global, true),
             cookie: format!("rmq-{port}"),
             sessions: Mutex::default(),
-            checking: tokio::sync::Mutex::default(),
+            attempts: Attempts::default(),
+            checks: Semaphore::new(MOST_CHECKS),
         }
+    }
+
+    /// With `is_strict`, everybody has to sign in. With `is_read_only`, nobody may change anything.
+    pub fn restricted(mut self, is_strict: bool, is_read_only: bool) -> Self {
+        (self.is_strict, self.user.may_change) = (is_strict, !is_read_only);
+        self
     }
 
     /// Returns the user who sent a request with these `headers` from the address `peer`. `None` if a login is
     /// necessary.
-    pub fn user(&self, headers: &HeaderMap, peer: Option<IpAddr>) -> Option<User> {
-        let mut sessions = self.sessions.lock();
-        let session = cookie(headers, &self.cookie).and_then(|token| sessions.get_mut(token));
-        if let Some(session) = session.filter(|s| s.last_used.elapsed() < LONGEST_PAUSE) {
-            session.last_used = Instant::now();
+    pub async fn user(&self, headers: &HeaderMap, peer: Option<IpAddr>) -> Option<User> {
+        if let Some(token) = cookie(headers, &self.cookie)
+            && let Some(session) = self.sessions.lock().get(token)
+            && session.unused_for() < LONGEST_PAUSE
+        {
+            session.last_used.send_replace(Instant::now());
             return Some(session.user.clone());
         }
-        let is_here = || {
-            // A proxy on this machine passes on requests from elsewhere.
-            let is_passed_on =
-                headers.contains_key(FORWARDED) || headers.contains_key(FORWARDED_FOR);
-            peer.is_some_and(|peer| peer.to_canonical().is_loopback()) && !is_passed_on
-        };
-        let is_open = match self.login {
-            Login::Nobody => true,
-            Login::Others(_) => is_here(),
-            Login::Everybody(_) => false,
-        };
-        is_open.then(|| self.user.clone())
+        // A proxy on this machine passes on requests from elsewhere.
+        let is_passed_on = headers.contains_key(FORWARDED) || headers.contains_key(FORWARDED_FOR);
+        let is_here = peer.is_some_and(|peer| peer.to_canonical().is_loopback()) && !is_passed_on;
+        (is_here && !self.is_strict && self.user.is_admitted().await).then(|| self.user.clone())
     }
 
-    /// Checks a login, and returns the cookie for it.
+    /// Checks a login from the address `peer`, and returns the cookie for it.
     ///
     /// # Errors
     /// The text for the user if the login is refused.
-    pub async fn sign_in(&self, name: &str, secret: &str) -> Result<String, String> {
-        let _alone = self.checking.lock().await;
-        let named = || User { name: Some(name.to_owned()), ..self.user.clone() };
-        let has_password = match &self.login {
-            Login::Nobody => false,
-            Login::Others(passwords) | Login::Everybody(passwords) => passwords.has(name, secret),
-        };
-        let user = if has_password {
-            let may_change = self.user.may_change && name == "admin";
-            User { may_change, ..named() }
-        } else {
-            let (access_key, secret_key) = (Some(name.to_owned()), Some(secret.to_owned()));
-            let global = GlobalArgs { access_key, secret_key, ..self.user.global.clone() };
-            if let Err(reason) = proven(&global).await {
-                tokio::time::sleep(AFTER_FAILURE).await;
-                return Err(reason);
-            }
-            User { global, ..named() }
-        };
-        let token = new_password();
+    pub async fn sign_in(
+        &self,
+        peer: Option<IpAddr>,
+        name: &str,
+        secret: &str,
+    ) -> Result<String, String> {
+        let named = User { name: Some(name.to_owned()), ..self.user.clone() };
+        // Passwords are too long to be guessed. A right one never waits, so nobody can lock out `admin`.
+        if self.has_password(name, secret).await {
+            return self.begin(User { may_change: named.may_change && name == ADMIN, ..named });
+        }
+        let too_many = "too many failed logins with this name; try again in a minute";
+        let start = self.attempts.reserve(peer, name).ok_or(too_many)?;
+        sleep_until(start).await;
+        let (access_key, secret_key) = (Some(name.to_owned()), Some(secret.to_owned()));
+        let global = GlobalArgs { access_key, secret_key, ..self.user.global.clone() };
+        let permit = self.checks.acquire().await;
+        let checked = proven(&global).await;
+        drop(permit);
+        if let Err(reason) = checked {
+            sleep_until(start + PAUSE).await;
+            return Err(reason);
+        }
+        self.attempts.release(peer, name, start);
+        self.begin(User { global, is_account: true, ..named })
+    }
+
+    async fn has_password(&self, name: &str, secret: &str) -> bool {
+        let path = self.passwords.clone();
+        let Ok(loaded) = spawn_blocking(move || Passwords::load(&path)).await else { return false };
+        let loaded = loaded.inspect_err(|error| tracing::error!(%error, "reading the passwords"));
+        matches!(loaded, Ok(Some(passwords)) if passwords.has(name, secret))
+    }
+
+    /// Begins a login of `user`, and returns its cookie.
+    fn begin(&self, user: User) -> Result<String, String> {
         let mut sessions = self.sessions.lock();
-        sessions.retain(|_, session| session.last_used.elapsed() < LONGEST_PAUSE);
+        sessions.retain(|_, session| session.unused_for() < LONGEST_PAUSE);
+        let own = || sessions.iter().filter(|(_, session)| session.user.name == user.name);
+        let oldest = own().max_by_key(|(_, session)| session.unused_for());
+        let oldest = oldest.filter(|_| own().count() >= MOST_SESSIONS_OF_ONE);
+        if let Some(token) = oldest.map(|(token, _)| token.clone()) {
+            sessions.remove(&token);
+        }
         if sessions.len() >= MOST_SESSIONS {
             return Err("too many people are signed in".to_owned());
         }
-        sessions.insert(token.clone(), Session { user, last_used: Instant::now() });
+        let (token, (last_used, session)) = (new_password(), watch::channel(Instant::now()));
+        let user = User { session: Some(session), ..user };
+        sessions.insert(token.clone(), Session { user, last_used });
         Ok(format!("{}={token}; Path=/; HttpOnly; SameSite=Lax", self.cookie))
     }
 
@@ -204,21 +287,22 @@ pub fn cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     pairs.find(|(found, _)| *found == name).map(|(_, value)| value)
 }
 
+/// Whether the brokers accept requests with the options `global`.
+async fn is_accepted(global: GlobalArgs) -> Result<bool, String> {
+    let config = Cli::new(global).client_config().map_err(|error| error.to_string())?;
+    let admin = Admin::with_config(config);
+    let accepted = admin.is_account_accepted().await;
+    admin.shutdown().await;
+    accepted.map_err(|error| error.to_string())
+}
+
 /// Checks that the account in `global` exists. A cluster that accepts a wrong secret too proves nothing.
 async fn proven(global: &GlobalArgs) -> Result<(), String> {
-    let is_accepted = async |secret_key| {
-        let cli = Cli::new(GlobalArgs { secret_key, ..global.clone() });
-        let admin = Admin::with_config(cli.client_config().map_err(|error| error.to_string())?);
-        let accepted = admin.is_account_accepted().await;
-        admin.shutdown().await;
-        accepted.map_err(|error| error.to_string())
-    };
-    let wrong = "name or password are wrong";
-    if is_accepted(Some(new_password())).await? {
+    if is_accepted(GlobalArgs { secret_key: Some(new_password()), ..global.clone() }).await? {
         // The cluster has no access control, or does not ask this machine for signatures.
-        return Err(wrong.to_owned());
+        return Err(WRONG.to_owned());
     }
-    if is_accepted(global.secret_key.clone()).await? { Ok(()) } else { Err(wrong.to_owned()) }
+    if is_accepted(global.clone()).await? { Ok(()) } else { Err(WRONG.to_owned()) }
 }
 
 /// The file with the passwords in the directory of the consoles.
@@ -228,32 +312,50 @@ pub fn password_file(directory: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    use super::{Access, COOKIE, GlobalArgs, HeaderMap, Login, Passwords, password_file};
+    use super::{
+        ADMIN, Access, COOKIE, GlobalArgs, HeaderMap, Instant, LONGEST_PAUSE, Passwords,
+        password_file,
+    };
+
+    fn with_cookie(cookie: &str) -> HeaderMap {
+        HeaderMap::from_iter([(COOKIE, format!("x=1; {cookie}").parse().unwrap())])
+    }
 
     #[tokio::test(start_paused = true)]
     async fn passwords_are_told_once_and_open_the_console() {
         let directory = tempfile::tempdir().unwrap();
         let file = password_file(directory.path());
-        let (_, created) = Passwords::open(&file, false).unwrap();
-        let [admin, viewer] = created.unwrap();
-        let (passwords, created) = Passwords::open(&file, false).unwrap();
+        let [admin, viewer] = Passwords::create(&file, false).unwrap().unwrap();
+        let created = Passwords::create(&file, false).unwrap();
         assert!(created.is_none() && !std::fs::read_to_string(&file).unwrap().contains(&admin));
 
-        let none = GlobalArgs::without_options();
-        let access = Access::new(none, 1, Login::Others(passwords), false);
+        let access = Access::new(GlobalArgs::without_options(), 1, file);
         let (here, elsewhere) = (Some([127, 0, 0, 1].into()), Some([10, 0, 0, 1].into()));
-        assert!(access.user(&HeaderMap::new(), here).is_some());
-        assert!(access.user(&HeaderMap::new(), elsewhere).is_none());
+        assert!(access.user(&HeaderMap::new(), elsewhere).await.is_none());
         let passed_on = [("x-forwarded-for".parse().unwrap(), "10.0.0.1".parse().unwrap())];
-        assert!(access.user(&HeaderMap::from_iter(passed_on), here).is_none());
+        assert!(access.user(&HeaderMap::from_iter(passed_on), here).await.is_none());
         for (name, password, may_change) in [("admin", &admin, true), ("viewer", &viewer, false)] {
-            let cookie = access.sign_in(name, password).await.unwrap();
-            let mut headers = HeaderMap::new();
-            headers.insert(COOKIE, format!("x=1; {cookie}").parse().unwrap());
-            let user = access.user(&headers, elsewhere).unwrap();
+            let headers = with_cookie(&access.sign_in(elsewhere, name, password).await.unwrap());
+            let user = access.user(&headers, elsewhere).await.unwrap();
             assert_eq!((user.name.as_deref(), user.may_change), (Some(name), may_change));
             access.sign_out(&headers);
-            assert!(access.user(&headers, elsewhere).is_none());
+            assert!(access.user(&headers, elsewhere).await.is_none());
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_login_expires_after_its_last_request() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = password_file(directory.path());
+        let [admin, _] = Passwords::create(&file, false).unwrap().unwrap();
+        let access = Access::new(GlobalArgs::without_options(), 1, file);
+        let headers = with_cookie(&access.sign_in(None, ADMIN, &admin).await.unwrap());
+        let signed_out = access.user(&headers, None).await.unwrap().signed_out();
+        tokio::time::advance(LONGEST_PAUSE / 2).await;
+        let last_request = Instant::now();
+        assert!(access.user(&headers, None).await.is_some());
+        signed_out.await;
+        assert_eq!(last_request.elapsed().as_secs(), LONGEST_PAUSE.as_secs());
+        assert!(access.user(&headers, None).await.is_none());
     }
 }
