@@ -136,7 +136,8 @@ async fn progress_goes_on_where_it_was_saved_and_stays_within_the_queue() {
     let broker = java_store::start(root.path(), "").await;
     arrived(&broker, "DelayTopic", 1, 1).await;
     assert_eq!(broker.stored("DelayTopic", 3).len(), 1);
-    assert_eq!(broker.stored("DelayTopic", 0).len(), 1);
+    // Progress that does not fit its queue proves nothing, so the message of level 2 comes again.
+    arrived(&broker, "DelayTopic", 0, 2).await;
     let mut raw = Raw::connect(&broker.address).await;
     let expected = r#"{"offsetTable":{1:1,2:1,18:1,40:3}}"#;
     until("the progress of level 18", || {

@@ -212,8 +212,8 @@ async fn a_pull_with_an_expression_gets_what_it_selects() {
         ("a > 1 AND a <> 3", 0, (0, text(&["2", "4"]), 6)),
         ("a IS NULL", 0, (0, text(&["5"]), 6)),
         ("a > 100", 2, (20, vec![], 6)),
-        // Like Apache, the broker does not filter when the expression is invalid.
-        ("a >", 4, (0, text(&["4", "5"]), 6)),
+        // Apache delivers all messages when the expression is invalid.
+        ("a >", 4, (23, vec![], 0)),
         ("a > 1", 6, (19, vec![], 6)),
     ] {
         assert_eq!(

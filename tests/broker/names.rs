@@ -148,7 +148,7 @@ async fn all_offsets(peer: &Peer) -> (usize, ConsumerOffsetTable) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_with_absurd_names_does_not_prevent_a_start() {
     let root = tempfile::tempdir().unwrap();
-    let queues = || BTreeMap::from([(QueueId(0), QueueOffset(3))]);
+    let queues = || BTreeMap::from([(QueueId(0), QueueOffset(0))]);
     let absurd = name("Long", 17 * 1024 * 1024);
     let offset_table = [format!("Good@{absurd}"), format!("{absurd}@G"), "Good@G".to_owned()];
     let offset_table = offset_table.map(|key| (key, queues())).into();

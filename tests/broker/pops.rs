@@ -1,6 +1,8 @@
 //! Tests groups whose members share queues and acknowledge each message (request codes 200050 to 200055
 //! and 200151), and how clients learn that they should (400 to 402).
 
+use std::sync::Arc;
+
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::groups::assignment::{
     AssignmentReply, QueryAssignmentBody, ReceiveMode, ReceiveModeBody, ReceiveModes,
@@ -19,13 +21,12 @@ use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
-use crate::broker::support::{Peer, TestBroker};
+use crate::broker::support::{Peer, Raw, TestBroker, consumer};
+use crate::support::gated_disk::Gate;
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
 
-/// Milliseconds for which messages are invisible in most tests.
-const INVISIBLE: i64 = 300;
-/// Longer than a test.
+/// Milliseconds for which messages are invisible in most tests: longer than a test.
 const FOREVER: i64 = 3_600_000;
 
 fn pop(max: i32, invisible_time: i64) -> PopMessageHeader<'static> {
@@ -84,24 +85,28 @@ fn bodies(received: &[(ReceivedMessage, String)]) -> Vec<String> {
 
 /// A broker with the messages `0`, `1`, ... in one queue of `T`.
 async fn broker_with(root: &std::path::Path, messages: i32) -> TestBroker {
-    let broker = TestBroker::start(root, "").await;
+    gated_broker_with(root, messages).await.0
+}
+
+async fn gated_broker_with(root: &std::path::Path, messages: i32) -> (TestBroker, Arc<Gate>) {
+    let (broker, gate) = TestBroker::start_gated(root, "").await;
     broker.broker.topics.create_if_absent("T", 1, 6, 0);
     for n in 0..messages {
         broker.store("T", 0, n.to_string().as_bytes(), "");
     }
-    broker
+    (broker, gate)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_share_a_queue_and_only_open_messages_come_again() {
     let root = tempfile::tempdir().unwrap();
-    let broker = broker_with(root.path(), 5).await;
+    let (broker, clock) = gated_broker_with(root.path(), 5).await;
     let (a, b) = (Peer::new(&broker.address), Peer::new(&broker.address));
-    let first = receive(&a, pop(3, INVISIBLE)).await;
+    let first = receive(&a, pop(3, FOREVER)).await;
     assert_eq!(bodies(&first), ["0", "1", "2"]);
-    assert_eq!(bodies(&receive(&b, pop(32, FOREVER)).await), ["3", "4"]);
+    assert_eq!(bodies(&receive(&b, pop(32, 2 * FOREVER)).await), ["3", "4"]);
     assert_eq!(acknowledge(&a, &first[1]).await, 0);
-    // The other member waits until the two open messages are visible again.
+    clock.skip(FOREVER);
     let again = receive(&b, pop(32, FOREVER)).await;
     assert_eq!(bodies(&again), ["0", "2"]);
     assert!(again.iter().all(|(message, _)| message.reconsume_times == 1));
@@ -134,16 +139,15 @@ async fn the_progress_survives_a_restart() {
     let root = tempfile::tempdir().unwrap();
     let broker = broker_with(root.path(), 4).await;
     let peer = Peer::new(&broker.address);
-    let received = receive(&peer, pop(3, INVISIBLE)).await;
+    let received = receive(&peer, pop(3, FOREVER)).await;
     assert_eq!(acknowledge(&peer, &received[1]).await, 0);
     peer.disconnect().await;
-    let broker = broker.restart(root.path(), "").await;
+    broker.broker.stop().await;
+    let (broker, clock) = TestBroker::start_gated(root.path(), "").await;
     let peer = Peer::new(&broker.address);
-    let mut again = Vec::new();
-    while again.len() < 3 {
-        again.extend(receive(&peer, pop(32, FOREVER)).await);
-    }
-    assert_eq!(bodies(&again), ["0", "2", "3"]);
+    assert_eq!(bodies(&receive(&peer, pop(32, 3 * FOREVER)).await), ["3"]);
+    clock.skip(2 * FOREVER);
+    assert_eq!(bodies(&receive(&peer, pop(32, FOREVER)).await), ["0", "2"]);
     broker.broker.stop().await;
 }
 
@@ -234,7 +238,7 @@ async fn a_waiting_member_receives_a_message_whose_invisible_time_was_shortened(
             queue_id: message.queue_id,
             extra_info: handle.clone(),
             offset: message.queue_offset,
-            invisible_time: INVISIBLE,
+            invisible_time: 300,
         };
         peer.call(Request::new(RequestCode::ChangeInvisibleTime, &header)).await.code
     };
@@ -247,17 +251,17 @@ async fn a_waiting_member_receives_a_message_whose_invisible_time_was_shortened(
 async fn a_member_that_disappears_with_many_open_messages_blocks_nobody_for_long() {
     const MAX_OPEN: i32 = 10_000;
     let root = tempfile::tempdir().unwrap();
-    let broker = broker_with(root.path(), MAX_OPEN + 5).await;
+    let (broker, clock) = gated_broker_with(root.path(), MAX_OPEN + 5).await;
     let (gone, other) = (Peer::new(&broker.address), Peer::new(&broker.address));
     let mut open = 0;
     while open < MAX_OPEN as usize {
-        // Long enough for this loop; the messages come again after this time.
-        open += receive(&gone, pop(32, 5_000)).await.len();
+        open += receive(&gone, pop(32, FOREVER)).await.len();
     }
     assert!(
         receive(&other, PopMessageHeader { poll_time: 0, ..pop(32, FOREVER) }).await.is_empty()
     );
     drop(gone);
+    clock.skip(FOREVER);
     let mut received = std::collections::BTreeSet::new();
     while received.len() < MAX_OPEN as usize + 5 {
         let messages = receive(&other, pop(32, FOREVER)).await;
@@ -359,9 +363,9 @@ async fn a_group_looks_at_messages_without_receiving_them() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_acknowledges_several_messages_at_once() {
     let root = tempfile::tempdir().unwrap();
-    let broker = broker_with(root.path(), 4).await;
+    let (broker, clock) = gated_broker_with(root.path(), 4).await;
     let peer = Peer::new(&broker.address);
-    let received = receive(&peer, pop(32, INVISIBLE)).await;
+    let received = receive(&peer, pop(32, FOREVER)).await;
     let handle = ReceiptHandle::parse(&received[0].1).unwrap();
     let ack = BatchAck {
         bits: "Cw==".to_owned(), // 0, 1 and 3
@@ -375,6 +379,61 @@ async fn a_proxy_acknowledges_several_messages_at_once() {
     let body = BatchAckBody { acks: vec![ack], broker_name: "broker-a".to_owned() };
     let request = Request::bare(RequestCode::BatchAckMessage).with_body(body.encode());
     assert_eq!(peer.call(request).await.code, 0);
+    clock.skip(FOREVER);
     assert_eq!(bodies(&receive(&peer, pop(32, FOREVER)).await), ["2"]);
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_receives_the_retries_of_its_topic_only() {
+    let root = tempfile::tempdir().unwrap();
+    let broker = broker_with(root.path(), 0).await;
+    broker.broker.topics.create_if_absent("%RETRY%G", 1, 6, 0);
+    broker.store("%RETRY%G", 0, b"other", "RETRY_TOPIC\u{1}Other");
+    broker.store("%RETRY%G", 0, b"resent", "RETRY_TOPIC\u{1}T");
+    let received = receive(&Peer::new(&broker.address), pop(32, FOREVER)).await;
+    assert_eq!(bodies(&received), ["resent"]);
+    assert_eq!(broker.broker.offsets.get("G", "%RETRY%G", QueueId(0)), Some(QueueOffset(0)));
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_has_left_takes_no_message() {
+    let root = tempfile::tempdir().unwrap();
+    let broker = broker_with(root.path(), 0).await;
+    let (mut gone, other) = (Raw::connect(&broker.address).await, Peer::new(&broker.address));
+    let heartbeat = consumer("gone", "G", &["T"]).encode();
+    gone.send(&Request::bare(RequestCode::HeartBeat).with_body(heartbeat), 0).await;
+    let header = PopMessageHeader { poll_time: FOREVER, ..pop(32, FOREVER) };
+    gone.send(&Request::new(RequestCode::PopMessage, &header), 1).await;
+    let mut wait = Wait::begin();
+    while waiting_members(&other).await == 0 || broker.broker.consumers.members("G").is_empty() {
+        wait.sleep("the member does not wait").await;
+    }
+    drop(gone);
+    until("the member has left", || broker.broker.consumers.members("G").is_empty()).await;
+    broker.store("T", 0, b"news", "");
+    assert_eq!(bodies(&receive(&other, pop(32, FOREVER)).await), ["news"]);
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_acknowledgement_adds_little_to_the_log_however_many_messages_are_open() {
+    let root = tempfile::tempdir().unwrap();
+    let broker = broker_with(root.path(), 640).await;
+    let (peer, store) = (Peer::new(&broker.address), &broker.broker.store);
+    let mut open = Vec::new();
+    while open.len() < 640 {
+        open.extend(receive(&peer, pop(32, FOREVER)).await);
+    }
+    let notes = || store.max_offset("rmq_sys_pop_progress", QueueId(0));
+    // The third note after the deliveries is about acknowledgements only.
+    for message in &open[..3] {
+        let before = notes();
+        assert_eq!(acknowledge(&peer, message).await, 0);
+        until("the next note", || notes() > before).await;
+    }
+    let newest = broker.stored("rmq_sys_pop_progress", 0).pop().unwrap();
+    assert!(newest.body.len() < 100, "{} bytes", newest.body.len());
     broker.broker.stop().await;
 }

@@ -219,9 +219,9 @@ async fn offsets_are_reset_at_the_members() {
     let captured = pushed(220);
     assert_eq!(head(&told).5, head(&captured).5);
     assert_eq!((told.code, told.flag, told.body()), (220, 2, captured.body()));
-    // The broker does not change the committed offset: the member commits after it has moved.
+    // The broker moves the group too, for members that keep no offsets of their own.
     let stored = broker.broker.offsets.get(&group, &topic, QueueId(0));
-    assert_eq!(stored, Some(QueueOffset(2)));
+    assert_eq!(stored, Some(QueueOffset(0)));
     broker.broker.stop().await;
 }
 

@@ -212,6 +212,22 @@ async fn a_batch_is_stored_message_by_message() {
     broker.broker.stop().await;
 }
 
+/// The C++ client sends a batch with the code of a single message.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_header_can_mark_a_batch_too() {
+    let root = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(root.path(), "").await;
+    let mut raw = Raw::connect(&broker.address).await;
+    let asked = SendMessageHeader { batch: true, ..header("Batch") };
+    let body = batch(&asked, &[(b"a", ""), (b"b", "")]).body;
+    for request in [Request::new(RequestCode::SendMessage, &asked), send(&asked, b"")] {
+        assert_eq!(raw.ask(&request.with_body(body.clone()), 1).await.code, 0);
+    }
+    let stored = broker.stored("Batch", 0);
+    assert_eq!(stored.iter().map(|m| &m.body[..]).collect::<Vec<_>>(), [b"a", b"b", b"a", b"b"]);
+    broker.broker.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_that_is_malformed_leaves_nothing() {
     let root = tempfile::tempdir().unwrap();
@@ -315,6 +331,11 @@ async fn what_must_not_be_stored_is_refused() {
             "RMQ_SYS_TRANS_HALF_TOPIC",
             16,
             "Sending message to topic[RMQ_SYS_TRANS_HALF_TOPIC] is forbidden.",
+        ),
+        (
+            "rmq_sys_pop_progress",
+            16,
+            "Sending message to topic[rmq_sys_pop_progress] is forbidden.",
         ),
     ] {
         refused(&broker, &send(&header(topic), b"x"), code, remark).await;

@@ -23,6 +23,7 @@ use rmq::engine::util::properties;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::support::gated_disk::{Gate, GatedDisk};
 use crate::support::ports::free_port;
 use crate::support::stores::{Message, group};
 use crate::support::waiting::{PATIENCE, until};
@@ -52,6 +53,12 @@ impl TestBroker {
         Self::start_with_file(root, properties, None).await
     }
 
+    /// Like [`start`](Self::start), and also returns the gate that controls the clocks of the broker.
+    pub async fn start_gated(root: &Path, properties: &str) -> (Self, Arc<Gate>) {
+        let gate = Arc::default();
+        (Self::start_with(&GatedDisk::behind(&gate), root, properties, None).await, gate)
+    }
+
     /// Like [`start`](Self::start); changes of the configuration are saved in `file`.
     pub async fn start_with_file(root: &Path, properties: &str, file: Option<&Path>) -> Self {
         Self::start_with(&(Arc::new(OsDisk) as Arc<dyn Disk>), root, properties, file).await
@@ -77,7 +84,8 @@ impl TestBroker {
         Self::try_start(Arc::new(OsDisk), port, root, properties, file).await
     }
 
-    async fn try_start(
+    /// Starts a broker on `port` with its store on `disk`.
+    pub async fn try_start(
         disk: Arc<dyn Disk>,
         port: u16,
         root: &Path,

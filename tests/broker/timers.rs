@@ -14,6 +14,7 @@ use crate::broker::delays::message;
 use crate::broker::support::{Raw, TestBroker};
 use crate::support::waiting::in_task::until;
 
+const HOUR: i64 = 3_600_000;
 const TIMER: &str = "rmq_sys_wheel_timer";
 /// Queue of the messages that [`message`] builds.
 const QUEUE: QueueId = QueueId(3);
@@ -40,11 +41,12 @@ async fn until_delivered(broker: &TestBroker, count: i64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_are_delivered_in_the_order_of_their_times() {
     let root = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(root.path(), "").await;
+    let (broker, clock) = TestBroker::start_gated(root.path(), "").await;
     let mut raw = Raw::connect(&broker.address).await;
-    let late = send_for(&mut raw, 400, "late").await;
-    let soon = send_for(&mut raw, 150, "soon").await;
+    let late = send_for(&mut raw, HOUR + 400, "late").await;
+    let soon = send_for(&mut raw, HOUR, "soon").await;
     send_for(&mut raw, -5, "past").await;
+    clock.skip(HOUR);
     until_delivered(&broker, 3).await;
     let [past, first, second] = delivered(&broker).try_into().unwrap();
     assert_eq!((&*past.0, &*first.0, &*second.0), ("past", "soon", "late"));
@@ -79,10 +81,10 @@ async fn a_restarted_broker_delivers_what_waits_and_nothing_twice() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recalled_message_is_not_delivered() {
     let root = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(root.path(), "").await;
+    let (broker, clock) = TestBroker::start_gated(root.path(), "").await;
     let mut raw = Raw::connect(&broker.address).await;
-    let due = send_for(&mut raw, 1500, "recalled").await;
-    send_for(&mut raw, 1600, "kept").await;
+    let due = send_for(&mut raw, HOUR, "recalled").await;
+    send_for(&mut raw, HOUR + 100, "kept").await;
     let recall = |topic: &'static str, due, id| {
         let recall_handle = RecallHandle::new("T", "broker-a", due, id).to_string();
         let header =
@@ -97,6 +99,7 @@ async fn a_recalled_message_is_not_delivered() {
     ] {
         assert_eq!(raw.ask(&request, 3).await.code, 1);
     }
+    clock.skip(HOUR);
     until_delivered(&broker, 1).await;
     assert_eq!(delivered(&broker)[0].0, "kept");
     assert_eq!(raw.ask(&recall("T", due, "recalled"), 4).await.code, 1);
@@ -107,11 +110,12 @@ async fn a_recalled_message_is_not_delivered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_message_outlives_its_log_file() {
     let root = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(root.path(), "cleanResourceInterval=3600000\n").await;
+    let (broker, clock) =
+        TestBroker::start_gated(root.path(), "cleanResourceInterval=3600000\n").await;
     let mut raw = Raw::connect(&broker.address).await;
     send_for(&mut raw, 1, "early").await;
     until_delivered(&broker, 1).await;
-    let due = send_for(&mut raw, 3000, "waiting").await;
+    let due = send_for(&mut raw, HOUR, "waiting").await;
     let store = &broker.broker.store;
     broker.broker.topics.create_if_absent("Other", 1, 6, 0);
     while store.max_physical_offset().0 <= 1_048_576 {
@@ -125,7 +129,7 @@ async fn a_waiting_message_outlives_its_log_file() {
     let cleaned = tokio::task::spawn_blocking(move || cleaning.store.clean(moment).unwrap()).await;
     assert_eq!(cleaned.unwrap().log_files, 1);
     assert!(store.min_physical_offset().0 > 0);
-    assert!(TimestampMs::now() < due, "the test was too slow");
+    clock.skip(HOUR);
     until_delivered(&broker, 2).await;
     let delivered = delivered(&broker);
     assert_eq!(delivered.iter().filter(|(id, _)| id == "waiting").count(), 1);

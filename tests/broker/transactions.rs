@@ -170,6 +170,10 @@ async fn ends_that_fit_no_half_message() {
 async fn ends_write_the_bytes_that_java_writes() {
     let root = tempfile::tempdir().unwrap();
     java_store::unpack(root.path());
+    // With this progress, the broker does not read Java's decisions, and accepts new ones.
+    let offsets =
+        format!(r#"{{"offsetTable":{{"{HALF}@{CHECKER}":{{0:0}},"{OP}@{CHECKER}":{{0:3}}}}}}"#);
+    std::fs::write(root.path().join("store/config/consumerOffset.json"), offsets).unwrap();
     let broker = java_store::start(root.path(), "").await;
     let halves = broker.stored(HALF, 0);
     let (committed, rolled_back) = (&halves[0], &halves[1]);

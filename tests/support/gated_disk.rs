@@ -4,6 +4,7 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
@@ -16,6 +17,7 @@ use rmq::engine::util::clock::TimestampMs;
 #[derive(Default)]
 pub struct Gate {
     clock_ahead_ms: AtomicI64,
+    skipped_ms: AtomicI64,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -28,6 +30,12 @@ struct State {
 }
 
 impl Gate {
+    /// Lets `ms` milliseconds pass at once, on the wall clock and on the monotonic clock.
+    pub fn skip(&self, ms: i64) {
+        self.clock_ahead_ms.fetch_add(ms, Ordering::SeqCst);
+        self.skipped_ms.fetch_add(ms, Ordering::SeqCst);
+    }
+
     /// Blocks writes from now on.
     pub fn shut(&self) {
         self.state.lock().is_shut = true;
@@ -84,6 +92,11 @@ impl GatedDisk {
 }
 
 impl Disk for GatedDisk {
+    fn instant(&self) -> Instant {
+        let skipped = self.gate.skipped_ms.load(Ordering::SeqCst);
+        Instant::now() + Duration::from_millis(skipped.unsigned_abs())
+    }
+
     fn now(&self) -> TimestampMs {
         TimestampMs(TimestampMs::now().0 + self.gate.clock_ahead_ms.load(Ordering::SeqCst))
     }

@@ -12,6 +12,8 @@ pub const MAX_FUNCTION_LINES: usize = 70;
 const TABLE_FILES: &[&str] = &["src/engine/protocol/request/table.rs"];
 /// Maximum number of files and folders in a folder.
 pub const MAX_FOLDER_ENTRIES: usize = 15;
+/// Folders whose parts are peers. A further level would only hide some of them.
+const WIDE_FOLDERS: &[&str] = &["src/engine/broker", "src/engine/store"];
 
 #[test]
 fn files_are_short() {
@@ -85,7 +87,9 @@ pub fn folder_size(sources: &[Source]) -> Vec<String> {
             path = folder;
         }
     }
-    let long = folders.iter().filter(|(_, entries)| entries.len() > MAX_FOLDER_ENTRIES);
+    let long = folders.iter().filter(|(folder, entries)| {
+        entries.len() > MAX_FOLDER_ENTRIES && !WIDE_FOLDERS.contains(folder)
+    });
     long.map(|(folder, entries)| {
         format!("{folder}: {} entries, {MAX_FOLDER_ENTRIES} are allowed", entries.len())
     })

@@ -8,13 +8,17 @@ pub mod config;
 pub mod delivery;
 pub mod filter;
 mod grpc;
+mod operations;
 pub mod peers;
+mod progress;
 mod pull;
 pub mod requests;
+mod schedule;
 mod send;
 pub mod start;
 pub mod stats;
 pub mod topics;
+mod transactions;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -29,11 +33,12 @@ use self::config::live::{CurrentConfig, LiveConfig};
 use self::delivery::delay::Delay;
 use self::delivery::timer::Timers;
 use self::filter::filters::Filters;
+use self::operations::save_progress::Journal;
 use self::peers::group::GroupPlace;
 use self::peers::new_topics::NewTopics;
 use self::peers::register::Registration;
+use self::progress::Pops;
 use self::pull::long_poll::LongPolls;
-use self::pull::pop::progress::Pops;
 use self::requests::blocking::BlockingLanes;
 use self::requests::room::Room;
 use self::send::helpers::AppendHelpers;
@@ -42,6 +47,7 @@ use self::stats::Stats;
 use self::topics::Topics;
 use self::topics::groups::Groups;
 use self::topics::offsets::Offsets;
+use self::transactions::Transactions;
 use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::replication::acknowledged::Acknowledged;
@@ -63,6 +69,10 @@ pub struct Broker {
     pub timers: Arc<Timers>,
     /// Progress of groups that acknowledge messages one by one.
     pops: Arc<Pops>,
+    /// What of that progress is in the commit log.
+    journal: Journal,
+    /// Decided transactions, and copies of open ones.
+    transactions: Transactions,
     /// Online consumer groups.
     pub consumers: Consumers,
     /// SQL92 filters of consumer groups.

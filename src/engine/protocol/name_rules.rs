@@ -20,6 +20,10 @@ pub const AUTO_CREATE_TOPIC: &str = "TBW102";
 pub const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 /// Topic that holds messages until the time that their producer has set.
 pub const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
+/// Topic with the progress of timer messages.
+pub(crate) const TIMER_PROGRESS_TOPIC: &str = "rmq_sys_timer_progress";
+/// Topic with the progress of groups that acknowledge messages one by one.
+pub(crate) const POP_PROGRESS_TOPIC: &str = "rmq_sys_pop_progress";
 /// Topic for benchmarks.
 pub const BENCHMARK_TOPIC: &str = "BenchmarkTest";
 /// Topic that holds half messages.
@@ -42,38 +46,61 @@ const REPLY_TOPIC_POSTFIX: &str = "REPLY_TOPIC";
 /// Prefix of system groups.
 pub const SYSTEM_GROUP_PREFIX: &str = "CID_RMQ_SYS_";
 
-/// System topics that are the same on every broker. The names of the broker and of its cluster, and
-/// the reply topic, are system topics too.
-pub const SYSTEM_TOPICS: [&str; 9] = [
-    AUTO_CREATE_TOPIC,
-    SCHEDULE_TOPIC,
-    BENCHMARK_TOPIC,
-    HALF_TOPIC,
-    TRACE_TOPIC,
-    OP_HALF_TOPIC,
-    CHECK_MAX_TIME_TOPIC,
-    SELF_TEST_TOPIC,
-    OFFSET_MOVED_TOPIC,
+/// What a system topic is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// Clients send to it.
+    Open,
+    /// Only the broker writes to it.
+    Events,
+    /// Only the broker writes to it, and its progress is an offset in the topic.
+    Notes,
+    /// Like [`Purpose::Notes`], and the messages belong to other topics.
+    Hiding,
+}
+
+/// The system topics that are the same on every broker. Those without [`SYSTEM_TOPIC_PREFIX`] come
+/// first.
+const INTERNAL_TOPICS: [(&str, Purpose); 12] = [
+    (AUTO_CREATE_TOPIC, Purpose::Open),
+    (SCHEDULE_TOPIC, Purpose::Hiding),
+    (BENCHMARK_TOPIC, Purpose::Open),
+    (HALF_TOPIC, Purpose::Hiding),
+    (TRACE_TOPIC, Purpose::Open),
+    (OP_HALF_TOPIC, Purpose::Notes),
+    (CHECK_MAX_TIME_TOPIC, Purpose::Hiding),
+    (SELF_TEST_TOPIC, Purpose::Events),
+    (OFFSET_MOVED_TOPIC, Purpose::Events),
+    (TIMER_TOPIC, Purpose::Hiding),
+    (TIMER_PROGRESS_TOPIC, Purpose::Notes),
+    (POP_PROGRESS_TOPIC, Purpose::Notes),
 ];
 
-/// Topics to which only the broker writes.
-const CLOSED_TOPICS: [&str; 7] = [
-    SCHEDULE_TOPIC,
-    TIMER_TOPIC,
-    HALF_TOPIC,
-    OP_HALF_TOPIC,
-    CHECK_MAX_TIME_TOPIC,
-    SELF_TEST_TOPIC,
-    OFFSET_MOVED_TOPIC,
-];
+/// System topics that are the same on every broker and lack [`SYSTEM_TOPIC_PREFIX`]. The names of
+/// the broker and of its cluster, and the reply topic, are system topics too.
+pub const SYSTEM_TOPICS: [&str; 9] = {
+    let (mut names, mut at) = ([""; 9], 0);
+    while at < names.len() {
+        names[at] = INTERNAL_TOPICS[at].0;
+        at += 1;
+    }
+    names
+};
+
+fn purpose(topic: &str) -> Purpose {
+    let row = INTERNAL_TOPICS.iter().find(|(name, _)| *name == topic);
+    row.map_or(Purpose::Open, |(_, purpose)| *purpose)
+}
+
+/// Whether `topic` holds state of the broker. Its queues are never removed, so that their offsets
+/// continue, and default permissions do not allow reading it.
+pub(crate) fn holds_state(topic: &str) -> bool {
+    matches!(purpose(topic), Purpose::Notes | Purpose::Hiding)
+}
 
 /// Group of Apache's command-line tools (`MixAll.TOOLS_CONSUMER_GROUP`). Every broker has it, so a
 /// tool that reads messages with it does not create a new group.
 pub const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
-
-/// Topics that hold messages of other topics: delayed messages, half messages, and half messages
-/// that are no longer checked.
-const HIDING_TOPICS: [&str; 4] = [SCHEDULE_TOPIC, TIMER_TOPIC, HALF_TOPIC, CHECK_MAX_TIME_TOPIC];
 
 /// Groups that exist on every broker.
 pub const BUILT_IN_GROUPS: [&str; 7] = [
@@ -173,12 +200,12 @@ pub fn is_reply_topic(topic: &str) -> bool {
 /// Whether the broker stores messages of other topics in `topic`. The property `REAL_TOPIC` of such
 /// a message contains its own topic.
 pub fn hides_messages(topic: &str) -> bool {
-    HIDING_TOPICS.contains(&topic)
+    purpose(topic) == Purpose::Hiding
 }
 
 /// Checks that clients may send to `topic`.
 pub fn check_open_to_send(topic: &str) -> Result<(), NameError> {
-    if CLOSED_TOPICS.contains(&topic) {
+    if purpose(topic) != Purpose::Open {
         return Err(NameError::ClosedTopic(topic.to_owned()));
     }
     Ok(())

@@ -18,6 +18,8 @@ pub const CONSUME_QUEUE_EXT_DIR: &str = "consumequeue_ext";
 pub const INDEX_DIR: &str = "index";
 /// Folder with the journal of a broker that belongs to a group with automatic failover.
 pub const GROUP_DIR: &str = "group";
+/// Folder with records that are still needed after their log file was deleted.
+pub const RESCUED_DIR: &str = "rescued";
 /// Name of the checkpoint file.
 pub const CHECKPOINT_FILE: &str = "checkpoint";
 /// Name of the file that exists while the store is open. If it exists at the next start, the store

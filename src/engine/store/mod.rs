@@ -27,6 +27,7 @@ mod queues;
 mod read;
 mod recovery;
 mod threads;
+mod upkeep;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -69,6 +70,7 @@ use self::append::next_file::NextFile;
 use self::append::refusals::Refusals;
 use self::append::space::FreeSpace;
 use self::append::writer::LogWriter;
+use self::cleaning::rescued::Rescued;
 use self::cleaning::{Cleaning, CleaningState};
 use self::config::LiveConfig;
 use self::dispatch::dispatch_thread::DispatchThread;
@@ -108,6 +110,7 @@ pub struct Store {
     /// The log as a group of brokers changes it; `None` without a group.
     group: Option<Arc<GroupLog>>,
     cleaning: Arc<Cleaning>,
+    rescued: Rescued,
     report: RecoveryReport,
     running: Mutex<Option<Running>>,
 }
@@ -195,6 +198,7 @@ impl Store {
             flusher,
             next_file,
             group: None,
+            rescued: Rescued::load(disk.clone(), &config.load().root_dir)?,
             appender,
             disk: disk.clone(),
             config,

@@ -9,7 +9,7 @@ use serde_yaml_ng::Value;
 use super::permission::{Permission, split};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::name_rules::hides_messages;
+use crate::engine::protocol::name_rules::holds_state;
 use crate::engine::protocol::names::retry_topic;
 use crate::engine::protocol::request::signature::Credentials;
 use crate::engine::util::addresses::Addresses;
@@ -150,9 +150,9 @@ impl Account {
         }
         let default = match resource {
             _ if is_group => self.default_group,
-            // Default permissions do not count here: these topics contain messages of other topics,
-            // which the account may not be allowed to read.
-            topic if hides_messages(topic) => Permission::DENY,
+            // Default permissions do not count here: these topics contain messages and names of
+            // other topics, which the account may not be allowed to read.
+            topic if holds_state(topic) => Permission::DENY,
             _ => self.default_topic,
         };
         self.resources.get(resource).copied().unwrap_or(default).allows(needed)

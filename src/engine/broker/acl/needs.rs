@@ -13,6 +13,7 @@ use crate::engine::protocol::headers::messages::send::SendMessageHeader;
 use crate::engine::protocol::name_rules::is_reply_topic;
 use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, retry_topic};
 use crate::engine::protocol::request::acl_rule::AclRule;
+use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Frame;
 
 /// Header fields of a request. If a field is repeated, the last one counts, as in the handlers.
@@ -48,8 +49,15 @@ impl Needs {
                 }
             }
             AclRule::Subscribe { topic, group } => {
-                needs.add(topic.and_then(field), Permission::SUB);
-                needs.group(group.and_then(field));
+                let (topic, group) = (topic.and_then(field), group.and_then(field));
+                // Clients acknowledge a retry in `%RETRY%group_topic`, which stands for that topic.
+                let retried = topic.zip(group).filter(|_| is_about_delivery(request)).and_then(
+                    |(topic, group)| {
+                        topic.strip_prefix(&*retry_topic(group))?.strip_prefix(['_', '+'])
+                    },
+                );
+                needs.add(retried.or(topic), Permission::SUB);
+                needs.group(group);
             }
             AclRule::Heartbeat => {
                 let data = HeartbeatData::decode(request.body()).map_err(|e| e.to_string())?;
@@ -82,4 +90,8 @@ impl Needs {
     fn group(&mut self, group: Option<&str>) {
         self.add(group.map(retry_topic).as_deref(), Permission::SUB);
     }
+}
+
+fn is_about_delivery(request: &Frame) -> bool {
+    matches!(request.request_code(), RequestCode::AckMessage | RequestCode::ChangeInvisibleTime)
 }

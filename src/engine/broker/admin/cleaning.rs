@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::lifecycle;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
@@ -48,6 +49,7 @@ pub fn unused_topics(
             continue;
         }
         tracing::info!(%topic, from = %connection.peer(), "queues of an unknown topic are removed");
+        lifecycle::forget_topic(broker, name);
         broker.store.delete_topic(name).map_err(refused)?;
         if broker.config().auto_delete_unused_stats {
             broker.stats.forget_topic(name);

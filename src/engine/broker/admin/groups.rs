@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{check_master, check_queues};
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::peers::group::settings::{confirm, share};
 use crate::engine::broker::topics::settings::Settings;
 use crate::engine::protocol::bodies::Body;
@@ -53,8 +54,11 @@ pub fn delete(
     tracing::info!(%group, from = %connection.peer(), "group deleted");
     broker.groups.remove(&group);
     confirm(broker)?;
-    if header.remove_offset {
-        broker.offsets.remove_group(&group);
+    // The tools of RocketMQ 5 use another name.
+    if header.remove_offset
+        || request.fields().get("cleanOffset")?.is_some_and(|clean| clean == "true")
+    {
+        lifecycle::forget_group(broker, &group);
         share(broker, |changed| changed.without_offsets.insert(group.to_string()))?;
     }
     if broker.config().auto_delete_unused_stats {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::stats::{MAX_ROWS, consume_stats, queues_of, too_many_rows};
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::topics::offsets::commit;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::CorrectionOffsetBody;
@@ -103,8 +104,10 @@ pub fn clone_offsets(
         }
         for (queue, offset) in broker.offsets.of_group(&header.src_group, topic) {
             commit(broker, &header.dest_group, topic, queue, offset)?;
+            lifecycle::move_group(broker, &header.dest_group, topic, queue, offset);
         }
     }
+    lifecycle::save_moves(broker);
     Ok(Reply::success())
 }
 

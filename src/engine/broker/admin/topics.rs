@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::{check_master, check_queues};
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::peers::group::settings::{confirm, share};
 use crate::engine::broker::topics::settings::Settings;
 use crate::engine::protocol::bodies::Body;
@@ -97,6 +98,7 @@ pub fn delete(
     tracing::info!(%topic, from = %connection.peer(), "topic deleted");
     broker.topics.remove(&topic);
     confirm(broker)?;
+    lifecycle::forget_topic(broker, &topic);
     if let Err(error) = broker.store.delete_topic(&topic) {
         tracing::error!(%topic, %error, "the queues of a deleted topic are still there");
     }

@@ -1,8 +1,8 @@
 //! Resets and reads the offsets of online consumers. On INVOKE_BROKER_TO_RESET_OFFSET (222), the
 //! broker uses request 220 to send new offsets to the members of a group. On
 //! INVOKE_BROKER_TO_GET_CONSUMER_STATUS (223), the broker uses request 221 to ask the members for
-//! their current offsets. The broker's own table of offsets only changes when the members commit
-//! their new offsets (`remoting.md` 2.2).
+//! their current offsets (`remoting.md` 2.2). A master also moves the group itself, because members
+//! that acknowledge each message keep no offsets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::lifecycle;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::{ConsumerStatusBody, ResetOffsetBody};
 use crate::engine::protocol::bodies::json::queue_map::QueueMap;
@@ -41,6 +42,12 @@ pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
             header.group, header.topic, header.timestamp
         );
         return Err(Reply::refuse(ResponseCode::ConsumerNotOnline, remark));
+    }
+    if !broker.config().is_slave() {
+        for (queue, offset) in &offset_table.0 {
+            lifecycle::move_group(broker, &header.group, &header.topic, queue.queue_id, *offset);
+        }
+        lifecycle::save_moves(broker);
     }
     let body = ResetOffsetBody { offset_table };
     let (answer, for_members) = (
@@ -75,10 +82,13 @@ fn targets(broker: &Broker, header: &ResetOffsetHeader) -> Result<QueueMap<Queue
     })?;
     let broker_name = BrokerName::from(broker.config().broker_name.as_str());
     let mut offsets = QueueMap::default();
-    for queue_id in (0..settings.write_queue_nums).map(QueueId) {
-        let current = broker.offsets.get(group, topic, queue_id);
-        let current =
-            current.ok_or_else(|| refuse(format!("THe consumer group <{group}> not exist")))?;
+    let committed = broker.offsets.of_group(group, topic);
+    if committed.is_empty() {
+        return Err(refuse(format!("THe consumer group <{group}> not exist")));
+    }
+    for queue_id in (0..settings.write_queue_nums.max(settings.read_queue_nums)).map(QueueId) {
+        let first = || broker.store.min_offset(topic, queue_id);
+        let current = committed.get(&queue_id).copied().unwrap_or_else(first);
         let asked = if header.timestamp == END_OF_QUEUE {
             broker.store.max_offset(topic, queue_id)
         } else {

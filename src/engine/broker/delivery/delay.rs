@@ -83,21 +83,36 @@ impl Delay {
         Some(Detour::new((SCHEDULE_TOPIC, queue_of(level)), real_place, &text))
     }
 
-    /// Offset at which the delivery of `level` continues: the saved one, limited to the range of
-    /// the queue (`ScheduleMessageService.correctDelayOffset`). If none is saved, the start of the
-    /// queue.
+    /// Offset at which the delivery of `level` continues: the saved one, or the start of the queue if
+    /// none is saved or the saved one is outside the queue.
     pub fn next_of(&self, level: i32, store: &Store) -> QueueOffset {
         let queue = queue_of(level);
         let (min, max) =
             (store.min_offset(SCHEDULE_TOPIC, queue), store.max_offset(SCHEDULE_TOPIC, queue));
         let mut progress = self.progress.lock();
-        let Some(saved) = progress.current.offset_table.get(&level).copied() else { return min };
-        let next = saved.max(min).min(max);
-        if next != saved {
+        let Some(saved) = progress.current.offset_table.get_mut(&level) else { return min };
+        if !(min..=max).contains(saved) {
             tracing::warn!(level, %saved, %min, %max, "delayOffset.json does not fit the queue");
-            progress.current.offset_table.insert(level, next);
+            *saved = min;
         }
-        next
+        *saved
+    }
+
+    /// Moves progress that is beyond the end of its queue back to the start, and saves it: the
+    /// deliveries that it counts may be missing too. Blocks.
+    pub(in crate::engine::broker) fn check_against(&self, store: &Store) {
+        let saved = self.to_table().offset_table;
+        let is_ahead = |(level, _): &(i32, Duration)| {
+            saved.get(level) > Some(&store.max_offset(SCHEDULE_TOPIC, queue_of(*level)))
+        };
+        let mut has_moved = false;
+        for (level, _) in self.levels.iter().filter(is_ahead) {
+            self.next_of(level, store);
+            has_moved = true;
+        }
+        if has_moved && store.flush_log() {
+            self.save_all();
+        }
     }
 
     /// Records that all messages of `level` before `next` are delivered.
@@ -127,12 +142,12 @@ impl Delay {
         self.progress.lock().current.clone()
     }
 
-    /// Progress of timer messages.
+    /// A summary of the progress of timer messages. The commit log has the exact progress.
     pub fn timer_progress(&self) -> TimerProgress {
         self.progress.lock().current.timer.unwrap_or_default()
     }
 
-    /// Records the progress of timer messages.
+    /// Replaces [`Delay::timer_progress`].
     pub fn timers_delivered(&self, progress: TimerProgress) {
         self.progress.lock().current.timer = Some(progress);
     }

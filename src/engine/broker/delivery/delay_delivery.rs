@@ -1,7 +1,7 @@
-//! Delivers delayed messages when they are due.
+//! Delivers delayed and timer messages when they are due.
 //!
-//! One task serves all delay levels. The task sleeps until the next message is due or a new delayed
-//! message arrives. If a message cannot be delivered, the later messages of the same level wait
+//! One task serves all delay levels and the timers. The task sleeps until the next message is due or
+//! a new one arrives. If a message cannot be stored yet, the later messages of the same level wait
 //! too. Messages of other levels are still delivered.
 
 use std::sync::Arc;
@@ -9,16 +9,18 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
+use super::copies::{add_copy, store_each};
 use super::delay::queue_of;
-use super::put::{NotPut, Puts};
+use super::put::Puts;
+use super::timer::deliver::{NotDelivered, SAVE_PERIOD, State};
 use crate::engine::broker::Broker;
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::{Record, RecordError};
-use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
+use crate::engine::broker::operations::rescue;
+use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::{AppendStatus, Appended, StoreError, Unit};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::spawn_blocking;
+
+pub use super::copies::{Undeliverable, add_due, store_all};
 
 /// Most messages of a level that are delivered together.
 const BATCH: usize = 256;
@@ -51,30 +53,62 @@ enum Head {
 
 /// Delivers messages until `stop` is true.
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
-    let numbered = broker.delay.levels().iter();
-    let mut levels: Vec<Level> =
-        numbered.map(|(number, delay)| Level::new(&broker, number, delay)).collect();
+    let (mut levels, mut had_failed) = (Vec::new(), false);
     while !*stop.borrow() {
-        if levels.iter().any(|level| level.may_be_due(&broker)) {
-            let working = broker.clone();
-            let round = spawn_blocking(move || {
-                levels.iter_mut().for_each(|level| level.deliver(&working));
-                levels
-            });
-            levels = match round.await {
-                Ok(levels) => levels,
-                Err(error) => return tracing::error!(%error, "delivery of delayed messages ended"),
-            };
-            continue;
+        let working = broker.clone();
+        let round = spawn_blocking(move || (round(&working, &mut levels), levels)).await;
+        // After a panic, which is already reported, the levels are loaded again.
+        let result;
+        (result, levels) = round.unwrap_or((Ok(LONGEST_SLEEP), Vec::new()));
+        if let (Err(error), false) = (&result, std::mem::replace(&mut had_failed, result.is_err()))
+        {
+            tracing::error!(%error, "timer messages cannot be delivered yet");
         }
-        let now = broker.store.now();
-        let pause = levels.iter().map(|level| level.pause(now)).min().unwrap_or(LONGEST_SLEEP);
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            () = broker.delay.news.notified() => {}
-            _ = stop.wait_for(|stop| *stop) => {}
+        let pause = result.unwrap_or(RETRY);
+        if !pause.is_zero() {
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                () = broker.delay.news.notified() => {}
+                () = broker.timers.news.notified() => {}
+                _ = stop.wait_for(|stop| *stop) => {}
+            }
         }
     }
+    let closing = spawn_blocking(move || {
+        let state = broker.timers.state.lock().take();
+        broker.timers.publish(&broker.store, None);
+        if let Some(Err(error)) = state.map(|mut state| state.save(&broker)) {
+            tracing::warn!(%error, "the latest timer messages will be delivered again");
+        }
+    });
+    drop(closing.await);
+}
+
+/// Delivers one batch of each level and of the timers. Returns the time until the next round. Blocks.
+fn round(broker: &Arc<Broker>, levels: &mut Vec<Level>) -> Result<Duration, NotDelivered> {
+    let mut state = broker.timers.state.lock();
+    let state = state.get_or_insert_with(|| State::load(broker));
+    // First, because the steps below take a deleted message for a lost one.
+    rescue::restore(broker, state)?;
+    if levels.is_empty() {
+        let numbered = broker.delay.levels().iter();
+        levels.extend(numbered.map(|(number, delay)| Level::new(broker, number, delay)));
+    }
+    levels.iter_mut().for_each(|level| level.deliver(broker, state.delivered().kept));
+    let next_timer = state.round(broker);
+    broker.timers.publish(&broker.store, Some(state));
+    if state.may_save() {
+        state.save(broker)?;
+    }
+    let now = broker.store.now();
+    let pauses = levels.iter().map(|level| level.pause(broker, now));
+    let pauses = pauses.chain(next_timer?.map(|due| time_until(due, now)));
+    let saving = state.is_unsaved().then_some(SAVE_PERIOD);
+    Ok(pauses.chain(saving).fold(LONGEST_SLEEP, Duration::min))
+}
+
+fn time_until(due: TimestampMs, now: TimestampMs) -> Duration {
+    Duration::from_millis(due.since(now).max(0).unsigned_abs())
 }
 
 impl Level {
@@ -96,23 +130,24 @@ impl Level {
     }
 
     /// How long nothing has to be done for this level if no message arrives.
-    fn pause(&self, now: TimestampMs) -> Duration {
-        let pause = match self.head {
+    fn pause(&self, broker: &Broker, now: TimestampMs) -> Duration {
+        match self.head {
+            Head::Unknown if self.may_be_due(broker) => Duration::ZERO,
             Head::Unknown => LONGEST_SLEEP,
-            Head::Due(at) => Duration::from_millis(at.since(now).max(0).unsigned_abs()),
+            Head::Due(at) => time_until(at, now),
             Head::Blocked(until) => until.saturating_duration_since(Instant::now()),
-        };
-        pause.min(LONGEST_SLEEP)
+        }
     }
 
-    /// Delivers one batch of due messages. Blocks.
-    fn deliver(&mut self, broker: &Arc<Broker>) {
+    /// Delivers one batch of due messages. Those before `kept` in the log have become timer
+    /// messages. Blocks.
+    fn deliver(&mut self, broker: &Broker, kept: PhysicalOffset) {
         if !self.may_be_due(broker) {
             return;
         }
         let was_blocked = matches!(self.head, Head::Blocked(_));
         self.head = Head::Unknown;
-        if let Err(error) = self.deliver_batch(broker) {
+        if let Err(error) = self.deliver_batch(broker, kept) {
             self.head = Head::Blocked(Instant::now() + RETRY);
             if !was_blocked {
                 tracing::error!(level = self.number, next = %self.next, %error,
@@ -121,21 +156,22 @@ impl Level {
         }
     }
 
-    fn deliver_batch(&mut self, broker: &Arc<Broker>) -> Result<(), NotDelivered> {
+    fn deliver_batch(&mut self, broker: &Broker, kept: PhysicalOffset) -> Result<(), NotDelivered> {
         let units = broker.store.units(SCHEDULE_TOPIC, self.queue, self.next, BATCH)?;
         if units.is_empty() {
             // The next messages may have been deleted with expired files.
             self.next = self.next.max(broker.store.min_offset(SCHEDULE_TOPIC, self.queue));
         }
         let now = broker.store.now();
-        let mut puts = Puts::new(broker);
+        let mut puts = Puts::of(broker);
         // For each record in `puts`, the offset at which delivery continues once the record is
         // stored.
         let mut nexts = Vec::with_capacity(units.len());
         let mut end = self.next;
         for unit in units {
             let due = self.due(TimestampMs(unit.tags_code), now);
-            if due > now {
+            let is_copied = unit.physical_offset < kept;
+            if due > now && !is_copied {
                 self.head = Head::Due(due);
                 break;
             }
@@ -143,18 +179,14 @@ impl Level {
                 break;
             }
             end = end.plus(1);
-            match add_due(broker, &unit, &mut puts) {
-                Ok(()) => nexts.push(end),
-                Err(error) => tracing::error!(level = self.number, at = %unit.physical_offset,
-                    %error, "a delayed message is left out"),
+            let place = (unit.physical_offset, unit.size.unsigned_abs());
+            if !is_copied && add_copy(&broker.store, place, &mut puts) {
+                nexts.push(end);
             }
         }
-        if !puts.is_empty() {
-            let results = puts.submit()?.all_blocking()?;
-            for (next, result) in nexts.into_iter().zip(results) {
-                check_stored(&result)?;
-                self.reached(broker, next);
-            }
+        for (next, result) in nexts.into_iter().zip(store_each(puts)?) {
+            result?;
+            self.reached(broker, next);
         }
         self.reached(broker, end);
         Ok(())
@@ -173,70 +205,4 @@ impl Level {
             broker.delay.delivered_to(self.number, next);
         }
     }
-}
-
-/// Stores copies of delayed messages. Blocks.
-pub fn store_all(copies: Puts<'_>) -> Result<(), NotPut> {
-    if copies.is_empty() {
-        return Ok(());
-    }
-    copies.submit()?.all_blocking()?.iter().try_for_each(check_stored)
-}
-
-fn check_stored(copy: &Appended) -> Result<(), NotPut> {
-    // Without a majority of its group, the copy can be lost.
-    let is_lost = copy.status == AppendStatus::NotCommitted || !copy.status.is_written();
-    if is_lost { Err(NotPut::Failed(copy.status)) } else { Ok(()) }
-}
-
-/// Why the delivery of a level failed and is retried.
-#[derive(Debug, thiserror::Error)]
-enum NotDelivered {
-    #[error("{0}")]
-    Read(#[from] StoreError),
-    #[error("{0}")]
-    Put(#[from] NotPut),
-}
-
-/// Why a message is skipped.
-#[derive(Debug, thiserror::Error)]
-pub enum Undeliverable {
-    #[error("{0}")]
-    Read(#[from] StoreError),
-    #[error("the commit log does not contain it any more")]
-    Gone,
-    #[error("{0}")]
-    Record(#[from] RecordError),
-    #[error("its target topic or queue is missing")]
-    NoTarget,
-    #[error("it is a half message of a transaction")]
-    Half,
-    #[error("{0}")]
-    Limit(#[from] crate::engine::protocol::message::record::RecordLimit),
-}
-
-/// Adds the message of `unit` to `puts`, with its real topic and queue. Keeps all properties,
-/// including those of the delay (`store.md` 5.1).
-pub fn add_due(
-    broker: &Arc<Broker>,
-    unit: &Unit,
-    puts: &mut Puts<'_>,
-) -> Result<(), Undeliverable> {
-    let bytes = broker.store.record_of(unit)?.ok_or(Undeliverable::Gone)?;
-    let record = Record::decode(&bytes)?;
-    let topic = property_value(record.properties, property::REAL_TOPIC);
-    let queue = property_value(record.properties, property::REAL_QUEUE_ID);
-    let (Some(topic), Some(Ok(queue))) = (topic, queue.map(str::parse)) else {
-        return Err(Undeliverable::NoTarget);
-    };
-    if topic == HALF_TOPIC {
-        return Err(Undeliverable::Half);
-    }
-    puts.add(&Record {
-        topic,
-        queue_id: QueueId(queue),
-        prepared_transaction_offset: PhysicalOffset::default(),
-        ..record
-    })?;
-    Ok(())
 }

@@ -10,13 +10,15 @@ use crate::engine::broker::Broker;
 use crate::engine::protocol::message::properties::{property, property_value, with_properties};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::hides_messages;
-use crate::engine::protocol::names::QueueId;
+use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::store::{Store, StoreError, Unit};
 use crate::engine::util::clock::TimestampMs;
 
 /// Time for queues and index to contain a message that was just stored.
 pub const INDEXING: Duration = Duration::from_secs(1);
 /// Most records with the same id that are looked at. Each check of a transaction stores one.
 const COPIES: usize = 32;
+const UNITS_AT_ONCE: usize = 4096;
 
 /// The topic that a stored message is for. The property `REAL_TOPIC` only counts in topics where
 /// the broker sets it, because clients can send it too.
@@ -35,6 +37,26 @@ pub fn find_by_id(broker: &Broker, topic: &str, id: &str) -> Vec<Bytes> {
         record.is_ok_and(|r| property_value(r.properties, property::UNIQUE_KEY) == Some(id))
     });
     records
+}
+
+/// The units of a queue from `from` on, or from its first one. Ends after an error. Blocks.
+pub(in crate::engine::broker) fn units_from<'s>(
+    store: &'s Store,
+    (topic, queue): (&'s str, QueueId),
+    from: QueueOffset,
+) -> impl Iterator<Item = Result<Unit, StoreError>> + 's {
+    let mut next = Some(from.max(store.min_offset(topic, queue)));
+    let pages = std::iter::from_fn(move || {
+        let at = next.take()?;
+        Some(match store.units(topic, queue, at, UNITS_AT_ONCE) {
+            Ok(units) => {
+                next = (!units.is_empty()).then(|| at.plus(units.len() as i64));
+                units.into_iter().map(Ok).collect()
+            }
+            Err(error) => vec![Err(error)],
+        })
+    });
+    pages.flatten()
 }
 
 /// Topic, queue and properties with which a hidden message is stored.

@@ -1,6 +1,7 @@
 //! Handles messages that the broker stores more than once: delayed messages, messages that a
 //! consumer retries, and messages of transactions.
 
+pub(super) mod copies;
 pub mod delay;
 pub mod delay_delivery;
 pub mod hidden_messages;

@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::requests::busy::busy_for;
+use crate::engine::broker::stats::Stats;
 use crate::engine::broker::stats::counter::Count;
 use crate::engine::protocol::message::record::{Record, RecordLimit, body_crc};
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
@@ -19,7 +20,7 @@ use crate::engine::util::clock::TimestampMs;
 
 /// Records to be submitted to the append thread together.
 pub struct Puts<'b> {
-    broker: &'b Arc<Broker>,
+    broker: &'b Broker,
     waits_for_flush: bool,
     uses_reserve: bool,
     patience: Option<Duration>,
@@ -74,10 +75,27 @@ pub fn own_record<'r>(
     }
 }
 
+/// Appends a note of the broker to the only queue of `topic`, also while the disk is nearly full.
+/// Blocks until it is stored.
+pub(in crate::engine::broker) fn store_note(
+    broker: &Broker,
+    topic: &str,
+    body: &[u8],
+) -> Result<(), NotPut> {
+    let mut puts = Puts::of(broker).in_reserve();
+    puts.add(&own_record(broker, (topic, QueueId(0)), body, ""))?;
+    puts.submit()?.first_blocking().map(drop)
+}
+
 impl<'b> Puts<'b> {
     /// Starts without records. The result does not wait for a flush, even under SYNC_FLUSH
     /// (Apache's `setWaitStoreMsgOK(false)`).
     pub fn new(broker: &'b Arc<Broker>) -> Self {
+        Self::of(broker)
+    }
+
+    /// Like [`Puts::new`], for a borrowed broker.
+    pub(in crate::engine::broker) fn of(broker: &'b Broker) -> Self {
         Self {
             broker,
             waits_for_flush: false,
@@ -95,7 +113,11 @@ impl<'b> Puts<'b> {
 
     /// Like [`Puts::new`], but the store also accepts the records while the disk is nearly full.
     pub fn reserved(broker: &'b Arc<Broker>) -> Self {
-        Self { uses_reserve: true, ..Self::new(broker) }
+        Self::new(broker).in_reserve()
+    }
+
+    pub(in crate::engine::broker) fn in_reserve(self) -> Self {
+        Self { uses_reserve: true, ..self }
     }
 
     /// Limits how long the records may wait for the append thread, because a client waits for the
@@ -151,10 +173,10 @@ impl<'b> Puts<'b> {
         let (told, outcome) = oneshot::channel();
         let entries = self.entries.iter();
         let stored_in = entries.map(|e| (self.entries.queue(e).clone(), e.len)).collect();
-        let broker = self.broker.clone();
+        let stats = self.broker.stats.clone();
         let ticket =
             Ticket { patience: self.patience, uses_reserve: self.uses_reserve, ..Ticket::own() };
-        let sink = Teller { broker, stored_in, since: ticket.since, told: Some(told) };
+        let sink = Teller { stats, stored_in, since: ticket.since, told: Some(told) };
         let (records, entries) = (self.records, self.entries);
         match self.broker.store.submit(Group { records, entries, sink: Box::new(sink), ticket }) {
             Ok(()) => Ok(Outcome(outcome)),
@@ -214,7 +236,7 @@ impl NotPut {
 
 /// Updates the statistics, and sends the results to [`Outcome`].
 struct Teller {
-    broker: Arc<Broker>,
+    stats: Arc<Stats>,
     stored_in: Vec<(Arc<Queue>, u32)>,
     since: Instant,
     told: Option<oneshot::Sender<Result<Vec<Appended>, RefusedReason>>>,
@@ -222,7 +244,7 @@ struct Teller {
 
 impl AppendSink for Teller {
     fn done(&mut self, results: &[Appended]) {
-        let stats = &self.broker.stats;
+        let stats = &self.stats;
         let took_ms = i64::try_from(self.since.elapsed().as_millis()).unwrap_or(i64::MAX);
         stats.put_took(took_ms, results.len() as u64);
         for (result, (queue, len)) in results.iter().zip(&self.stored_in) {
@@ -240,7 +262,7 @@ impl AppendSink for Teller {
     }
 
     fn refused(&mut self, reason: RefusedReason) {
-        self.broker.stats.put_failed(self.stored_in.len() as u64);
+        self.stats.put_failed(self.stored_in.len() as u64);
         if let Some(told) = self.told.take() {
             drop(told.send(Err(reason)));
         }

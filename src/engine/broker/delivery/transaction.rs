@@ -5,11 +5,12 @@
 //! Everything is persisted in the commit log, in Apache's format. A commit stores the final
 //! message for consumers. A commit or rollback also stores a note in the op topic
 //! (`RMQ_SYS_TRANS_OP_HALF_TOPIC`), which marks the half message as finished.
-//! `transaction_check.rs` handles half messages that are neither committed nor rolled back.
+//! Only the first decision counts (`broker/transactions.rs`). `transaction_check.rs` handles half
+//! messages that are neither committed nor rolled back.
 
 use std::sync::Arc;
 
-use super::hidden_messages::Detour;
+use super::hidden_messages::{Detour, real_topic, units_from};
 use super::put::{NotPut, Outcome, Puts, own_record};
 use super::timer;
 use crate::engine::broker::Broker;
@@ -18,6 +19,7 @@ use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::requests::blocking::{Class, run_blocking};
 use crate::engine::broker::requests::busy::busy_for;
 use crate::engine::broker::send::checks::message_illegal;
+use crate::engine::broker::transactions::{Decision, Half, Ledger, Standing};
 use crate::engine::protocol::headers::messages::transaction::EndTransactionHeader;
 use crate::engine::protocol::message::properties::{
     property, property_value, push_property, with_properties,
@@ -25,12 +27,12 @@ use crate::engine::protocol::message::properties::{
 use crate::engine::protocol::message::record::{Record, RecordLimit};
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
-use crate::engine::protocol::names::QueueId;
+use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::store::AppendStatus;
-use crate::engine::util::generics::spawn;
+use crate::engine::util::generics::{spawn, spawn_blocking};
 
 /// The queue in which new half messages are stored.
 pub const HALF_QUEUE: QueueId = QueueId(0);
@@ -48,20 +50,60 @@ pub fn detour(
         let remark = format!("the broker[{ip}] sending transaction message is forbidden");
         return Err(Reply::refuse(ResponseCode::NoPermission, remark));
     }
-    Ok(Detour::new((HALF_TOPIC, HALF_QUEUE), real_place, properties))
+    // The checks would take the note of another transaction for that of this one.
+    let properties = with_properties(properties, &[(property::PREPARED_QUEUE_OFFSET, None)]);
+    Ok(Detour::new((HALF_TOPIC, HALF_QUEUE), real_place, &properties))
 }
 
-/// The producer's decision about a half message.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Decision {
-    Commit,
-    Rollback,
+/// The group whose offsets are the progress of the checks.
+pub(super) const CHECK_GROUP: &str = "CID_RMQ_SYS_TRANS";
+
+/// The progress of the checks in the topic of half messages or in that of their notes.
+pub(in crate::engine::broker) fn check_progress(broker: &Broker, topic: &str) -> QueueOffset {
+    let saved = broker.offsets.get(CHECK_GROUP, topic, HALF_QUEUE).unwrap_or_default();
+    saved.clamp(QueueOffset(0), broker.store.max_offset(topic, HALF_QUEUE))
+}
+
+/// Builds the ledger from the log. Blocks.
+pub(in crate::engine::broker) fn load_ledger(broker: &Broker) -> Ledger {
+    let (store, mut ledger) = (&*broker.store, Ledger::default());
+    // The progress in the notes is read first, because the checks move it last.
+    let from = [OP_HALF_TOPIC, HALF_TOPIC].map(|topic| (topic, check_progress(broker, topic)));
+    for (topic, from) in from {
+        let units = units_from(store, (topic, HALF_QUEUE), from).map_while(Result::ok);
+        for bytes in units.filter_map(|unit| store.record_of(&unit).ok().flatten()) {
+            let Ok(record) = Record::decode(&bytes) else { continue };
+            let half = Half::of(&record);
+            if topic == OP_HALF_TOPIC {
+                finished_by(&record).inspect(|offset| ledger.end(*offset, None));
+            } else if half.origin != half.physical {
+                ledger.copied(half);
+            }
+        }
+    }
+    ledger.pass(from[1].1);
+    ledger
+}
+
+/// The offset of the half message that `note` marks as finished.
+pub(super) fn finished_by(note: &Record<'_>) -> Option<QueueOffset> {
+    let offset = std::str::from_utf8(note.body).ok()?.parse().ok()?;
+    (property_value(note.properties, property::TAGS) == Some(DONE_TAG))
+        .then_some(QueueOffset(offset))
+}
+
+/// A decision that is submitted to the append thread.
+struct Submitted {
+    decision: Decision,
+    /// Offset of the current copy of the half message.
+    half: QueueOffset,
+    outcome: Outcome,
 }
 
 /// END_TRANSACTION (37). If the producer has not decided yet, there is no answer.
 pub fn end(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
     run_blocking(broker, connection, request, |broker, connection, request| {
-        let (decision, outcome) = match submit_end(broker, connection, &request) {
+        let Submitted { decision, half, outcome } = match submit_end(broker, connection, &request) {
             Ok(Some(submitted)) => submitted,
             Ok(None) => return,
             Err(refusal) => return connection.reply(&request, &refusal),
@@ -71,11 +113,28 @@ pub fn end(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
         spawn(async move {
             let answer = match outcome.first().await {
                 Ok(_) => ended(decision),
-                Err(error) => not_ended(&broker, &error),
+                Err(error) => {
+                    let answer = not_ended(&broker, &error);
+                    if is_surely_missing(&error) {
+                        let reopen =
+                            move || broker.transactions.lock(|| load_ledger(&broker)).reopen(half);
+                        drop(spawn_blocking(reopen).await);
+                    }
+                    answer
+                }
             };
             connection.reply(&request, &answer);
         });
     });
+}
+
+/// Whether the log does not contain the records that failed with `error`, and never will.
+fn is_surely_missing(error: &NotPut) -> bool {
+    match error {
+        NotPut::Refused(_) | NotPut::Limit(_) => true,
+        NotPut::Failed(status) => !status.is_written() && *status != AppendStatus::NotCommitted,
+        NotPut::Unknown => false,
+    }
 }
 
 /// Submits what the producer has decided. `None` if it has not decided yet.
@@ -83,7 +142,7 @@ fn submit_end(
     broker: &Arc<Broker>,
     connection: &Connection,
     request: &Frame,
-) -> Result<Option<(Decision, Outcome)>, Reply> {
+) -> Result<Option<Submitted>, Reply> {
     let header: EndTransactionHeader = request.header()?;
     check_decision(request)?;
     if broker.config().is_slave() {
@@ -94,8 +153,9 @@ fn submit_end(
         sys_flag::TRANSACTION_ROLLBACK => Decision::Rollback,
         _ => return Ok(None),
     };
-    let outcome = decide(broker, connection, request, &header, decision)?;
-    Ok(Some((decision, outcome)))
+    // Cleaning may just have taken the half message out of the log.
+    broker.timers.restore_now(broker);
+    decide(broker, connection, request, &header, decision).map(Some)
 }
 
 /// Refuses a request without the field for the decision. This is an error, not an open decision.
@@ -140,50 +200,76 @@ fn not_ended(broker: &Broker, error: &NotPut) -> Reply {
 }
 
 /// Checks the half message, and submits the records that the decision requires to the append
-/// thread.
+/// thread. The error is the answer if nothing was submitted, which is a success if the decision only
+/// repeats the first one.
 fn decide(
     broker: &Arc<Broker>,
     connection: &Connection,
     request: &Frame,
     header: &EndTransactionHeader,
     decision: Decision,
-) -> Result<Outcome, Reply> {
-    let wrong = |remark: &'static str| Reply::refuse(ResponseCode::SystemError, remark);
-    let bytes = broker.store.record_at(header.commit_log_offset, None).ok().flatten();
-    if let Some(bytes) = &bytes {
-        check_record(broker, connection, request, bytes, Permission::PUB)?;
+) -> Result<Submitted, Reply> {
+    let missing = || wrong("Find prepared transaction message failed");
+    let mut ledger = broker.transactions.lock(|| load_ledger(broker));
+    let read = |offset| broker.store.record_at(offset, None).ok().flatten();
+    let named = read(header.commit_log_offset);
+    let is_named = named.is_some();
+    // Cleaning may have deleted the first copy.
+    let bytes = named.or_else(|| read(ledger.newest(header.commit_log_offset)?.physical));
+    let bytes = bytes.ok_or_else(missing)?;
+    check_record(broker, connection, request, &bytes, Permission::PUB)?;
+    let record = Record::decode(&bytes).map_err(|_| missing())?;
+    check_half(&record, header, is_named)?;
+    let half = Half::of(&record);
+    let current = ledger.newest(half.origin).unwrap_or(half);
+    match ledger.standing(&current) {
+        Standing::Ended(Some(first)) if first == decision => return Err(ended(decision)),
+        Standing::Ended(_) => return Err(wrong("the transaction was decided or given up before")),
+        Standing::Open | Standing::Copied => {}
     }
-    let half = bytes.as_ref().and_then(|bytes| Record::decode(bytes).ok());
-    let half = half.ok_or_else(|| wrong("Find prepared transaction message failed"))?;
+    let mut puts = Puts::flushed(broker).for_client(Class::Transaction.patience(&broker.config()));
+    let delivers =
+        decision == Decision::Commit && !broker.store.is_deleted(real_topic(&record), half.origin);
+    let mut added = Ok(());
+    if delivers {
+        added = add_commit(&mut puts, broker, &record, real_place(&record).ok_or_else(missing)?);
+    }
+    let added = added.and_then(|()| add_done(&mut puts, broker, current.offset, delivers));
+    let submitted = added.map_err(NotPut::from).and_then(|()| puts.submit());
+    let outcome = submitted.map_err(|error| not_ended(broker, &error))?;
+    ledger.end(current.offset, Some(decision));
+    Ok(Submitted { decision, half: current.offset, outcome })
+}
+
+fn wrong(remark: &'static str) -> Reply {
+    Reply::refuse(ResponseCode::SystemError, remark)
+}
+
+/// Checks that `half` is the half message that `header` names, or a copy of it unless `is_named`.
+fn check_half(
+    half: &Record<'_>,
+    header: &EndTransactionHeader,
+    is_named: bool,
+) -> Result<(), Reply> {
     // Every half message has a producer group. For other messages, Apache answers with an
     // exception.
     if property_value(half.properties, property::PRODUCER_GROUP) != Some(&*header.producer_group) {
         return Err(wrong("The producer group wrong"));
     }
-    if half.queue_offset != header.tran_state_table_offset {
+    if is_named && half.queue_offset != header.tran_state_table_offset {
         return Err(wrong("The transaction state table offset wrong"));
     }
-    if half.physical_offset != header.commit_log_offset {
+    if is_named && half.physical_offset != header.commit_log_offset {
         return Err(wrong("The commit log offset wrong"));
     }
     // Only half messages can be committed. Any other message would be stored a second time.
     if half.topic != HALF_TOPIC {
         return Err(wrong("Find prepared transaction message failed"));
     }
-    let mut puts = Puts::flushed(broker).for_client(Class::Transaction.patience(&broker.config()));
-    let added = match decision {
-        Decision::Commit => {
-            let place = real_place(&half);
-            let place = place.ok_or_else(|| wrong("Find prepared transaction message failed"))?;
-            add_commit(&mut puts, broker, &half, place)
-        }
-        Decision::Rollback => add_done(&mut puts, broker, &half, false),
-    };
-    let submitted = added.map_err(NotPut::from).and_then(|()| puts.submit());
-    submitted.map_err(|error| not_ended(broker, &error))
+    Ok(())
 }
 
-/// Adds the final message, and the note that its half message is finished.
+/// Adds the final message.
 fn add_commit(
     puts: &mut Puts<'_>,
     broker: &Broker,
@@ -208,8 +294,7 @@ fn add_commit(
         sys_flag: half.sys_flag & !sys_flag::TRANSACTION_MASK | sys_flag::TRANSACTION_COMMIT,
         prepared_transaction_offset: half.physical_offset,
         ..half.clone()
-    })?;
-    add_done(puts, broker, half, true)
+    })
 }
 
 /// The topic and queue to which the producer sent a half message.
@@ -224,14 +309,14 @@ pub fn real_place<'a>(half: &Record<'a>) -> Option<(&'a str, QueueId)> {
 fn add_done(
     puts: &mut Puts<'_>,
     broker: &Broker,
-    half: &Record<'_>,
+    half: QueueOffset,
     joined: bool,
 ) -> Result<(), RecordLimit> {
-    let body = half.queue_offset.to_string();
+    let body = half.to_string();
     let mut properties = String::new();
     push_property(&mut properties, property::WAIT, "true");
     push_property(&mut properties, property::TAGS, DONE_TAG);
-    let place = (OP_HALF_TOPIC, half.queue_id);
+    let place = (OP_HALF_TOPIC, HALF_QUEUE);
     let note = own_record(broker, place, body.as_bytes(), &properties);
     if joined { puts.add_joined(&note) } else { puts.add(&note) }
 }

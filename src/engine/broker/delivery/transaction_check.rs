@@ -19,11 +19,12 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::put::{NotPut, Puts};
-use super::transaction::{DONE_TAG, HALF_QUEUE, real_place};
+use super::transaction::{HALF_QUEUE, check_progress, finished_by, load_ledger, real_place};
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Permission;
 use crate::engine::broker::clients::members::Member;
 use crate::engine::broker::topics::system_topics::PERM_READ_WRITE;
+use crate::engine::broker::transactions::{Half, Ledger, Standing};
 use crate::engine::protocol::headers::messages::transaction::{
     CheckTransactionStateHeader, ResumeCheckHalfMessageHeader,
 };
@@ -41,7 +42,7 @@ use crate::engine::store::{ReadLimits, ReadStatus};
 use crate::engine::util::generics::spawn_blocking;
 
 /// The group whose offsets are the progress of the checks.
-pub const CHECK_GROUP: &str = "CID_RMQ_SYS_TRANS";
+pub const CHECK_GROUP: &str = super::transaction::CHECK_GROUP;
 /// Maximum duration of a round over one queue.
 const LONGEST_ROUND: Duration = Duration::from_secs(60);
 /// Number of notes read at once.
@@ -69,16 +70,12 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
 }
 
 fn check(broker: &Arc<Broker>, stop: &watch::Receiver<bool>) {
-    let topic = broker.topics.create_if_absent(HALF_TOPIC, 1, PERM_READ_WRITE, 0);
-    let queues = topic.map_or(0, |topic| topic.read_queue_nums);
-    for queue in 0..queues {
-        let mut round = Round::start(broker, QueueId(queue));
-        let end = round.run(stop);
-        if let Err(error) = end {
-            tracing::warn!(queue, %error, "a round of transaction checks ended early");
-        }
-        round.save();
+    broker.topics.create_if_absent(HALF_TOPIC, 1, PERM_READ_WRITE, 0);
+    let mut round = Round::start(broker, HALF_QUEUE);
+    if let Err(error) = round.run(stop) {
+        tracing::warn!(%error, "a round of transaction checks ended early");
     }
+    round.save();
 }
 
 /// The notes in the op topic about finished half messages.
@@ -114,13 +111,10 @@ impl Notes {
                 }
             }
             for note in read.records.iter().filter_map(|bytes| Record::decode(bytes).ok()) {
-                let half = std::str::from_utf8(note.body).ok().and_then(|text| text.parse().ok());
-                match half {
-                    Some(half)
-                        if property_value(note.properties, property::TAGS) == Some(DONE_TAG) =>
-                    {
+                match finished_by(&note) {
+                    Some(half) => {
                         self.passed.remove(&note.queue_offset);
-                        self.done.insert(QueueOffset(half), note.queue_offset);
+                        self.done.insert(half, note.queue_offset);
                     }
                     _ => {
                         tracing::warn!(at = %note.physical_offset, "no note about a half message");
@@ -166,13 +160,9 @@ enum Verdict {
 
 impl<'b> Round<'b> {
     fn start(broker: &'b Arc<Broker>, queue: QueueId) -> Self {
-        let progress = |topic| {
-            let (first, end) =
-                (broker.store.min_offset(topic, queue), broker.store.max_offset(topic, queue));
-            // After a crash, the saved offset may be greater than the end of the queue.
-            broker.offsets.get(CHECK_GROUP, topic, queue).unwrap_or(first).max(first).min(end)
-        };
-        let before = (progress(HALF_TOPIC), progress(OP_HALF_TOPIC));
+        let first_note = broker.store.min_offset(OP_HALF_TOPIC, queue);
+        let notes = check_progress(broker, OP_HALF_TOPIC).max(first_note);
+        let before = (check_progress(broker, HALF_TOPIC), notes);
         Self {
             broker,
             queue,
@@ -205,8 +195,8 @@ impl<'b> Round<'b> {
                     self.saw_all = true;
                     return Ok(());
                 }
-                // The log no longer contains these messages, or the queue was created again.
-                _ if read.next_offset != self.at => {
+                // The log no longer contains these messages. Rescued ones are appended again first.
+                _ if read.next_offset != self.at && store.rescued().is_empty() => {
                     self.at = read.next_offset;
                     continue;
                 }
@@ -227,14 +217,23 @@ impl<'b> Round<'b> {
     }
 
     fn judge(&mut self, half: &Record<'_>) -> Result<Verdict, NotPut> {
-        let config = self.broker.config();
-        let store = &self.broker.store;
+        let broker = self.broker;
+        let (config, store) = (broker.config(), &broker.store);
+        // Held until the copy is noted, so that no decision comes in between.
+        let mut ledger = broker.transactions.lock(|| load_ledger(broker));
+        match ledger.standing(&Half::of(half)) {
+            Standing::Open => {}
+            // The note about the decision is not readable yet.
+            Standing::Ended(Some(_)) => return Ok(Verdict::Wait),
+            Standing::Ended(None) | Standing::Copied => return Ok(Verdict::Pass),
+        }
         let old_ms = store.trusted_now().since(half.born_timestamp);
         let times = property_value(half.properties, property::TRANSACTION_CHECK_TIMES);
         let times: Option<i32> = times.map(|times| times.parse().unwrap_or(-1));
         let given_up = times.is_some_and(|times| times >= config.transaction_check_max);
         if given_up || old_ms > i64::from(config.file_reserved_time).saturating_mul(MS_AN_HOUR) {
             self.discard(half, if given_up { times } else { next_times(times) })?;
+            ledger.end(half.queue_offset, None);
             return Ok(Verdict::Pass);
         }
         if half.queue_offset >= self.end {
@@ -250,20 +249,20 @@ impl<'b> Round<'b> {
                 // After the clock was set back, messages seem to come from the future. They are
                 // only immune if they are less than `immunity` ahead.
                 if age.saturating_abs() < immunity {
-                    self.keep_immune(half)?;
+                    self.keep_immune(&mut ledger, half)?;
                     return Ok(Verdict::Pass);
                 }
             }
             None if (0..timeout).contains(&age) => return Ok(Verdict::Wait),
             None => {}
         }
-        self.ask(half, next_times(times))?;
+        self.ask(&mut ledger, half, next_times(times))?;
         Ok(Verdict::Pass)
     }
 
     /// Stores a copy of a half message that must not be checked yet, unless the original message is
     /// finished.
-    fn keep_immune(&mut self, half: &Record<'_>) -> Result<(), NotPut> {
+    fn keep_immune(&mut self, ledger: &mut Ledger, half: &Record<'_>) -> Result<(), NotPut> {
         let first = property_value(half.properties, property::PREPARED_QUEUE_OFFSET);
         if let Some(first) = first.and_then(|first| first.parse().ok())
             && self.notes.take(QueueOffset(first))
@@ -273,12 +272,17 @@ impl<'b> Round<'b> {
         let own = half.queue_offset.to_string();
         let changes = [(property::PREPARED_QUEUE_OFFSET, Some(first.unwrap_or(&own)))];
         let properties = with_properties(half.properties, &changes);
-        self.put_back(half, &properties).map(drop)
+        self.put_back(ledger, half, &properties).map(drop)
     }
 
     /// Stores a copy of a half message, and asks a producer of its group about the copy. Does
     /// neither if the original message is finished.
-    fn ask(&mut self, half: &Record<'_>, times: Option<i32>) -> Result<(), NotPut> {
+    fn ask(
+        &mut self,
+        ledger: &mut Ledger,
+        half: &Record<'_>,
+        times: Option<i32>,
+    ) -> Result<(), NotPut> {
         // If the original message is finished, so are its copies.
         let first = property_value(half.properties, property::PREPARED_QUEUE_OFFSET);
         if let Some(first) = first.and_then(|first| first.parse().ok())
@@ -289,7 +293,7 @@ impl<'b> Round<'b> {
         let times = times.unwrap_or(1).to_string();
         let changes = [(property::TRANSACTION_CHECK_TIMES, Some(&*times))];
         let properties = with_properties(half.properties, &changes);
-        let (queue_offset, physical_offset) = self.put_back(half, &properties)?;
+        let (queue_offset, physical_offset) = self.put_back(ledger, half, &properties)?;
         let properties = with_properties(&properties, &[(property::WAIT, Some("false"))]);
         let copy =
             Record { queue_offset, physical_offset, properties: &properties, ..half.clone() };
@@ -300,14 +304,23 @@ impl<'b> Round<'b> {
     /// Stores a copy of a half message at the end of its queue. Returns the offsets of the copy.
     fn put_back(
         &self,
+        ledger: &mut Ledger,
         half: &Record<'_>,
         properties: &str,
     ) -> Result<(QueueOffset, PhysicalOffset), NotPut> {
         // Under SYNC_FLUSH, the copy must be flushed before the progress passes the original.
         let mut puts = Puts::flushed(self.broker);
         // Like Apache, does not keep the user's flag and the number of retries.
-        puts.add(&Record { properties, flag: 0, reconsume_times: 0, ..half.clone() })?;
+        let original = Half::of(half);
+        puts.add(&Record {
+            properties,
+            flag: 0,
+            reconsume_times: 0,
+            prepared_transaction_offset: original.origin_field(),
+            ..half.clone()
+        })?;
         let put = puts.submit()?.first_blocking()?;
+        ledger.copied(Half { offset: put.queue_offset, physical: put.physical_offset, ..original });
         Ok((put.queue_offset, put.physical_offset))
     }
 
@@ -334,6 +347,7 @@ impl<'b> Round<'b> {
         let offsets = &self.broker.offsets;
         if self.at != self.before.0 {
             offsets.commit(CHECK_GROUP, HALF_TOPIC, self.queue, self.at);
+            self.broker.transactions.lock(|| load_ledger(self.broker)).pass(self.at);
         }
         if self.saw_all {
             let start = self.before.0;
@@ -403,8 +417,14 @@ pub fn resume(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Res
     };
     let changes = [(property::TRANSACTION_CHECK_TIMES, Some("0"))];
     let properties = with_properties(record.properties, &changes);
-    let half =
-        Record { topic: HALF_TOPIC, queue_id: HALF_QUEUE, properties: &properties, ..record };
+    // Without its origin, the message begins a new transaction.
+    let half = Record {
+        topic: HALF_TOPIC,
+        queue_id: HALF_QUEUE,
+        properties: &properties,
+        prepared_transaction_offset: PhysicalOffset(0),
+        ..record
+    };
     let mut puts = Puts::flushed(broker);
     let put = puts.add(&half).map_err(NotPut::from).and_then(|()| puts.submit());
     put.and_then(|outcome| outcome.first_blocking()).map_err(|error| {

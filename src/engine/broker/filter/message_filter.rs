@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::Expression;
 use super::filters::Filters;
 use crate::engine::broker::clients::consumers::Subscription;
+use crate::engine::protocol::bodies::groups::heartbeat::tags_of;
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
@@ -48,6 +49,15 @@ impl MessageFilter {
     /// Whether a message with this tags code may be selected.
     pub fn wants_code(&self, tags_code: i64) -> bool {
         !self.subscription.data.is_tag() || self.subscription.wants_code(tags_code)
+    }
+
+    /// Whether a message with `tag` may be selected. Unlike the tags code, this tells tags with the
+    /// same hash apart.
+    pub(in crate::engine::broker) fn wants_tag(&self, tag: Option<&str>) -> bool {
+        let Subscription { data, .. } = &*self.subscription;
+        !data.is_tag()
+            || self.subscription.wants_all()
+            || tags_of(&data.sub_string).any(|wanted| Some(wanted) == tag)
     }
 
     /// Whether the record must be checked too.

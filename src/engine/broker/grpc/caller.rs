@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use hyper::HeaderMap;
 
 use super::session::{Introduction, Session};
-use super::sessions::Sessions;
+use super::sessions::{Identity, Sessions};
 use super::status::status;
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Acl;
+use crate::engine::broker::acl::{Acl, Permission};
 use crate::engine::protocol::grpc::definition::{Code, Status};
 use crate::engine::protocol::version::{Language, version_number};
 use crate::engine::util::addresses::Ends;
@@ -22,9 +22,20 @@ const CLIENT_ID: &str = "x-mq-client-id";
 pub struct Call {
     pub sessions: Arc<Sessions>,
     pub broker: Arc<Broker>,
+    pub identity: Identity,
     pub session: Arc<Session>,
     /// When the client gives up.
     pub deadline: Option<Instant>,
+}
+
+impl Call {
+    /// Checks that the caller has `right` for a topic, or for the group whose retry topic it is.
+    pub fn check_right(&self, topic: &str, right: Permission) -> Result<(), Status> {
+        let Some(acl) = &self.broker.acl else { return Ok(()) };
+        let (account, peer) = (self.session.access_key(), self.session.peer().ip().to_canonical());
+        acl.check_topic(account, peer, topic, right)
+            .map_err(|reason| status(Code::Forbidden, reason))
+    }
 }
 
 /// Finds the session of the client.
@@ -44,7 +55,10 @@ pub fn identify(
         Some(acl) => verify(acl, headers)?,
         None => None,
     };
-    let session = sessions.session(client, |client| {
+    // Anybody can claim a client id, and white lists give rights to addresses.
+    let identity: Identity = (client.into(), broker.acl.as_ref().map(|_| peer.ip().to_canonical()));
+    let session = sessions.session(&identity, || {
+        let client = identity.0.clone();
         let language = Language::of_grpc(text("x-mq-language").unwrap_or_default());
         let version = version_number(text("x-mq-client-version").unwrap_or_default());
         let access_key = access_key.clone();
@@ -53,12 +67,12 @@ pub fn identify(
     });
     let too_many = || status(Code::TooManyRequests, "too many clients are connected");
     let session = session.ok_or_else(too_many)?;
-    if !session.is_of(access_key.as_deref()) {
+    if session.access_key() != access_key.as_deref() {
         return Err(status(Code::Unauthorized, "another account uses this client id"));
     }
     let deadline =
         text("grpc-timeout").and_then(timeout).and_then(|t| Instant::now().checked_add(t));
-    Ok(Call { sessions: sessions.clone(), broker, session, deadline })
+    Ok(Call { sessions: sessions.clone(), broker, identity, session, deadline })
 }
 
 /// Verifies the signature of a call. Returns the account; `None` without a signature.

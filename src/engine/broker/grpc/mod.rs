@@ -1,8 +1,8 @@
 //! Serves the clients of RocketMQ 5, which speak gRPC (`apache.rocketmq.v2.MessagingService`).
 //!
-//! To the rest of the broker, such a client is like any other: `session.rs` connects it inside this
-//! process, and the other files translate its calls to requests and the answers back. Access control,
-//! statistics and lists of clients therefore need no code for gRPC.
+//! `session.rs` connects such a client inside this process, so that lists of clients and the members of
+//! a group with failover treat it like any other. Most calls are translated to requests of this
+//! connection; `receive.rs` calls the operation directly.
 
 mod caller;
 mod calls;
@@ -28,6 +28,6 @@ use crate::engine::remoting::connection::Router;
 /// The clients of RocketMQ 5 that `broker` serves. `router` handles their requests.
 pub fn sessions(broker: &Arc<Broker>, router: Arc<dyn Router>) -> Arc<Sessions> {
     let broker = Arc::downgrade(broker);
-    let unclaimed = Unclaimed { broker, request: telemetry::ask, answer: receive::give_back };
+    let unclaimed = Unclaimed { broker, request: telemetry::ask };
     Sessions::new(router, unclaimed)
 }

@@ -5,27 +5,27 @@ use std::time::{Duration, Instant};
 use super::caller::Call;
 use super::message::{timestamp, translate};
 use super::routes::full_name;
-use super::session::Session;
-use super::status::{of, of_receipt, ok, overall, status};
-use crate::engine::broker::pull::pop::cursor::RENEWAL_MS;
-use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, EXPRESSION_TAG};
-use crate::engine::protocol::grpc::definition::{Code, FilterType, Status};
+use super::status::{of, of_receipt, of_reply, ok, overall, status};
+use crate::engine::broker::acl::Permission;
+use crate::engine::broker::operations::receive::{self, Receipt, Subscription, Wish};
+use crate::engine::broker::progress::cursor::{RENEWAL_MS, Recipient};
+use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_SQL92;
+use crate::engine::protocol::grpc::definition::{Code, FilterType, Resource, Status};
 use crate::engine::protocol::grpc::service::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry,
     ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,
     ForwardMessageToDeadLetterQueueRequest, ReceiveMessageRequest, Received, StatusResponse,
 };
 use crate::engine::protocol::headers::messages::pop::{
-    ALL_QUEUES, AckMessageHeader, ChangeInvisibleTimeHeader, ChangeInvisibleTimeReply,
-    PopMessageHeader, PopMessageReply,
+    AckMessageHeader, ChangeInvisibleTimeHeader, ChangeInvisibleTimeReply, PopMessageReply,
 };
 use crate::engine::protocol::headers::messages::send_back::SendMessageBackHeader;
 use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
-use crate::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
-use crate::engine::remoting::frame::{Frame, Request};
+use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 
 /// Limits for the time that a consumer waits for a message (Apache's limits).
@@ -80,30 +80,55 @@ pub async fn receive(call: Call, request: ReceiveMessageRequest) -> Result<Vec<R
     };
     let filter = request.filter_expression.unwrap_or_default();
     let is_sql = filter.r#type == i32::from(FilterType::Sql);
-    let header = PopMessageHeader {
-        consumer_group: group.as_str().into(),
-        topic: topic.as_str().into(),
-        queue_id: ALL_QUEUES,
-        max_msg_nums: request.batch_size,
-        invisible_time,
-        poll_time: ms(polling),
-        born_time: TimestampMs::now(),
-        init_mode: 1,
-        expression_type: Some(if is_sql { EXPRESSION_SQL92 } else { EXPRESSION_TAG }.into()),
-        expression: Some(filter.expression.into()),
-        renewed_for: request.auto_renew.then(|| call.session.client.as_str().into()),
-        attempt_id: request.attempt_id.as_deref().map(Into::into),
-        ..PopMessageHeader::default()
+    let subscription = Subscription {
+        topic: &topic,
+        group: &group,
+        only: None,
+        filter: (is_sql.then_some(EXPRESSION_SQL92), Some(&filter.expression)),
+        peer: call.session.peer(),
     };
-    let answer = call.session.call(Request::new(RequestCode::PopMessage, &header)).await?;
-    let time = Received::DeliveryTimestamp(timestamp(TimestampMs::now()));
-    if answer.response_code() != ResponseCode::Success {
-        return Ok(vec![Received::Status(of(&answer)), time]);
-    }
+    call.check_right(&topic, Permission::SUB)?;
+    call.check_right(&retry_topic(&group), Permission::SUB)?;
+    let wish = Wish {
+        max: request.batch_size,
+        invisible_ms: invisible_time,
+        in_order: None,
+        recipient: Recipient {
+            owner: request.auto_renew.then(|| call.session.client.clone()),
+            attempt: request.attempt_id.as_deref().map(Into::into),
+        },
+        deadline: Instant::now() + polling,
+    };
+    let size = filter.expression.len() + request.attempt_id.as_ref().map_or(0, String::len);
+    let room = call.broker.long_polls.room_for(size);
+    let _room = room.ok_or_else(|| status(Code::TooManyRequests, "too many consumers wait"))?;
+    // When the client cancels its call, this future is dropped.
+    let received = receive::receive(&call.broker, subscription, wish, &|| false).await;
+    let mut parts = match received {
+        Ok(Some(receipt)) => delivered(&call, receipt, queue.topic.as_ref()),
+        Ok(None) => vec![Received::Status(status(Code::MessageNotFound, "no new message"))],
+        Err(refusal) => vec![Received::Status(of_reply(&refusal))],
+    };
+    parts.push(Received::DeliveryTimestamp(timestamp(TimestampMs::now())));
+    Ok(parts)
+}
+
+/// The status and the messages of an answer. `topic` is the name that the consumer uses.
+fn delivered(call: &Call, mut receipt: Receipt, topic: Option<&Resource>) -> Vec<Received> {
+    let (pop_time, invisible_time) = (receipt.popped, receipt.invisible_ms);
+    let delivery = PopMessageReply { pop_time, invisible_time, ..PopMessageReply::default() };
     let mut parts = vec![Received::Status(ok())];
-    let broker_name = call.broker.config().broker_name.clone();
-    for (message, handle) in delivered(&answer, &broker_name) {
-        let mut translated = translate(&message, queue.topic.clone());
+    for taken in receipt.hand_over() {
+        let message = match ReceivedMessage::decode(&taken.counted_record()) {
+            Ok(message) => message,
+            Err(error) => {
+                // It becomes a dead letter, like any message that is never acknowledged.
+                tracing::error!(%error, "a message cannot be delivered to a gRPC client");
+                continue;
+            }
+        };
+        let handle = delivery.handle_of(&message, &call.broker.config().broker_name);
+        let mut translated = translate(&message, topic.cloned());
         if let Some(properties) = &mut translated.system_properties {
             properties.receipt_handle = Some(handle.to_string());
             let (seconds, nanos) = (invisible_time / 1000, 0);
@@ -111,36 +136,7 @@ pub async fn receive(call: Call, request: ReceiveMessageRequest) -> Result<Vec<R
         }
         parts.push(Received::Message(Box::new(translated)));
     }
-    parts.push(time);
-    Ok(parts)
-}
-
-/// The messages in the answer to POP_MESSAGE, with their receipt handles.
-fn delivered<'a>(
-    answer: &Frame,
-    broker_name: &'a str,
-) -> impl Iterator<Item = (ReceivedMessage, ReceiptHandle)> + use<'a> {
-    let header: PopMessageReply = answer.header().unwrap_or_default();
-    let (messages, error) = decode_records(answer.body_bytes());
-    if let Some(error) = error {
-        tracing::error!(%error, "a message cannot be delivered to a gRPC client");
-    }
-    messages.into_iter().map(move |message| {
-        let handle = header.handle_of(&message, broker_name);
-        (message, handle)
-    })
-}
-
-/// Gives back messages whose consumer has cancelled its call.
-pub fn give_back(session: &Session, request: &Request, answer: &Frame) {
-    if answer.response_code() != ResponseCode::Success {
-        return;
-    }
-    let field = |name| request.fields.get(name).unwrap_or_default();
-    let (topic, group) = (field("topic"), field("consumerGroup"));
-    for (_, handle) in delivered(answer, "") {
-        session.send(&change_request((topic, group), &handle, -1));
-    }
+    parts
 }
 
 fn change_request((topic, group): (&str, &str), handle: &ReceiptHandle, ms: i64) -> Request {

@@ -11,6 +11,7 @@ use super::caller::Call;
 use super::message::{is_reserved, milliseconds, type_of};
 use super::routes::full_name;
 use super::status::{of, ok, overall, status};
+use super::transaction::transaction_id;
 use crate::engine::broker::delivery::timer;
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
 use crate::engine::protocol::grpc::definition::{
@@ -26,7 +27,7 @@ use crate::engine::protocol::message::properties::{
     NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR, property, push_property,
 };
 use crate::engine::protocol::message::recall_handle::RecallHandle;
-use crate::engine::protocol::message::record::upper_hex;
+use crate::engine::protocol::message::record::{parse_offset_message_id, upper_hex};
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::QueueId;
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -119,11 +120,14 @@ impl Prepared {
         }
         let header: SendMessageReply = answer.header().unwrap_or_default();
         let handle = |due| RecallHandle::new(topic, broker_name, due, &self.id).to_string();
-        let is_half = self.kind == MessageType::Transaction;
+        let half = parse_offset_message_id(&header.msg_id)
+            .filter(|_| self.kind == MessageType::Transaction);
+        let transaction =
+            half.map(|(_, physical)| transaction_id(&self.id, header.queue_offset, physical));
         SendResultEntry {
             status: Some(ok()),
             message_id: self.id.clone(),
-            transaction_id: if is_half { self.id.clone() } else { String::new() },
+            transaction_id: transaction.unwrap_or_default(),
             offset: header.queue_offset.0,
             recall_handle: self.due.map(handle).unwrap_or_default(),
         }

@@ -1,8 +1,8 @@
 //! Connects a gRPC client to the request handlers of the broker, as an ordinary client inside this
 //! process.
 //!
-//! The client is identified by its client id, whatever connections it uses. Its session lasts until it
-//! says goodbye or is silent for too long.
+//! The client is identified by its client id, whatever connections it uses, and with access control
+//! also by its IP address. Its session lasts until it says goodbye or is silent for too long.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -20,7 +20,6 @@ use crate::engine::protocol::grpc::definition::{Code, Settings, Status};
 use crate::engine::protocol::grpc::service::TelemetryCommand;
 use crate::engine::protocol::names::ClientId;
 use crate::engine::protocol::request::signature::ACCESS_KEY;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::Language;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, HeaderForm, Request};
@@ -54,8 +53,6 @@ pub struct Unclaimed {
     pub broker: Weak<Broker>,
     /// Handles a question for the client.
     pub request: fn(&Broker, &Session, &Frame),
-    /// Handles messages whose consumer has cancelled its call.
-    pub answer: fn(&Session, &Request, &Frame),
 }
 
 /// A connected client.
@@ -66,7 +63,7 @@ pub struct Session {
     router: Arc<dyn Router>,
     unclaimed: Unclaimed,
     next_opaque: AtomicI32,
-    waiting: Mutex<HashMap<i32, (Request, oneshot::Sender<Frame>)>>,
+    waiting: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
     /// The settings that the client has sent, with those of the server.
     pub settings: Mutex<Option<Arc<Settings>>>,
     telemetry: Mutex<Option<Telemetry>>,
@@ -143,9 +140,7 @@ impl Session {
             let (answer, answered) = oneshot::channel();
             if let Some(frame) = self.frame(&request, opaque) {
                 frames.push(frame);
-                // The body is not needed to handle an answer that nobody waits for.
-                let request = Request { body: Bytes::new(), ..request };
-                self.waiting.lock().insert(opaque, (request, answer));
+                self.waiting.lock().insert(opaque, answer);
             }
             answers.push(answered);
         }
@@ -157,16 +152,14 @@ impl Session {
         results
     }
 
-    /// Sends `request` without waiting for an answer.
-    pub fn send(&self, request: &Request) {
-        if let Some(frame) = self.frame(request, 0) {
-            self.router.handle(&self.connection, &mut vec![frame]);
-        }
+    /// The address from which the client has made its first call.
+    pub fn peer(&self) -> SocketAddr {
+        self.introduction.peer
     }
 
-    /// Whether the calls of the client are signed by the account `access_key`.
-    pub fn is_of(&self, access_key: Option<&str>) -> bool {
-        self.introduction.access_key.as_deref() == access_key
+    /// The account that signs the calls of the client.
+    pub fn access_key(&self) -> Option<&str> {
+        self.introduction.access_key.as_deref()
     }
 
     fn frame(&self, request: &Request, opaque: i32) -> Option<Frame> {
@@ -186,12 +179,9 @@ impl Session {
             let broker = self.unclaimed.broker.upgrade();
             return broker.iter().for_each(|b| (self.unclaimed.request)(b, self, &frame));
         }
-        let Some((request, answer)) = self.waiting.lock().remove(&frame.opaque) else { return };
-        // The client has cancelled its call.
-        if let Err(frame) = answer.send(frame)
-            && request.code == RequestCode::PopMessage
-        {
-            (self.unclaimed.answer)(self, &request, &frame);
+        if let Some(answer) = self.waiting.lock().remove(&frame.opaque) {
+            // The client may have cancelled its call.
+            drop(answer.send(frame));
         }
     }
 
@@ -258,8 +248,7 @@ mod tests {
             version: 0,
             access_key: None,
         };
-        let unclaimed =
-            Unclaimed { broker: Weak::new(), request: |_, _, _| {}, answer: |_, _, _| {} };
+        let unclaimed = Unclaimed { broker: Weak::new(), request: |_, _, _| {} };
         let router = Arc::new(NoRequests);
         let session = Session::new(ClientId::from("c"), introduction, router, unclaimed);
         let (open, _commands) = telemetry();

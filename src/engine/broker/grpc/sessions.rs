@@ -1,6 +1,7 @@
 //! Remembers the gRPC clients, and forgets those that are gone.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,12 +16,15 @@ const EXPIRY: Duration = Duration::from_secs(10);
 /// Most clients that are remembered.
 const MAX_SESSIONS: usize = 100_000;
 
+/// The id of a client, and its IP address if that decides about its rights.
+pub type Identity = (ClientId, Option<IpAddr>);
+
 /// The gRPC clients of a broker.
 pub struct Sessions {
     /// Handles the requests to which calls are translated.
     pub router: Arc<dyn Router>,
     pub unclaimed: Unclaimed,
-    known: Mutex<HashMap<ClientId, Arc<Session>>>,
+    known: Mutex<HashMap<Identity, Arc<Session>>>,
 }
 
 impl Sessions {
@@ -32,8 +36,8 @@ impl Sessions {
     /// The session of `client`, which is created if necessary. `None` if there are too many.
     pub fn session(
         &self,
-        client: &str,
-        new: impl FnOnce(ClientId) -> Arc<Session>,
+        client: &Identity,
+        new: impl FnOnce() -> Arc<Session>,
     ) -> Option<Arc<Session>> {
         let mut sessions = self.known.lock();
         if let Some(known) = sessions.get(client).filter(|known| !known.is_closed()) {
@@ -43,21 +47,20 @@ impl Sessions {
         if sessions.len() >= MAX_SESSIONS {
             return None;
         }
-        let client = ClientId::from(client);
-        let session = new(client.clone());
-        sessions.insert(client, session.clone());
+        let session = new();
+        sessions.insert(client.clone(), session.clone());
         Some(session)
     }
 
     /// Ends the session of `client`.
-    pub fn forget(&self, client: &str) {
+    pub fn forget(&self, client: &Identity) {
         let session = self.known.lock().remove(client);
         session.inspect(|session| session.end());
     }
 
     /// Ends the sessions of clients that were silent for too long at `now`.
     fn expire(&self, now: Instant) {
-        let is_gone = |_: &ClientId, session: &mut Arc<Session>| {
+        let is_gone = |_: &Identity, session: &mut Arc<Session>| {
             session.is_closed() || session.is_silent(now)
         };
         let gone: Vec<_> = self.known.lock().extract_if(is_gone).collect();

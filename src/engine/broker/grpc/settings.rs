@@ -146,6 +146,6 @@ pub async fn terminate(
     call: Call,
     _: NotifyClientTerminationRequest,
 ) -> Result<StatusResponse, Status> {
-    call.sessions.forget(&call.session.client);
+    call.sessions.forget(&call.identity);
     Ok(StatusResponse { status: Some(ok()) })
 }

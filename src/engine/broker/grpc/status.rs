@@ -2,7 +2,7 @@
 
 use crate::engine::protocol::grpc::definition::{Code, Status};
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Frame;
+use crate::engine::remoting::frame::{Frame, Reply};
 
 /// A status with a code and an explanation.
 pub fn status(code: Code, message: impl Into<String>) -> Status {
@@ -25,8 +25,16 @@ pub fn overall<'s>(mut results: impl Iterator<Item = &'s Option<Status>>) -> Sta
 
 /// The status for the code of `answer`.
 pub fn of(answer: &Frame) -> Status {
-    let remark = answer.remark.clone().unwrap_or_default();
-    let code = match answer.response_code() {
+    translated(answer.response_code(), answer.remark.clone().unwrap_or_default())
+}
+
+/// The status for the refusal of an operation.
+pub fn of_reply(refusal: &Reply) -> Status {
+    translated(refusal.code, refusal.remark.as_deref().unwrap_or_default().to_owned())
+}
+
+fn translated(code: ResponseCode, remark: String) -> Status {
+    let code = match code {
         ResponseCode::Success => return ok(),
         ResponseCode::SystemBusy | ResponseCode::FlowControl => Code::TooManyRequests,
         ResponseCode::FlushDiskTimeout => Code::MasterPersistenceTimeout,
@@ -37,7 +45,6 @@ pub fn of(answer: &Frame) -> Status {
         ResponseCode::TopicNotExist => Code::TopicNotFound,
         ResponseCode::SubscriptionGroupNotExist => Code::ConsumerGroupNotFound,
         ResponseCode::SubscriptionParseFailed => Code::IllegalFilterExpression,
-        ResponseCode::POLLING_TIMEOUT => Code::MessageNotFound,
         ResponseCode::SystemError if remark.contains("AclException") => Code::Forbidden,
         _ => Code::InternalServerError,
     };

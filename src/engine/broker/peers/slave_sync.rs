@@ -9,27 +9,35 @@
 //! In a group that elects its master, the slave copies the two tables with progress every second.
 //! Topics and consumer groups are entries of the group (`group/settings.rs`).
 //!
-//! Invariant: the slave only adopts the progress of delayed messages when its own log contains all
-//! deliveries that this progress counts. Otherwise, a message could be lost if the slave becomes
-//! the master: the progress would count the message as delivered, although the delivery is missing
-//! in the slave's log.
+//! Invariant: the slave only adopts the progress of delayed messages and of transaction checks when
+//! its own log contains all records that this progress counts. Otherwise, a message could be lost if
+//! the slave becomes the master: the progress would count it as delivered or copied, although the
+//! slave's log lacks the new record.
 
+use std::collections::BTreeSet;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use crate::engine::broker::Broker;
-use crate::engine::protocol::bodies::groups::offsets::DelayOffsetTable;
+use crate::engine::broker::delivery::transaction_check::CHECK_GROUP;
+use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::topics::offsets::MarkedTable;
+use crate::engine::protocol::bodies::groups::offsets::{
+    ConsumerOffsetTable, DelayOffsetTable, TOPIC_GROUP_SEPARATOR,
+};
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::{Body, BodyError};
+use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, NoRequests};
 use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::spawn_blocking;
+use crate::engine::util::generics::{CollectSorted, spawn_blocking};
 
 /// Pause between two rounds.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -58,6 +66,8 @@ struct DelayProgress {
     /// Address of the master.
     master: String,
     table: DelayOffsetTable,
+    /// The offsets of the transaction checks.
+    checks: ConsumerOffsetTable,
     /// An end of the master's log behind all deliveries that `table` counts.
     log_end: PhysicalOffset,
 }
@@ -66,13 +76,13 @@ struct DelayProgress {
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let mut master = broker.registration.master();
     let mut told = None;
-    let mut delay_progress = None;
+    let (mut delay_progress, mut offset_keys) = (None, BTreeSet::new());
     loop {
         let address = master.borrow_and_update().clone();
         let mut pause = PERIOD;
         if let Some(address) = address {
             let round = tokio::select! {
-                round = copy_all(&broker, &address, &mut delay_progress) => round,
+                round = copy_all(&broker, &address, &mut delay_progress, &mut offset_keys) => round,
                 _ = stop.wait_for(|stop| *stop) => return,
             };
             if broker.config().enable_dleger_commit_log {
@@ -100,19 +110,17 @@ async fn copy_all(
     broker: &Arc<Broker>,
     master: &str,
     delay_progress: &mut Option<DelayProgress>,
+    offset_keys: &mut BTreeSet<String>,
 ) -> Result<(), NotCopied> {
     // Read in every round, because the accounts may have changed.
     let credentials = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
     let tls = broker.registration.tls();
     let client = Client::secured(Arc::new(NoRequests), credentials, tls);
-    // Copied first, so that the log can catch up while the other tables are copied.
-    let delay_copied = copy_delay_progress(&client, master, delay_progress).await;
-    let offsets_copied =
-        copy(broker, &client, (master, RequestCode::GetAllConsumerOffset), |broker, table| {
-            broker.offsets.adopt(table);
-            broker.offsets.save();
-        });
-    let mut results = vec![delay_copied, offsets_copied.await];
+    let mut offsets =
+        request::<MarkedTable>(&client, master, RequestCode::GetAllConsumerOffset).await;
+    let checks = offsets.as_mut().map(take_checks).unwrap_or_default();
+    // Copied early, so that the log can catch up while the other tables are copied.
+    let mut results = vec![copy_delay_progress(&client, master, checks, delay_progress).await];
     if !broker.config().enable_dleger_commit_log {
         results.extend(copy_settings(broker, &client, master).await);
     }
@@ -120,8 +128,39 @@ async fn copy_all(
     let log_end = broker.store.max_physical_offset();
     if let Some(proven) = delay_progress.take_if(|copied| copied.log_end <= log_end) {
         broker.delay.adopt(proven.table);
+        broker.offsets.adopt(proven.checks);
     }
+    let (broker, offsets) = (broker.clone(), offsets?);
+    let earlier = mem::replace(offset_keys, offsets.offset_table.keys().cloned().collect_sorted());
+    // A panic is already reported, and the next round tries again.
+    drop(spawn_blocking(move || adopt_offsets(&broker, offsets, &earlier)).await);
     results.into_iter().collect()
+}
+
+/// Removes the offsets of the transaction checks from `table`, and returns them.
+fn take_checks(table: &mut MarkedTable) -> ConsumerOffsetTable {
+    let keys = [HALF_TOPIC, OP_HALF_TOPIC].map(|topic| offset_key(topic, CHECK_GROUP));
+    let entries = keys.iter().filter_map(|key| table.offset_table.remove_entry(key));
+    ConsumerOffsetTable { offset_table: entries.collect_sorted() }
+}
+
+fn offset_key(topic: &str, group: &str) -> String {
+    format!("{topic}{TOPIC_GROUP_SEPARATOR}{group}")
+}
+
+/// Adopts the offsets of the master, and drops those of topics and groups that it has deleted. A
+/// group that is not in `earlier`, the keys of the previous round, may consume here only. Blocks.
+fn adopt_offsets(broker: &Broker, table: MarkedTable, earlier: &BTreeSet<String>) {
+    let MarkedTable { offset_table, agrees_with_cursors } = table;
+    broker.offsets.retain(&|topic, group| {
+        let key = offset_key(topic, group);
+        let is_deleted = broker.topics.get(topic).is_none()
+            || (broker.groups.get(group).is_none() && earlier.contains(&key));
+        group == CHECK_GROUP || offset_table.contains_key(&key) || !is_deleted
+    });
+    broker.offsets.adopt(ConsumerOffsetTable { offset_table });
+    broker.offsets.set_agrees_with_cursors(agrees_with_cursors);
+    lifecycle::save_offsets(broker);
 }
 
 /// Copies topics and consumer groups.
@@ -149,6 +188,7 @@ async fn copy_settings(
 async fn copy_delay_progress(
     client: &Client,
     master: &str,
+    checks: ConsumerOffsetTable,
     copied: &mut Option<DelayProgress>,
 ) -> Result<(), NotCopied> {
     if copied.as_ref().is_some_and(|copied| copied.master == master) {
@@ -160,7 +200,7 @@ async fn copy_delay_progress(
     let info: KvTable = request(client, master, RequestCode::GetBrokerRuntimeInfo).await?;
     let log_end = info.table.get("commitLogMaxOffset").and_then(|end| end.parse().ok());
     let log_end = PhysicalOffset(log_end.ok_or(NotCopied::NoLogEnd)?);
-    *copied = Some(DelayProgress { master: master.to_owned(), table, log_end });
+    *copied = Some(DelayProgress { master: master.to_owned(), table, checks, log_end });
     Ok(())
 }
 

@@ -115,13 +115,11 @@ fn filter_of_header(
         return Ok(MessageFilter::new(subscription, None));
     }
     check_supported(config, &subscription)?;
-    // Like Apache, ignores an expression that does not compile: the pull gets all messages.
-    // CHECK_CLIENT_CONFIG (46) reports the error.
-    let expression = compile(kind, &subscription.data.sub_string).inspect_err(|error| {
-        let (group, topic) = (&*header.consumer_group, &*header.topic);
-        tracing::warn!(group, topic, %error, "the expression of a pull does not compile");
-    });
-    Ok(MessageFilter::new(subscription, expression.ok()))
+    let expression = compile(kind, &subscription.data.sub_string).map_err(|error| {
+        let remark = format!("parse the consumer's subscription failed: {error}");
+        Reply::refuse(ResponseCode::SubscriptionParseFailed, remark)
+    })?;
+    Ok(MessageFilter::new(subscription, Some(expression)))
 }
 
 /// Refuses expressions if `enablePropertyFilter` is off.

@@ -200,7 +200,7 @@ fn keep_offset(read: &mut ReadResult, code: ResponseCode, asked: QueueOffset) ->
     }
 }
 
-fn read_limits(config: &BrokerConfig, asked: i32) -> ReadLimits {
+pub(super) fn read_limits(config: &BrokerConfig, asked: i32) -> ReadLimits {
     let size = |value: i32| usize::try_from(value).unwrap_or(0);
     let bytes = |value: i32| size(value).min(MAX_ANSWER_LEN);
     ReadLimits {

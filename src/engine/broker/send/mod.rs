@@ -49,6 +49,8 @@ const LARGE_GROUP: usize = 8 << 20;
 /// Maximum size in bytes of the records of one batch. Each record repeats the topic and the
 /// properties of the batch, so a small request could otherwise fill the memory.
 const MAX_BATCH_RECORDS: usize = 64 << 20;
+/// Bytes by which a hidden message can grow when the broker copies it, with the note that follows it.
+const ROOM_FOR_COPY: usize = 256;
 
 /// Bytes reserved for the cluster name, which the broker adds as a property. Enough for most names.
 const ROOM_FOR_CLUSTER: usize = 32;
@@ -141,7 +143,9 @@ impl<'b> SendGroup<'b> {
         let send = accept(self.broker, &self.config, self.connection, frame)?;
         self.make_room();
         let (records_before, entries_before) = (self.records.len(), self.entries.len());
-        let encoded = if frame.request_code() == RequestCode::SendBatchMessage {
+        // The C++ client sends batches with the code of single messages.
+        let encoded = if send.header.batch || frame.request_code() == RequestCode::SendBatchMessage
+        {
             self.encode_batch(&send)
         } else {
             self.encode_single(&send)
@@ -214,7 +218,12 @@ impl<'b> SendGroup<'b> {
             return Err(Reply::refuse(ResponseCode::SystemError, remark));
         }
         let timed = timer::detour(real_place, &text, self.broker.store.now());
-        timed.map_err(|error| Reply::refuse(ResponseCode::MessageIllegal, error.to_string()))
+        let timed = timed
+            .map_err(|error| Reply::refuse(ResponseCode::MessageIllegal, error.to_string()))?;
+        if timed.is_some() {
+            self.broker.timers.check_room()?;
+        }
+        Ok(timed)
     }
 
     fn push_detour(
@@ -238,7 +247,14 @@ impl<'b> SendGroup<'b> {
         };
         self.text = text;
         let place = Place { topic: &topic, queue_id: detour.queue_id, sys_flag };
-        self.push(&place, send, part, facts)
+        let before = self.records.len();
+        self.push(&place, send, part, facts)?;
+        // The message must also fit into a log file when it is stored in its own topic.
+        let len = self.records.len() - before + send.topic.topic_name.len() + ROOM_FOR_COPY;
+        if len as u64 > self.broker.store.log_file_size() {
+            return Err(message_illegal(&self.config));
+        }
+        Ok(())
     }
 
     fn encode_batch(&mut self, send: &Accepted<'_>) -> Result<(), Reply> {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
+use crate::engine::broker::operations::{lifecycle, rescue};
 use crate::engine::broker::{Broker, clients};
 use crate::engine::util::generics::spawn_blocking;
 
@@ -48,7 +49,7 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
             let saver = broker.clone();
             // A panic while saving is already reported. The next round tries again.
             let saving = spawn_blocking(move || {
-                saver.offsets.save();
+                lifecycle::save_offsets(&saver);
                 save_tables(&saver);
             });
             drop(saving.await);
@@ -56,6 +57,11 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
             // After a kill, an Apache broker would read the tables without new entries.
             let saver = broker.clone();
             drop(spawn_blocking(move || save_tables(&saver)).await);
+        }
+        let store = broker.store.clone();
+        if !store.rescued().has_reserve() && rescue::hides_any(&broker) {
+            // Without the reserve, cleaning still works unless the disk is full to the last byte.
+            drop(spawn_blocking(move || store.rescued().keep_reserve(store.log_file_size())).await);
         }
         if seconds.is_multiple_of(FILTER_PERIOD_S) {
             let saver = broker.clone();

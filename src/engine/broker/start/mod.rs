@@ -13,7 +13,8 @@ pub mod roles;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -38,12 +39,14 @@ use super::delivery::delay::{self, Delay};
 use super::delivery::timer::Timers;
 use super::filter::filters::Filters;
 use super::grpc;
+use super::operations::lifecycle;
+use super::operations::save_progress::Journal;
 use super::peers::group::{self, Membership};
 use super::peers::new_topics::NewTopics;
 use super::peers::register::{Registration, Wake};
 use super::peers::replicate;
+use super::progress::Pops;
 use super::pull::long_poll::{HeldPull, LongPolls, Wakeups};
-use super::pull::pop::progress::Pops;
 use super::requests::blocking::BlockingLanes;
 use super::requests::flow_control;
 use super::requests::http::BrokerHttp;
@@ -54,6 +57,7 @@ use super::stats::Stats;
 use super::topics::Topics;
 use super::topics::groups::Groups;
 use super::topics::offsets::Offsets;
+use super::transactions::Transactions;
 use super::{Broker, pull};
 use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
@@ -72,6 +76,7 @@ const MAX_RELAYED: usize = 128 * 1024 * 1024;
 
 /// Notified by the store when messages become readable.
 struct Listener {
+    broker: Arc<OnceLock<Weak<Broker>>>,
     wakeups: Wakeups,
     delay: Arc<Delay>,
     timers: Arc<Timers>,
@@ -90,6 +95,14 @@ impl ArrivalListener for Listener {
             && new_topics.is_slave()
         {
             new_topics.arrived(arrivals);
+            for queue in arrivals.iter().map(Arrivals::queue) {
+                // The offsets that were copied from the master belong to the deleted topic.
+                if queue.has_restarted.swap(false, Ordering::Relaxed)
+                    && let Some(broker) = self.broker.get().and_then(Weak::upgrade)
+                {
+                    broker.offsets.restart_queue(queue.topic(), queue.id());
+                }
+            }
             let copied = arrivals.iter().flat_map(Arrivals::messages);
             let (messages, bytes) = copied.fold((0, 0), |(messages, bytes), arrival| {
                 (messages + 1, bytes + u64::from(arrival.size))
@@ -214,20 +227,17 @@ impl Broker {
             .map_err(table_error("consumerFilter.json"))?;
         let delay = Arc::new(Delay::open(&config).map_err(table_error("delayOffset.json"))?);
         let (new_topics, stats) = (Arc::<NewTopics>::default(), Arc::new(Stats::new()));
-        let (timers, pops) = (Arc::<Timers>::default(), Arc::<Pops>::default());
+        let (timers, pops) = (Arc::<Timers>::default(), Arc::new(Pops::new(disk.clone())));
+        let owner = Arc::<OnceLock<Weak<Self>>>::default();
         let listener = Listener {
+            broker: owner.clone(),
             wakeups,
             delay: delay.clone(),
             timers: timers.clone(),
             pops: pops.clone(),
             copies: config.is_slave().then(|| (new_topics.clone(), stats.clone())),
         };
-        let store_config = config.store_config();
-        if let Some(log) = unconverted_log(&store_config) {
-            return Err(StartError::Dledger { log });
-        }
-        let store = Store::open_on(disk, store_config, Arc::new(listener))
-            .map_err(|source| StartError::Store { path: config.root().to_owned(), source })?;
+        let store = open_store(disk, &config, listener)?;
         let broker = Arc::new(Self {
             topics,
             groups,
@@ -235,6 +245,8 @@ impl Broker {
             delay,
             timers,
             pops,
+            journal: Journal::default(),
+            transactions: Transactions::default(),
             new_topics,
             consumers: Consumers::default(),
             filters: Arc::new(filters),
@@ -255,6 +267,10 @@ impl Broker {
             group: OnceLock::new(),
             serving: Mutex::new(None),
         });
+        if !config.is_slave() {
+            lifecycle::become_master(&broker);
+        }
+        drop(owner.set(Arc::downgrade(&broker)));
         broker.timers.belong_to(&broker);
         Ok(broker)
     }
@@ -351,7 +367,7 @@ impl Broker {
         if let Some(replication) = replication_port {
             replication.stop().await;
         }
-        self.offsets.save();
+        lifecycle::save_offsets(self);
         self.save_filters();
         self.topics.save_if_behind();
         self.groups.save_if_behind();
@@ -397,6 +413,19 @@ fn ports(config: &BrokerConfig) -> Vec<(&'static str, i32)> {
         ports.push((REPLICATION_PORT, config.ha_listen_port));
     }
     ports
+}
+
+fn open_store(
+    disk: Arc<dyn Disk>,
+    config: &BrokerConfig,
+    listener: Listener,
+) -> Result<Arc<Store>, StartError> {
+    let store_config = config.store_config();
+    if let Some(log) = unconverted_log(&store_config) {
+        return Err(StartError::Dledger { log });
+    }
+    Store::open_on(disk, store_config, Arc::new(listener))
+        .map_err(|source| StartError::Store { path: config.root().to_owned(), source })
 }
 
 fn access_control(config: &BrokerConfig) -> Result<Option<Arc<Acl>>, StartError> {

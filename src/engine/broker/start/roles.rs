@@ -7,9 +7,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::delivery::{delay_delivery, timer, transaction_check};
+use crate::engine::broker::delivery::{delay_delivery, transaction_check};
+use crate::engine::broker::operations::save_progress;
 use crate::engine::broker::peers::{replicate, slave_sync};
-use crate::engine::broker::pull::pop;
 use crate::engine::util::generics::boxed;
 
 /// The running tasks of one role.
@@ -33,9 +33,8 @@ impl RoleTasks {
             tasks.spawn(boxed(slave_sync::run(broker.clone(), stop.subscribe())));
         } else {
             tasks.spawn(boxed(delay_delivery::run(broker.clone(), stop.subscribe())));
-            tasks.spawn(boxed(timer::deliver::run(broker.clone(), stop.subscribe())));
             tasks.spawn(boxed(transaction_check::run(broker.clone(), stop.subscribe())));
-            tasks.spawn(boxed(pop::saved::run(broker.clone(), stop.subscribe())));
+            tasks.spawn(boxed(save_progress::run(broker.clone(), stop.subscribe())));
         }
         Self { tasks, stop }
     }

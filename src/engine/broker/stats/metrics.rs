@@ -92,7 +92,7 @@ fn of_group(topic: &TopicName, group: &GroupName) -> Labels {
 /// members, so that somebody notices them and an autoscaler can start a first member. Their delay in
 /// time is left out, because their old messages would have to be read from disk.
 fn progress(broker: &Broker, metrics: &mut Metrics) {
-    let (mut lags, mut delays) = (Vec::new(), Vec::new());
+    let (mut lags, mut delays, mut in_flight) = (Vec::new(), Vec::new(), Vec::new());
     for (topic, group) in broker.offsets.pairs() {
         if broker.topics.get(&topic).is_none() {
             continue;
@@ -114,10 +114,15 @@ fn progress(broker: &Broker, metrics: &mut Metrics) {
         if is_online {
             delays.push((labels.clone(), delay as f64));
         }
+        if let Some(progress) = broker.pops.get(&topic, &group) {
+            in_flight.push((labels.clone(), progress.in_flight() as f64));
+        }
         lags.push((labels, lag as f64));
     }
     let help = "Messages that a consumer group has not consumed yet";
     metrics.gauges("rocketmq_consumer_lag_messages", help, lags);
+    let help = "Messages that a consumer group has received and not acknowledged yet";
+    metrics.gauges("rocketmq_consumer_inflight_messages", help, in_flight);
     let help = "Age in ms of the oldest message that a consumer group has not consumed yet";
     metrics.gauges("rocketmq_consumer_lag_latency", help, delays);
 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock};
+use serde::{Deserialize, Serialize};
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
@@ -48,6 +49,18 @@ const OFFSET_LEN: usize = 24;
 type Queues = Arc<Mutex<BTreeMap<QueueId, QueueOffset>>>;
 type Table = HashMap<TopicName, HashMap<GroupName, Queues>>;
 
+/// The table as rmq saves it and sends it to slaves.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(in crate::engine::broker) struct MarkedTable {
+    pub offset_table: BTreeMap<String, BTreeMap<QueueId, QueueOffset>>,
+    /// See [`Offsets::agrees_with_cursors`]. Apache drops this key when it writes the file.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub agrees_with_cursors: bool,
+}
+
+impl Body for MarkedTable {}
+
 /// The committed offsets of all consumer groups.
 pub struct Offsets {
     path: PathBuf,
@@ -56,6 +69,7 @@ pub struct Offsets {
     len: AtomicUsize,
     /// Whether the table has changed since the last save.
     changed: AtomicBool,
+    agrees_with_cursors: AtomicBool,
     /// Held during a save, so that saves do not overlap.
     saving: Mutex<()>,
 }
@@ -64,15 +78,17 @@ impl Offsets {
     /// Loads the table from `consumerOffset.json`.
     pub fn open(config: &BrokerConfig) -> io::Result<Self> {
         let path = config.config_file("consumerOffset.json");
-        let file = text_file::load(&path, |text| ConsumerOffsetTable::decode(text.as_bytes()))?;
+        let file = text_file::load(&path, |text| MarkedTable::decode(text.as_bytes()))?;
+        let MarkedTable { offset_table, agrees_with_cursors } = file.unwrap_or_default();
         let offsets = Self {
             path,
             table: RwLock::default(),
             len: AtomicUsize::new(0),
             changed: AtomicBool::new(false),
+            agrees_with_cursors: AtomicBool::new(agrees_with_cursors),
             saving: Mutex::default(),
         };
-        let dropped = offsets.adopt(file.unwrap_or_default());
+        let dropped = offsets.adopt(ConsumerOffsetTable { offset_table });
         // Dropped entries are removed from the file by the next save.
         offsets.changed.store(dropped > 0, Ordering::Release);
         Ok(offsets)
@@ -144,6 +160,83 @@ impl Offsets {
         }
     }
 
+    /// Commits `new` if the committed offset is still `old`. Returns whether it was.
+    pub(in crate::engine::broker) fn exchange(
+        &self,
+        group: &str,
+        topic: &str,
+        queue: QueueId,
+        (old, new): (QueueOffset, QueueOffset),
+    ) -> bool {
+        let Some(queues) = self.queues(group, topic) else { return false };
+        let mut queues = queues.lock();
+        let Some(stored) = queues.get_mut(&queue).filter(|stored| **stored == old) else {
+            return false;
+        };
+        *stored = new;
+        self.changed.store(true, Ordering::Release);
+        true
+    }
+
+    /// Whether every move of a group that has cursors is also in the commit log. The cursors there
+    /// are then at least as new as this table.
+    pub(in crate::engine::broker) fn agrees_with_cursors(&self) -> bool {
+        self.agrees_with_cursors.load(Ordering::Acquire)
+    }
+
+    pub(in crate::engine::broker) fn set_agrees_with_cursors(&self, agrees: bool) {
+        if self.agrees_with_cursors.swap(agrees, Ordering::AcqRel) != agrees {
+            self.changed.store(true, Ordering::Release);
+        }
+    }
+
+    /// Lowers each offset to the `end` of its queue. Returns the number of changed offsets.
+    pub(in crate::engine::broker) fn limit_to(
+        &self,
+        end: &dyn Fn(&str, QueueId) -> QueueOffset,
+    ) -> usize {
+        let mut lowered = 0;
+        for (topic, groups) in self.table.read().iter() {
+            for queues in groups.values() {
+                for (queue, offset) in queues.lock().iter_mut() {
+                    let end = end(topic, *queue);
+                    lowered += usize::from(*offset > end);
+                    *offset = end.min(*offset);
+                }
+            }
+        }
+        self.changed.fetch_or(lowered > 0, Ordering::AcqRel);
+        lowered
+    }
+
+    /// Moves all groups to the start of a queue whose offsets begin at 0 again.
+    pub(in crate::engine::broker) fn restart_queue(&self, topic: &str, queue: QueueId) {
+        for group in self.groups_of(topic) {
+            if self.get(&group, topic, queue).is_some() {
+                self.commit(&group, topic, queue, QueueOffset(0));
+            }
+        }
+    }
+
+    /// Removes the offsets of all groups in `topic`.
+    pub(in crate::engine::broker) fn remove_topic(&self, topic: &str) {
+        if self.table.read().contains_key(topic) {
+            self.retain(&|own, _| own != topic);
+        }
+    }
+
+    /// Keeps only the offsets whose topic and group `is_kept` accepts.
+    pub(in crate::engine::broker) fn retain(&self, is_kept: &dyn Fn(&str, &str) -> bool) {
+        let mut table = self.table.write();
+        table.retain(|topic, groups| {
+            let before = groups.len();
+            groups.retain(|group, _| is_kept(topic, group));
+            self.changed.fetch_or(groups.len() < before, Ordering::AcqRel);
+            !groups.is_empty()
+        });
+        self.len.store(len_of(&table), Ordering::Release);
+    }
+
     fn queues_or_new(&self, group: &str, topic: &str) -> Queues {
         self.queues(group, topic).unwrap_or_else(|| {
             let mut table = self.table.write();
@@ -190,14 +283,7 @@ impl Offsets {
 
     /// Removes all offsets of `group`.
     pub fn remove_group(&self, group: &str) {
-        let mut table = self.table.write();
-        for groups in table.values_mut() {
-            if groups.remove(group).is_some() {
-                self.changed.store(true, Ordering::Release);
-            }
-        }
-        table.retain(|_, groups| !groups.is_empty());
-        self.len.store(len_of(&table), Ordering::Release);
+        self.retain(&|_, own| own != group);
     }
 
     /// The answer to GET_ALL_CONSUMER_OFFSET (43), with which slaves copy the table.
@@ -206,7 +292,7 @@ impl Offsets {
     /// large for one frame, the answer contains only a part of it, which starts at a random entry.
     /// Over time, slaves receive all parts.
     pub fn to_answer(&self) -> Vec<u8> {
-        let table = self.to_table();
+        let table = self.marked();
         let body = table.encode();
         if body.len() <= MAX_ANSWER_LEN {
             return body;
@@ -215,7 +301,7 @@ impl Offsets {
         let start = rand::random_range(0..entries.len());
         entries.rotate_left(start);
         let mut room = MAX_ANSWER_LEN;
-        let mut part = ConsumerOffsetTable::default();
+        let mut part = MarkedTable { offset_table: BTreeMap::new(), ..table };
         for entry in entries {
             let alone = ConsumerOffsetTable { offset_table: BTreeMap::from([entry]) };
             let Some(left) = room.checked_sub(alone.encode().len()) else { continue };
@@ -242,11 +328,24 @@ impl Offsets {
     /// Saves the table if it has changed since the last save. A failure is logged, and the next
     /// call tries again.
     pub fn save(&self) {
+        self.save_after(&|| true);
+    }
+
+    fn marked(&self) -> MarkedTable {
+        let agrees_with_cursors = self.agrees_with_cursors();
+        MarkedTable { offset_table: self.to_table().offset_table, agrees_with_cursors }
+    }
+
+    /// Like [`Offsets::save`]. Copies the table, calls `prepare`, and writes the copy if that succeeds.
+    pub(in crate::engine::broker) fn save_after(&self, prepare: &dyn Fn() -> bool) {
         let _saving = self.saving.lock();
         if !self.changed.swap(false, Ordering::AcqRel) {
             return;
         }
-        let text = self.to_table().encode_as(Form::Pretty);
+        let text = self.marked().encode_as(Form::Pretty);
+        if !prepare() {
+            return self.changed.store(true, Ordering::Release);
+        }
         if let Err(error) = text_file::replace(&self.path, &String::from_utf8_lossy(&text)) {
             self.changed.store(true, Ordering::Release);
             tracing::error!(path = %self.path.display(), %error, "offsets are not saved");
@@ -308,10 +407,26 @@ pub fn query(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
 }
 
 /// UPDATE_CONSUMER_OFFSET (15).
-pub fn update(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn update(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
     let UpdateConsumerOffsetHeader { consumer_group, topic, queue_id, commit_offset } =
         request.header()?;
     let committed = commit(broker, &consumer_group, &topic, queue_id, commit_offset);
+    // Members commit what they have consumed. Anybody else moves the group, which then receives the
+    // acknowledged messages after that offset again.
+    if committed.is_ok()
+        && let Some(progress) = broker.pops.get(&topic, &consumer_group)
+        && !broker
+            .consumers
+            .members(&consumer_group)
+            .iter()
+            .any(|member| member.connection.id() == connection.id())
+    {
+        progress.move_to(&broker.offsets, queue_id, commit_offset.max(QueueOffset(0)));
+    }
     let reply = Reply::from(committed.map(|()| Reply::success()));
     Ok(reply.and_fields(FieldList::default()))
 }

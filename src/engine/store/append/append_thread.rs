@@ -111,12 +111,14 @@ impl Appender {
         }
         let (stored, start) = (self.disk.now(), writer.position());
         self.submissions.round.start();
+        writer.uses_reserve = groups.iter().any(|group| group.ticket.uses_reserve);
         let mut works: Vec<Work> = groups.into_iter().map(Work::new).collect();
         let mut unwritten = Unwritten::default();
         for at in 0..works.len() {
             place_group(writer, &mut works, at, &mut unwritten, stored);
         }
         write(writer, &mut works, &mut unwritten, None, stored);
+        writer.uses_reserve = false;
         self.submissions.round.stop();
         self.finish(works, start..writer.position());
     }

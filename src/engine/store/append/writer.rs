@@ -26,13 +26,23 @@ pub struct LogWriter {
     position: PhysicalOffset,
     current: Option<Arc<Segment>>,
     reserved_to: PhysicalOffset,
+    /// Whether writes may use the disk space above `diskSpaceWarningLevelRatio`.
+    pub uses_reserve: bool,
 }
 
 impl LogWriter {
     /// Creates a writer that continues at the end of `log`.
     pub fn new(log: Arc<CommitLog>, next_file: Arc<NextFile>, space: Arc<FreeSpace>) -> Self {
         let position = log.written();
-        Self { log, next_file, space, position, current: None, reserved_to: position }
+        Self {
+            log,
+            next_file,
+            space,
+            position,
+            current: None,
+            reserved_to: position,
+            uses_reserve: false,
+        }
     }
 
     /// The log, as readers see it.
@@ -102,7 +112,10 @@ impl LogWriter {
         let from = self.reserved_to.max(self.position);
         let rest = segment.end().since(from) as u64;
         let need = end.since(from) as u64;
-        let room = self.space.left_for_log(segment.dir());
+        let mut room = self.space.left_for_log(segment.dir());
+        if self.uses_reserve {
+            room = room.max(need);
+        }
         if need > room {
             return Err(std::io::ErrorKind::StorageFull.into());
         }

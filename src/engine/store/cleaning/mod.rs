@@ -7,6 +7,7 @@
 //! never deleted. A log file is also kept until all its messages are in the consume queues and the
 //! index.
 
+pub mod rescued;
 pub mod rules;
 pub mod trusted_clock;
 
@@ -27,7 +28,7 @@ use super::index::Index;
 use super::log::CommitLog;
 use super::queues::Queues;
 use super::threads::wakeup::Wakeup;
-use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
+use crate::engine::protocol::name_rules::holds_state;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::util::clock::TimestampMs;
 
@@ -182,9 +183,8 @@ impl Cleaning {
             }
             used = self.space.most_used();
         }
-        if removed > 0 {
-            self.space.check();
-        } else if rules.is_short_of_room(used) {
+        self.space.check();
+        if removed == 0 && rules.is_short_of_room(used) {
             tracing::warn!(?used, "the disk is nearly full, and no file can be removed");
         }
         round.remind(rules);
@@ -205,11 +205,7 @@ impl Cleaning {
         let log_min = self.log.min();
         let mut removed = 0;
         for queue in self.queues.all() {
-            // The progress of delayed deliveries and of transaction checks is stored as offsets of
-            // these queues.
-            if [SCHEDULE_TOPIC, TIMER_TOPIC, HALF_TOPIC, OP_HALF_TOPIC]
-                .contains(&queue.topic().as_str())
-            {
+            if holds_state(queue.topic()) {
                 continue;
             }
             if self.queues.files.remove_expired(&queue, log_min)? {

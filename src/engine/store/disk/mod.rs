@@ -126,6 +126,10 @@ pub trait Disk: Send + Sync {
     fn now(&self) -> TimestampMs {
         TimestampMs::now()
     }
+    /// The time of the monotonic clock.
+    fn instant(&self) -> std::time::Instant {
+        std::time::Instant::now()
+    }
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens an existing file for reading only.

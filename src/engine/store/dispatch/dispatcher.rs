@@ -323,6 +323,7 @@ impl Dispatcher {
     /// Empties a queue whose topic was deleted and created again.
     fn restart(&mut self, queue: &Arc<Queue>) -> Result<(), StoreError> {
         self.finish_round()?;
+        queue.has_restarted.store(true, Ordering::Relaxed);
         self.queues.files.clear(queue)
     }
 

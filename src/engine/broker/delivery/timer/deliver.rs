@@ -1,29 +1,30 @@
-//! Delivers timer messages when they are due.
+//! Reads the timer topic into the timetable, and delivers the messages that are due.
 //!
-//! The progress is persisted with that of the delay levels, in `config/delayOffset.json`. It consists of
-//! an offset in the timer topic and a time: of the messages before the offset, all that were due up to
-//! this time are delivered. After a crash, messages can be delivered twice, but none is lost.
+//! The progress is saved as a note in the topic `rmq_sys_timer_progress` (`docs/format.md`, "Progress
+//! of timers"). A note follows the deliveries that it describes, so every copy of the log that has
+//! the note has them too. After a crash, messages can be delivered twice, but none is lost.
 
-use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use tokio::sync::watch;
+use serde::{Deserialize, Serialize};
 
-use super::due_queue::{DueQueue, Entry};
-use super::{QUEUE, Timers};
+use super::QUEUE;
 use crate::engine::broker::Broker;
-use crate::engine::broker::delivery::delay_delivery::{add_due, store_all};
-use crate::engine::broker::delivery::put::{NotPut, Puts};
+use crate::engine::broker::delivery::copies::{add_copy, store_each};
+use crate::engine::broker::delivery::hidden_messages::units_from;
+use crate::engine::broker::delivery::put::{NotPut, Puts, store_note};
+use crate::engine::broker::schedule::{Delivered, Entry, Timetable};
 use crate::engine::protocol::bodies::groups::offsets::TimerProgress;
 use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::TIMER_TOPIC;
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::store::{RECALL_NOTE, StoreError, Unit};
+use crate::engine::protocol::name_rules::{TIMER_PROGRESS_TOPIC, TIMER_TOPIC};
+use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
+use crate::engine::store::{RECALL_NOTE, Store, StoreError, Unit};
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::spawn_blocking;
+
+pub use crate::engine::broker::delivery::delay_delivery::run;
 
 /// Most messages that are delivered together.
 const BATCH: usize = 256;
@@ -31,10 +32,10 @@ const BATCH: usize = 256;
 pub const BATCH_BYTES: usize = 4 << 20;
 /// Number of units that are read at once.
 pub const UNITS: usize = 4096;
-/// Pause before a failed delivery is retried.
-const RETRY: Duration = Duration::from_millis(100);
-/// Longest sleep. What is due depends on the wall clock, which can be changed during the sleep.
-const LONGEST_SLEEP: Duration = Duration::from_secs(1);
+/// Shortest time between two notes about the progress.
+pub(in crate::engine::broker) const SAVE_PERIOD: Duration = Duration::from_millis(200);
+/// Version of the notes.
+const FORMAT: u32 = 1;
 /// Name of the files with the order of waiting messages. They exist for a moment only.
 const ORDER_FILE: &str = "timer-order.tmp";
 
@@ -49,169 +50,156 @@ pub enum NotDelivered {
     Order(#[from] io::Error),
 }
 
+/// The body of a note about the progress.
+#[derive(Serialize, Deserialize)]
+struct Note {
+    format: u32,
+    delivered: Delivered,
+}
+
 /// What the delivery knows about the timer topic.
 pub struct State {
-    queue: DueQueue,
+    timetable: Timetable,
+    /// `next` is the offset of the first unit that is not in the timetable yet.
     pub progress: TimerProgress,
-    /// The progress when the queue was built. Earlier units may be delivered already.
-    before: TimerProgress,
-    /// Ids of recalled messages that are due at `progress.until`.
-    recalled: HashSet<String>,
-}
-
-/// Delivers messages until `stop` is true.
-pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
-    let timers = broker.timers.clone();
-    let mut had_failed = false;
-    while !*stop.borrow() {
-        let working = broker.clone();
-        let round = spawn_blocking(move || working.timers.round(&working)).await;
-        let pause = match round {
-            Ok(Ok(next)) => {
-                had_failed = false;
-                let wait = next.map(|due| due.since(broker.store.now()).max(0).unsigned_abs());
-                wait.map_or(LONGEST_SLEEP, Duration::from_millis).min(LONGEST_SLEEP)
-            }
-            Ok(Err(error)) => {
-                if !std::mem::replace(&mut had_failed, true) {
-                    tracing::error!(%error, "timer messages cannot be delivered yet");
-                }
-                RETRY
-            }
-            Err(error) => return tracing::error!(%error, "the delivery of timer messages ended"),
-        };
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            () = timers.news.notified() => {}
-            _ = stop.wait_for(|stop| *stop) => {}
-        }
-    }
-    *timers.state.lock() = None;
-}
-
-impl Timers {
-    /// Delivers everything that is due. Returns when the next message is due. Blocks.
-    fn round(&self, broker: &Arc<Broker>) -> Result<Option<TimestampMs>, NotDelivered> {
-        let mut state = self.state.lock();
-        let current = state.get_or_insert_with(|| State::new(broker));
-        let next = current.round(broker);
-        if next.is_err() {
-            // Starts again from the saved progress.
-            *state = None;
-        }
-        next
-    }
+    /// What `delayOffset.json` can say about the progress after the last complete round.
+    summary: Option<TimerProgress>,
+    /// What the newest note says.
+    saved: Delivered,
+    saved_at: Option<Instant>,
 }
 
 impl State {
+    pub(in crate::engine::broker) fn load(broker: &Broker) -> Self {
+        let timetable = empty_timetable(broker, load_delivered(broker));
+        let saved = newest_note(&broker.store).unwrap_or_default();
+        Self { timetable, progress: TimerProgress::default(), summary: None, saved, saved_at: None }
+    }
+
     /// Number of waiting messages, with notes about recalled ones.
     pub fn waiting(&self) -> usize {
-        self.queue.len()
+        self.timetable.waiting().0
     }
 
-    fn new(broker: &Broker) -> Self {
-        let saved = broker.delay.timer_progress();
-        let first = broker.store.min_offset(TIMER_TOPIC, QUEUE).max(saved.kept);
-        let path = broker.config().root().join(ORDER_FILE);
-        let progress = TimerProgress { next: first, ..saved };
-        Self { queue: DueQueue::new(path), progress, before: saved, recalled: HashSet::new() }
+    pub(in crate::engine::broker) fn waiting_bytes(&self) -> u64 {
+        self.timetable.waiting().1
     }
 
-    /// Sorts new messages, and delivers what is due.
+    pub(in crate::engine::broker) fn delivered(&self) -> &Delivered {
+        self.timetable.delivered()
+    }
+
+    pub(in crate::engine::broker) fn copy_stored(&mut self, entry: &Entry) {
+        self.timetable.copy_stored(entry);
+    }
+
+    pub(in crate::engine::broker) fn keep_before(&mut self, end: PhysicalOffset) {
+        self.timetable.keep_before(end);
+    }
+
+    /// Sorts new messages, and delivers one batch. Returns when the next message is due. Blocks.
     pub fn round(&mut self, broker: &Arc<Broker>) -> Result<Option<TimestampMs>, NotDelivered> {
-        self.sort_new(broker)?;
-        while let Some(first) = self.queue.first() {
-            let now = broker.store.now();
-            if first.due > now {
-                return Ok(Some(first.due));
-            }
-            self.deliver_batch(broker, now)?;
-            broker.delay.timers_delivered(self.progress);
+        // Read first: a recall that was dispatched before this time is then in the timetable.
+        let now = broker.store.now();
+        let delivered = self.sort_new(broker).and_then(|()| self.deliver_batch(broker, now));
+        if matches!(delivered, Err(NotDelivered::Order(_))) || self.timetable.is_mostly_copied() {
+            self.timetable = empty_timetable(broker, self.delivered().clone());
+            self.progress.next = QueueOffset(0);
+            return delivered.map(|()| Some(now));
         }
-        Ok(None)
+        delivered?;
+        let next_due = self.timetable.next_due();
+        let until = next_due.map_or(now, |due| now.min(TimestampMs(due.0 - 1)));
+        self.summary = Some(TimerProgress { until, ..self.progress });
+        Ok(next_due)
     }
 
-    /// Adds messages that are new in the timer topic to the queue.
+    /// Adds messages that are new in the timer topic to the timetable.
     pub fn sort_new(&mut self, broker: &Broker) -> Result<(), NotDelivered> {
-        loop {
-            let next = self.progress.next;
-            let units = broker.store.units(TIMER_TOPIC, QUEUE, next, UNITS)?;
-            if units.is_empty() {
-                // The next messages may have been deleted with expired files.
-                self.progress.next = next.max(broker.store.min_offset(TIMER_TOPIC, QUEUE));
-                return Ok(());
+        let store = &*broker.store;
+        self.progress.next = self.progress.next.max(store.min_offset(TIMER_TOPIC, QUEUE));
+        for unit in units_from(store, (TIMER_TOPIC, QUEUE), self.progress.next) {
+            if let Some(entry) = entry_of(store, &unit?) {
+                self.timetable.add(entry)?;
             }
-            for unit in units {
-                let offset = self.progress.next;
-                self.progress.next = offset.plus(1);
-                let Some((due, is_message)) = due_of(broker, &unit) else { continue };
-                if offset >= self.before.next || due > self.before.until {
-                    self.queue.push(Entry { due, is_message, offset })?;
-                }
-            }
-        }
-    }
-
-    fn deliver_batch(
-        &mut self,
-        broker: &Arc<Broker>,
-        now: TimestampMs,
-    ) -> Result<(), NotDelivered> {
-        let mut puts = Puts::new(broker);
-        let mut taken = 0;
-        while taken < BATCH
-            && puts.bytes() < BATCH_BYTES
-            && self.queue.first().is_some_and(|first| first.due <= now)
-            && let Some(entry) = self.queue.pop()?
-        {
-            taken += 1;
-            if entry.due > self.progress.until {
-                self.progress.until = entry.due;
-                self.recalled.clear();
-            }
-            // A copy of a message before `kept` is at the end of the topic.
-            if entry.offset >= self.progress.kept {
-                self.deliver(broker, entry, &mut puts)?;
-            }
-        }
-        Ok(store_all(puts)?)
-    }
-
-    /// Adds a message to `puts`, unless it was recalled. Notes recalled messages.
-    fn deliver(
-        &mut self,
-        broker: &Arc<Broker>,
-        entry: Entry,
-        puts: &mut Puts<'_>,
-    ) -> Result<(), NotDelivered> {
-        let units = broker.store.units(TIMER_TOPIC, QUEUE, entry.offset, 1)?;
-        let Some(unit) = units.first() else { return Ok(()) };
-        // Most messages are not read here: few are recalled.
-        if !entry.is_message || !self.recalled.is_empty() {
-            let bytes = broker.store.record_of(unit).ok().flatten().unwrap_or_default();
-            let properties = Record::decode(&bytes).map_or("", |record| record.properties);
-            let names = [property::TIMER_DELETED_KEY, property::REAL_TOPIC, property::UNIQUE_KEY];
-            let [note, topic, id] = property_values(properties, names);
-            if !entry.is_message {
-                self.recalled.extend(note.map(str::to_owned));
-                return Ok(());
-            }
-            let key = id.map(|id| recall_key(topic.unwrap_or_default(), id));
-            if key.is_some_and(|key| self.recalled.contains(&key)) {
-                return Ok(());
-            }
-        }
-        if let Err(error) = add_due(broker, unit, puts) {
-            tracing::error!(offset = %entry.offset, %error, "a timer message is left out");
+            self.progress.next = self.progress.next.plus(1);
         }
         Ok(())
     }
 
-    /// Whether the message of the unit at `offset` waits for its time. Only right after a round.
-    pub fn is_waiting(&self, broker: &Broker, offset: QueueOffset, unit: &Unit) -> bool {
-        offset >= self.progress.next
-            || due_of(broker, unit).is_some_and(|(due, _)| due > self.progress.until)
+    fn deliver_batch(&mut self, broker: &Broker, now: TimestampMs) -> Result<(), NotDelivered> {
+        let (mut puts, mut added) = (Puts::of(broker), Vec::new());
+        for entry in self.timetable.take_due(now, (BATCH, BATCH_BYTES))? {
+            let store = &broker.store;
+            let key = || key_of(store, &entry);
+            if !entry.is_message {
+                key().inspect(|key| self.timetable.recall(key, entry.due));
+            } else if !self.timetable.is_recalled(entry.due, key)
+                && add_copy(store, (entry.offset, entry.size), &mut puts)
+            {
+                added.push(entry);
+            }
+        }
+        let results = store_each(puts)?;
+        let error = results.iter().find_map(|result| result.err());
+        let failed = added.into_iter().zip(results).filter(|(_, result)| result.is_err());
+        self.timetable.settle(failed.map(|(entry, _)| entry).collect());
+        error.map_or(Ok(()), |error| Err(error.into()))
     }
+
+    /// Whether the progress has changed since the last note.
+    pub(in crate::engine::broker) fn is_unsaved(&self) -> bool {
+        *self.delivered() != self.saved
+    }
+
+    /// Whether a note may be written now without exceeding their rate.
+    pub(in crate::engine::broker) fn may_save(&self) -> bool {
+        self.saved_at.is_none_or(|at| at.elapsed() >= SAVE_PERIOD)
+    }
+
+    /// Appends a note if the progress has changed. Blocks.
+    pub(in crate::engine::broker) fn save(&mut self, broker: &Broker) -> Result<(), NotPut> {
+        if !self.is_unsaved() {
+            return Ok(());
+        }
+        let note = Note { format: FORMAT, delivered: self.delivered().clone() };
+        let body = serde_json::to_vec(&note).map_err(|_| NotPut::Unknown)?;
+        self.saved_at = Some(Instant::now());
+        store_note(broker, TIMER_PROGRESS_TOPIC, &body)?;
+        self.saved = note.delivered;
+        self.summary.inspect(|summary| broker.delay.timers_delivered(*summary));
+        Ok(())
+    }
+
+    /// Whether the message of `unit` waits for its time.
+    pub fn is_waiting(&self, broker: &Broker, _offset: QueueOffset, unit: &Unit) -> bool {
+        entry_of(&broker.store, unit).is_some_and(|entry| !self.delivered().covers(&entry))
+    }
+}
+
+fn empty_timetable(broker: &Broker, delivered: Delivered) -> Timetable {
+    Timetable::new(delivered, broker.config().root().join(ORDER_FILE))
+}
+
+/// The saved progress: that of the newest note, or else the summary in `delayOffset.json`, which is
+/// all that a store of format 2 has. Blocks.
+pub(in crate::engine::broker) fn load_delivered(broker: &Broker) -> Delivered {
+    let of_file = || {
+        let TimerProgress { next, until, .. } = broker.delay.timer_progress();
+        let last = broker.store.units(TIMER_TOPIC, QUEUE, next.plus(-1), 1).ok()?.pop()?;
+        // A time in the future is from a clock that was corrected since.
+        let due = TimestampMs(until.min(broker.store.now()).0 + 1);
+        Some(Delivered::up_to(last.physical_offset.plus(1), due))
+    };
+    newest_note(&broker.store).or_else(of_file).unwrap_or_default()
+}
+
+fn newest_note(store: &Store) -> Option<Delivered> {
+    let last = store.max_offset(TIMER_PROGRESS_TOPIC, QUEUE).plus(-1);
+    let unit = store.units(TIMER_PROGRESS_TOPIC, QUEUE, last, 1).ok()?.pop()?;
+    let bytes = store.record_of(&unit).ok()??;
+    let note: Note = serde_json::from_slice(Record::decode(&bytes).ok()?.body).ok()?;
+    (note.format == FORMAT).then_some(note.delivered)
 }
 
 /// Identifies a recalled message, as in Apache's notes.
@@ -219,16 +207,43 @@ pub fn recall_key(topic: &str, id: &str) -> String {
     format!("{topic}+{id}")
 }
 
-/// When the message of `unit` is due, and whether it is a message and not a note about a recalled one.
-/// If another broker has written the unit, this is only in the record.
-fn due_of(broker: &Broker, unit: &Unit) -> Option<(TimestampMs, bool)> {
-    let code = match unit.tags_code {
-        code if code > i64::from(i32::MAX) => code,
-        _ => {
-            let bytes = broker.store.record_of(unit).ok()??;
-            let record = Record::decode(&bytes).ok()?;
-            broker.store.unit_tag(TIMER_TOPIC, record.properties).code(record.store_timestamp)
+/// The [`recall_key`] of a message, or the one that a note about a recall names. A note only counts
+/// for its own topic, for which its sender had the right.
+fn key_of(store: &Store, entry: &Entry) -> Option<String> {
+    let bytes = store.record_at(entry.offset, Some(entry.size)).ok()??;
+    let names = [property::TIMER_DELETED_KEY, property::REAL_TOPIC, property::UNIQUE_KEY];
+    match property_values(Record::decode(&bytes).ok()?.properties, names) {
+        [Some(key), Some(topic), _] => {
+            key.starts_with(&recall_key(topic, "")).then(|| key.to_owned())
         }
-    };
-    Some((TimestampMs(code & !RECALL_NOTE), code & RECALL_NOTE == 0))
+        [None, Some(topic), Some(id)] => Some(recall_key(topic, id)),
+        _ => None,
+    }
+}
+
+/// The entry for a unit of the timer topic. If Apache has written the unit, the due time is only in
+/// the record.
+pub(in crate::engine::broker) fn entry_of(store: &Store, unit: &Unit) -> Option<Entry> {
+    let (offset, size) = (unit.physical_offset, unit.size.unsigned_abs());
+    if unit.tags_code > i64::from(i32::MAX) {
+        return Some(entry(unit.tags_code, offset, size));
+    }
+    let bytes = store.record_of(unit).ok()??;
+    Some(Entry { offset, ..entry_of_record(store, &Record::decode(&bytes).ok()?) })
+}
+
+/// The entry for a record of the timer topic.
+pub(in crate::engine::broker) fn entry_of_record(store: &Store, record: &Record<'_>) -> Entry {
+    let code = store.unit_tag(TIMER_TOPIC, record.properties).code(record.store_timestamp);
+    entry(code, record.physical_offset, record.encoded_len() as u32)
+}
+
+fn entry(code: i64, offset: PhysicalOffset, size: u32) -> Entry {
+    let code = code.max(0);
+    Entry {
+        due: TimestampMs(code & !RECALL_NOTE),
+        is_message: code & RECALL_NOTE == 0,
+        offset,
+        size,
+    }
 }

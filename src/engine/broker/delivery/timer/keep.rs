@@ -1,81 +1,34 @@
-//! Keeps timer messages that wait longer than their log file exists.
+//! Keeps messages that wait longer than their log file exists.
 
-use std::sync::Arc;
-
-use super::deliver::{BATCH_BYTES, NotDelivered, State, UNITS};
-use super::{QUEUE, Timers};
+use super::Timers;
+use super::deliver::State;
 use crate::engine::broker::Broker;
-use crate::engine::broker::delivery::delay_delivery::store_all;
-use crate::engine::broker::delivery::put::{NotPut, Puts};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::TIMER_TOPIC;
+use crate::engine::broker::operations::{lifecycle, rescue};
 use crate::engine::protocol::names::PhysicalOffset;
 
 impl Timers {
-    /// Appends the waiting messages again that are before `end` in the log. Returns whether the log may
-    /// be deleted up to there. Blocks.
+    /// Rescues the timer, delayed and half messages that wait before `end` in the log. Returns
+    /// whether the log may be deleted up to there. Blocks.
     pub fn keep_before(&self, end: PhysicalOffset) -> bool {
+        // Cleaning can begin while the broker starts.
         let Some(broker) = self.broker.get().and_then(std::sync::Weak::upgrade) else {
-            return true;
+            return false;
         };
-        // The master appends the messages, and the slaves copy them.
-        if broker.config().is_slave() {
-            return true;
-        }
-        let mut state = self.state.lock();
-        let Some(state) = state.as_mut() else {
-            // The delivery has not started yet. Without timer messages, nothing is lost.
-            return broker.store.find_queue(TIMER_TOPIC, QUEUE).is_none();
-        };
-        match state.keep_before(&broker, end) {
-            Ok(()) => true,
-            Err(error) => {
-                tracing::warn!(%error, "a log file stays, because timer messages in it cannot be moved");
-                false
-            }
-        }
+        // The log may have the only record of where a new group has started.
+        lifecycle::save_offsets(&broker);
+        let state = self.state.lock();
+        rescue::before_deletion(&broker, state.as_ref(), end).unwrap_or_else(|error| {
+            tracing::warn!(%error, "a log file stays, because waiting messages cannot be rescued");
+            false
+        })
     }
-}
 
-impl State {
-    fn keep_before(
-        &mut self,
-        broker: &Arc<Broker>,
-        end: PhysicalOffset,
-    ) -> Result<(), NotDelivered> {
-        // Afterwards, what was due is delivered, and all others wait.
-        self.round(broker)?;
-        let (mut at, mut moved) = (self.progress.kept, 0);
-        let mut puts = Puts::reserved(broker);
-        'units: loop {
-            at = at.max(broker.store.min_offset(TIMER_TOPIC, QUEUE));
-            let units = broker.store.units(TIMER_TOPIC, QUEUE, at, UNITS)?;
-            if units.is_empty() {
-                break;
-            }
-            for unit in units {
-                if unit.physical_offset >= end {
-                    break 'units;
-                }
-                if self.is_waiting(broker, at, &unit)
-                    && let Some(bytes) = broker.store.record_of(&unit)?
-                    && let Ok(record) = Record::decode(&bytes)
-                {
-                    puts.add(&record).map_err(NotPut::from)?;
-                    moved += 1;
-                }
-                at = at.plus(1);
-                if puts.bytes() >= BATCH_BYTES {
-                    store_all(std::mem::replace(&mut puts, Puts::reserved(broker)))?;
-                }
-            }
+    /// Appends the rescued messages to the log without waiting for the next round of deliveries.
+    /// Only for a master. A failure is reported by that round. Blocks.
+    pub(in crate::engine::broker) fn restore_now(&self, broker: &Broker) {
+        if !broker.store.rescued().is_empty() {
+            let mut state = self.state.lock();
+            drop(rescue::restore(broker, state.get_or_insert_with(|| State::load(broker))));
         }
-        store_all(puts)?;
-        if moved > 0 {
-            tracing::info!(moved, %end, "waiting timer messages are appended again");
-        }
-        self.progress.kept = at;
-        broker.delay.timers_delivered(self.progress);
-        Ok(())
     }
 }

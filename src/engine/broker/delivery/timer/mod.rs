@@ -2,15 +2,15 @@
 //! RocketMQ 5).
 //!
 //! Until then, a message is in the topic `rmq_sys_wheel_timer`, as in Apache. The queue of this topic
-//! is also the list of what is due when: the last field of each unit is the due time. `due_queue.rs`
-//! sorts this list, and `deliver.rs` delivers the messages. Before a log file is deleted, the messages
-//! in it that still wait are appended again (`keep.rs`).
+//! is also the list of what is due when: the last field of each unit is the due time. `schedule/`
+//! sorts this list, and `deliver.rs` delivers the messages. `operations/rescue.rs` keeps the messages
+//! that still wait when their log file is deleted.
 
 pub mod deliver;
-mod due_queue;
 pub mod keep;
 pub mod recall;
 
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
@@ -22,21 +22,30 @@ use crate::engine::broker::Broker;
 use crate::engine::protocol::message::properties::{property, property_values, with_properties};
 use crate::engine::protocol::name_rules::TIMER_TOPIC;
 use crate::engine::protocol::names::QueueId;
-use crate::engine::store::Arrivals;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+use crate::engine::store::{Arrivals, Store};
 use crate::engine::util::clock::TimestampMs;
 
 /// The only queue of the timer topic.
 const QUEUE: QueueId = QueueId(0);
 /// Longest delay: a year.
 const LONGEST_DELAY_MS: i64 = 366 * 24 * 60 * 60 * 1000;
+/// Share of the disk from which new timer messages are refused. Cleaning cannot free their space.
+const DISK_PERCENT: u64 = 40;
 
 /// The timer messages of a broker.
 #[derive(Default)]
 pub struct Timers {
-    /// What the delivery knows. `None` while this broker delivers nothing.
-    state: Mutex<Option<State>>,
+    /// What the delivery knows; `None` while this broker delivers nothing. Locked across disk I/O, by
+    /// a round of deliveries or by cleaning.
+    pub(super) state: Mutex<Option<State>>,
+    /// Number of waiting messages after the last round.
+    waiting: AtomicUsize,
+    /// Whether the waiting messages had reached their share of the disk after the last round.
+    is_full: AtomicBool,
     /// Notified when a message arrives in the timer topic.
-    news: Notify,
+    pub(super) news: Notify,
     broker: OnceLock<Weak<Broker>>,
 }
 
@@ -48,7 +57,33 @@ impl Timers {
 
     /// Number of messages that wait for their delivery time.
     pub fn waiting(&self) -> usize {
-        self.state.lock().as_ref().map_or(0, State::waiting)
+        self.waiting.load(Ordering::Relaxed)
+    }
+
+    /// Drops the state of the delivery, because another master may have changed the log. Blocks.
+    pub(in crate::engine::broker) fn forget(&self) {
+        *self.state.lock() = None;
+    }
+
+    /// Publishes the figures of `state` for threads that must not wait for its lock. Blocks.
+    pub(super) fn publish(&self, store: &Store, state: Option<&State>) {
+        self.waiting.store(state.map_or(0, State::waiting), Ordering::Relaxed);
+        let bytes = state.map_or(0, State::waiting_bytes);
+        let total = || store.commit_log_space().map_or(0, |space| space.total());
+        let is_full = bytes > store.log_file_size().min(1 << 20)
+            && (1..bytes * 100 / DISK_PERCENT).contains(&total());
+        self.is_full.store(is_full, Ordering::Relaxed);
+    }
+
+    /// Refuses a new timer message if the waiting ones have reached their share of the disk.
+    pub(in crate::engine::broker) fn check_room(&self) -> Result<(), Reply> {
+        if !self.is_full.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let remark = format!(
+            "messages with a time are refused: those that wait take {DISK_PERCENT}% of the disk"
+        );
+        Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark))
     }
 
     /// Wakes the delivery if one of `arrivals` is a timer message.

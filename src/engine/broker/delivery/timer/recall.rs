@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
+use super::QUEUE;
 use super::deliver::recall_key;
-use super::{QUEUE, Timers};
 use crate::engine::broker::Broker;
 use crate::engine::broker::delivery::hidden_messages::{INDEXING, find_by_id};
 use crate::engine::broker::delivery::put::{NotPut, Puts, own_record};
@@ -18,7 +18,6 @@ use crate::engine::protocol::name_rules::TIMER_TOPIC;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::clock::TimestampMs;
 
 /// RECALL_MESSAGE (370).
 pub fn serve(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
@@ -34,7 +33,8 @@ pub fn serve(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Resu
     if handle.due <= broker.store.now() {
         return Err(refuse("the message is delivered already"));
     }
-    if !is_there(broker, &handle) {
+    // Without the index, a note for an unknown message is stored and has no effect.
+    if broker.config().message_index_enable && !is_there(broker, &handle) {
         return Err(refuse("there is no such message"));
     }
     let due = handle.due.to_string();
@@ -48,7 +48,8 @@ pub fn serve(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Resu
     let added = puts.add(&note).map_err(NotPut::from).and_then(|()| puts.submit());
     let stored = added.and_then(|outcome| outcome.first_blocking());
     stored.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
-    if broker.timers.is_past(broker, handle.due) {
+    // A round of deliveries reads the clock first, and then the notes that are dispatched.
+    if !broker.store.wait_for_dispatch(INDEXING) || handle.due <= broker.store.now() {
         return Err(refuse("the message was delivered in this moment"));
     }
     Ok(Reply::with_header(&RecallMessageReply { msg_id: handle.message_id }))
@@ -59,18 +60,4 @@ fn is_there(broker: &Broker, handle: &RecallHandle) -> bool {
     let found = find_by_id(broker, TIMER_TOPIC, &handle.message_id);
     let mut found = found.iter().filter_map(|bytes| Record::decode(bytes).ok());
     found.any(|r| property_value(r.properties, property::REAL_TOPIC) == Some(&*handle.topic))
-}
-
-impl Timers {
-    /// Whether messages that are due at `due` are delivered, after all notes in the timer topic have
-    /// taken effect.
-    fn is_past(&self, broker: &Arc<Broker>, due: TimestampMs) -> bool {
-        broker.store.wait_for_dispatch(INDEXING);
-        let mut state = self.state.lock();
-        // Without a state, the delivery starts later and then finds the note.
-        state.as_mut().is_some_and(|state| {
-            let is_past = state.progress.until >= due;
-            is_past || state.sort_new(broker).is_err()
-        })
-    }
 }

@@ -15,10 +15,12 @@ use tokio::time::Instant;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerRole;
+use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::start::roles::RoleTasks;
 use crate::engine::consensus::leader::Leadership;
 use crate::engine::consensus::member::Member;
 use crate::engine::protocol::bodies::route::MASTER_ID;
+use crate::engine::util::generics::spawn_blocking;
 
 /// Time between checks which members answer.
 const CHECK: Duration = Duration::from_millis(200);
@@ -41,6 +43,9 @@ pub async fn keep(
         if std::mem::replace(&mut was_leader, is_leader) != is_leader {
             if is_leader {
                 tasks.stop().await;
+                let leader = broker.clone();
+                // A panic is already reported.
+                drop(spawn_blocking(move || lifecycle::become_master(&leader)).await);
                 take_role(&broker, BrokerRole::SyncMaster, MASTER_ID);
             } else {
                 // The tasks of a master may wait for the disk.

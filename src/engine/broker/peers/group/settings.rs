@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::topics::settings::Settings;
 use crate::engine::broker::topics::versioned_table::VersionedTable;
 use crate::engine::consensus::local::{LocalSettings, Scope, Work};
@@ -185,10 +186,15 @@ fn adopt(broker: &Broker, content: &[u8]) -> Result<(), Box<dyn Error>> {
                 acl.adopt(&accounts);
             }
             for group in &without_offsets {
-                broker.offsets.remove_group(group);
-                broker.offsets.save();
+                lifecycle::forget_group(broker, group);
             }
             for (topic, end) in deleted {
+                // The list also has earlier deletions, after which the topic may exist again.
+                if end > broker.store.min_physical_offset()
+                    && !broker.store.is_deleted(&topic, end.plus(-1))
+                {
+                    lifecycle::forget_topic(broker, &topic);
+                }
                 broker.store.delete_messages(&topic, end)?;
             }
         }

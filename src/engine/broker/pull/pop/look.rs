@@ -4,31 +4,32 @@
 use std::future::ready;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use super::progress::Progress;
-use super::{Broker, LONGEST_WAIT, Looked, MAX_MESSAGES, checked, poll, read_limits, until_ready};
+use super::deadline;
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::receive::{
+    Looked, MAX_MESSAGES, Subscription, admit, first_offset, poll,
+};
+use crate::engine::broker::progress::Progress;
+use crate::engine::broker::pull::read_limits;
 use crate::engine::protocol::headers::messages::pop::{
     ALL_QUEUES, NotificationHeader, NotificationReply, PeekMessageHeader, PollingInfoHeader,
-    PollingInfoReply, PopMessageHeader, PopMessageReply,
+    PollingInfoReply, PopMessageReply,
 };
-use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::protocol::names::{QueueId, QueueOffset, retry_topic};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::generics::spawn_blocking;
 
-/// The progress of the group in `header`, after the checks of a pull. Waits until `deadline` for a broker
-/// that starts.
-async fn progress_for(
-    broker: &Arc<Broker>,
+/// A subscription to all messages in `queue`, which can be [`ALL_QUEUES`].
+fn everything<'a>(
     connection: &Connection,
-    header: &PopMessageHeader<'_>,
-    deadline: Instant,
-) -> Result<Arc<Progress>, Reply> {
-    until_ready(broker, deadline).await?;
-    checked(broker, connection, header).await?;
-    Ok(broker.pops.of(&header.topic, &header.consumer_group))
+    (topic, group): (&'a str, &'a str),
+    queue: QueueId,
+) -> Subscription<'a> {
+    let only = Some(queue).filter(|queue| *queue != ALL_QUEUES);
+    Subscription { topic, group, only, filter: (None, None), peer: connection.peer() }
 }
 
 /// PEEK_MESSAGE (200052): the next messages for the group, without delivering them.
@@ -38,10 +39,11 @@ pub async fn peek(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let PeekMessageHeader { consumer_group, topic, queue_id, max_msg_nums } = request.header()?;
-    let header = PopMessageHeader { consumer_group, topic, queue_id, ..Default::default() };
-    let progress = progress_for(broker, connection, &header, Instant::now()).await?;
+    let subscription = everything(connection, (&topic, &consumer_group), queue_id);
+    admit(broker, subscription, deadline(0)).await?;
+    let (progress, only) = (broker.pops.of(&topic, &consumer_group), subscription.only);
     let (broker, max) = (broker.clone(), max_msg_nums.clamp(1, MAX_MESSAGES));
-    let read = spawn_blocking(move || read(&broker, &progress, queue_id, max)).await;
+    let read = spawn_blocking(move || read(&broker, &progress, only, max)).await;
     let (body, rest_num) =
         read.map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))?;
     if body.is_empty() {
@@ -52,12 +54,13 @@ pub async fn peek(
 }
 
 /// Reads at most `max` messages that the group has not received yet. Also returns how many there are.
-fn read(broker: &Broker, progress: &Progress, only: QueueId, max: i32) -> (Vec<u8>, i64) {
+fn read(broker: &Broker, progress: &Progress, only: Option<QueueId>, max: i32) -> (Vec<u8>, i64) {
     let (mut body, mut rest, mut left) = (Vec::new(), 0, max);
-    for (id, unread) in unread(broker, progress, only) {
+    for id in queues(broker, progress, only) {
+        let unread = unread(broker, progress, id);
         rest += unread.end.since(unread.start);
-        if left > 0 && !unread.is_empty() {
-            let limits = read_limits(&broker.config(), left);
+        let limits = read_limits(&broker.config(), left);
+        if left > 0 && !unread.is_empty() && body.len() < limits.memory_bytes {
             let mut read = broker.store.read(&progress.topic, id, unread.start, &limits, &|_| true);
             broker.store.check_cold(&mut read);
             left -= i32::try_from(read.records.len()).unwrap_or(left);
@@ -67,46 +70,57 @@ fn read(broker: &Broker, progress: &Progress, only: QueueId, max: i32) -> (Vec<u
     (body, rest)
 }
 
-/// The offsets of each queue that the group has not received yet; of `only` one queue unless it is
-/// [`ALL_QUEUES`].
-fn unread(
+fn queues(
     broker: &Broker,
     progress: &Progress,
-    only: QueueId,
-) -> Vec<(QueueId, Range<QueueOffset>)> {
+    only: Option<QueueId>,
+) -> impl Iterator<Item = QueueId> {
     let count = broker.topics.get(&progress.topic).map_or(0, |topic| topic.read_queue_nums);
-    let ids = (0..count).map(QueueId).filter(|id| only == ALL_QUEUES || only == *id);
-    let mut queues = progress.queues.lock();
-    let unread = ids.map(|id| {
-        let next = progress.queue(broker, &mut queues, id).cursor.next;
-        (id, next..broker.store.max_offset(&progress.topic, id).max(next))
-    });
-    unread.collect()
+    (0..count).map(QueueId).filter(move |id| only.is_none_or(|only| only == *id))
 }
 
-/// NOTIFICATION (200054): waits until there is a message that the group has not received yet.
+/// The offsets of queue `id` that the group has not received yet.
+fn unread(broker: &Broker, progress: &Progress, id: QueueId) -> Range<QueueOffset> {
+    let next = progress.update(&broker.offsets, id, |cursor| cursor.next());
+    let next = next.or_else(|| progress.committed(&broker.offsets, id));
+    let next = next.unwrap_or_else(|| first_offset(broker, &progress.topic, id, true));
+    next..broker.store.max_offset(&progress.topic, id).max(next)
+}
+
+/// Succeeds if the group has a new message, or one whose invisible time is over.
+fn has_message(broker: &Broker, progress: &Progress, only: Option<QueueId>) -> Looked<()> {
+    if queues(broker, progress, only).any(|id| !unread(broker, progress, id).is_empty()) {
+        return Ok(());
+    }
+    let expiry = |id| progress.update(&broker.offsets, id, |cursor| cursor.first_expiry())?;
+    match queues(broker, progress, only).filter_map(expiry).min() {
+        Some(first) if first <= broker.pops.now() => Ok(()),
+        first => Err(first),
+    }
+}
+
+/// NOTIFICATION (200054): waits until there is a message for the group.
 pub async fn notify(
     broker: &Arc<Broker>,
     connection: &Connection,
     request: &Frame,
 ) -> Result<Reply, Reply> {
-    let began = Instant::now();
-    let header: NotificationHeader<'_> = request.header()?;
-    let NotificationHeader { consumer_group, topic, queue_id, poll_time } = header;
-    let wait = Duration::from_millis(u64::try_from(poll_time).unwrap_or(0)).min(LONGEST_WAIT);
-    let header = PopMessageHeader { consumer_group, topic, queue_id, ..Default::default() };
-    let progress = progress_for(broker, connection, &header, began + wait).await?;
-    let look = |_| {
-        let unread = unread(broker, &progress, queue_id);
-        let has_msg = unread.iter().any(|(_, offsets)| !offsets.is_empty());
-        ready(Looked { found: has_msg, is_found: has_msg, next_visible: None })
+    let NotificationHeader { consumer_group, topic, queue_id, poll_time } = request.header()?;
+    let subscription = everything(connection, (&topic, &consumer_group), queue_id);
+    let deadline = deadline(poll_time);
+    admit(broker, subscription, deadline).await?;
+    let own = broker.pops.of(&topic, &consumer_group);
+    let retries = broker.pops.of(&retry_topic(&consumer_group), &consumer_group);
+    let look = || {
+        let of_own = has_message(broker, &own, subscription.only);
+        ready(of_own.or_else(|time| has_message(broker, &retries, None).map_err(|_| time)))
     };
-    let has_msg = poll(broker, &progress, connection, began + wait, look).await;
-    if has_msg {
+    let found = poll(broker, [&own, &retries], deadline, &|| connection.is_closed(), look).await;
+    if found.is_some() {
         // The message is still there for a consumer that waits.
-        progress.news.notify_one();
+        own.wake();
     }
-    Ok(Reply::with_header(&NotificationReply { has_msg, polling_full: false }))
+    Ok(Reply::with_header(&NotificationReply { has_msg: found.is_some(), polling_full: false }))
 }
 
 /// POLLING_INFO (200055): how many requests wait for messages of the group.

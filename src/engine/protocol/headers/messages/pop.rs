@@ -5,7 +5,9 @@ use std::borrow::Cow;
 
 use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
 use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use crate::engine::protocol::names::{
+    GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+};
 use crate::engine::protocol::request::header_macro::header;
 use crate::engine::util::clock::TimestampMs;
 
@@ -71,7 +73,7 @@ impl PopMessageReply {
             pop_time: self.pop_time,
             invisible_ms: self.invisible_time,
             revive_queue: self.revive_qid,
-            retry: 0,
+            retry: message.topic.starts_with(RETRY_TOPIC_PREFIX).into(),
             broker_name: broker_name.to_owned(),
             queue_id: message.queue_id,
             queue_offset: message.queue_offset,

@@ -26,6 +26,8 @@ pub struct Queue {
     round_place: AtomicU32,
     pub dirty: AtomicBool,
     pub retired: AtomicBool,
+    /// Set when the offsets start at 0 again, because the master has created the topic again.
+    pub(crate) has_restarted: AtomicBool,
     /// Locked by all who change the queue's files or add units.
     pub files: Mutex<FileRange>,
     /// The newest units. Locked only for a moment, after `files`.
@@ -46,6 +48,7 @@ impl Queue {
         let retired = AtomicBool::new(!layout::is_folder_name(&topic));
         Self {
             retired,
+            has_restarted: AtomicBool::new(false),
             topic,
             id,
             uid: UID.fetch_add(1, Ordering::Relaxed),

@@ -10,7 +10,9 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 use std::path::PathBuf;
 
-use crate::engine::protocol::names::QueueOffset;
+use bytes::{Buf, BufMut};
+
+use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
@@ -20,28 +22,35 @@ const MAX_NEAR: usize = 1 << 18;
 const MAX_RUNS: usize = 64;
 /// Size of the read buffer of each file in bytes.
 const BUFFER: usize = 4096;
-const ENTRY_LEN: usize = 16;
+const ENTRY_LEN: usize = 20;
 
-/// When a message is due, and where it is in the timer topic. Ordered by time.
+/// When a message is due, and where it is in the commit log. Ordered by time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
     pub due: TimestampMs,
     /// Whether this is a message. At the same time, notes about recalled messages come first.
     pub is_message: bool,
-    pub offset: QueueOffset,
+    pub offset: PhysicalOffset,
+    /// Length of the record in bytes.
+    pub size: u32,
 }
 
 impl Entry {
     fn encode(self) -> [u8; ENTRY_LEN] {
         let time = self.due.0 << 1 | i64::from(self.is_message);
-        (i128::from(time) << 64 | i128::from(self.offset.0)).to_be_bytes()
+        let mut bytes = [0; ENTRY_LEN];
+        let mut out = &mut bytes[..];
+        out.put_i64(time);
+        out.put_i64(self.offset.0);
+        out.put_u32(self.size);
+        bytes
     }
 
     fn decode(bytes: [u8; ENTRY_LEN]) -> Self {
-        let both = i128::from_be_bytes(bytes);
-        let (time, offset) = ((both >> 64) as i64, both as i64);
+        let mut input = &bytes[..];
+        let (time, offset, size) = (input.get_i64(), input.get_i64(), input.get_u32());
         let (due, is_message) = (TimestampMs(time >> 1), time & 1 == 1);
-        Self { due, is_message, offset: QueueOffset(offset) }
+        Self { due, is_message, offset: PhysicalOffset(offset), size }
     }
 }
 
@@ -138,7 +147,7 @@ impl DueQueue {
         }
         let mut file = out.into_inner().map_err(|error| error.into_error())?;
         file.rewind()?;
-        let head = Entry { due: TimestampMs(0), is_message: false, offset: QueueOffset(0) };
+        let head = Entry::decode([0; ENTRY_LEN]);
         let mut run = Run { head, rest: BufReader::with_capacity(BUFFER, file), left };
         if run.advance()? {
             self.runs.push(run);
@@ -159,7 +168,7 @@ impl DueQueue {
 #[cfg(test)]
 mod tests {
     use super::{DueQueue, Entry, MAX_RUNS};
-    use crate::engine::protocol::names::QueueOffset;
+    use crate::engine::protocol::names::PhysicalOffset;
     use crate::engine::util::clock::TimestampMs;
 
     /// Far more entries than fit into memory, in a scattered order, while some are removed.
@@ -172,7 +181,8 @@ mod tests {
         let entry = |n: i64| Entry {
             due: TimestampMs(1_750_000_000_000 + n * 7919 % count / 2),
             is_message: n % 3 != 0,
-            offset: QueueOffset(n),
+            offset: PhysicalOffset(n),
+            size: n as u32,
         };
         let (mut popped, mut early) = (Vec::new(), Vec::new());
         for n in 0..count {

@@ -1,0 +1,240 @@
+//! Carries timer, delayed and half messages that still wait over the deletion of their log file.
+//!
+//! 1. Before it deletes a log file, every broker writes the waiting records of this file to its
+//!    folder `rescued`. This needs no append, so it also works on a slave and on a full disk.
+//! 2. A master appends these records to the log again, notes that it has, and deletes the files. A
+//!    slave keeps them until its log shows that they are finished or copied, or until its promotion.
+//!
+//! Invariant: while rescued files exist, a master moves neither the progress of a delay level nor
+//! that of the transaction checks past deleted messages.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::delivery::copies::store_each;
+use crate::engine::broker::delivery::delay::queue_of;
+use crate::engine::broker::delivery::hidden_messages::{real_topic, units_from};
+use crate::engine::broker::delivery::put::{NotPut, Puts};
+use crate::engine::broker::delivery::timer::deliver::{
+    BATCH_BYTES, NotDelivered, State, entry_of, entry_of_record, load_delivered,
+};
+use crate::engine::broker::delivery::transaction::{HALF_QUEUE, check_progress, load_ledger};
+use crate::engine::broker::schedule::Delivered;
+use crate::engine::broker::transactions::{Half, Ledger, Standing};
+use crate::engine::protocol::message::properties::{property, with_properties};
+use crate::engine::protocol::message::record::{Record, set_physical_offset};
+use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::store::{Store, StoreError, Unit};
+use crate::engine::util::generics::SortIndirect;
+
+/// A master copies waiting messages to gain space only if the rest of the log is at least this
+/// fraction of their size. Otherwise it would copy the same messages for ever.
+const LEAST_GAIN: i64 = 8;
+/// Age in milliseconds from which a message is copied whatever the gain, so that old files expire.
+const ALWAYS_COPIED_MS: i64 = 60 * 60 * 1000;
+
+/// Decides whether a hidden message still waits.
+struct Census<'a> {
+    store: &'a Store,
+    delivered: &'a Delivered,
+    /// Next offset to deliver, by delay level.
+    levels: BTreeMap<i32, QueueOffset>,
+    ledger: &'a Ledger,
+}
+
+impl Census<'_> {
+    fn waits(&self, record: &Record<'_>) -> bool {
+        let offset = record.physical_offset;
+        if offset < self.delivered.kept {
+            return false;
+        }
+        let is_open = match record.topic {
+            HALF_TOPIC => return self.ledger.standing(&Half::of(record)) == Standing::Open,
+            SCHEDULE_TOPIC => record.queue_offset >= self.next_in(record.queue_id),
+            _ => !self.delivered.covers(&entry_of_record(self.store, record)),
+        };
+        is_open && !self.store.is_deleted(real_topic(record), offset)
+    }
+
+    fn next_in(&self, queue: QueueId) -> QueueOffset {
+        self.levels.get(&queue.0.saturating_add(1)).copied().unwrap_or_default()
+    }
+
+    /// The records of a rescued file that still wait, and whether these are all.
+    fn waiting_in(&self, name: PhysicalOffset) -> Result<(Vec<Bytes>, bool), StoreError> {
+        let mut records = self.store.rescued().read(name)?;
+        let all = records.len();
+        records.retain(|bytes| Record::decode(bytes).is_ok_and(|record| self.waits(&record)));
+        let are_all = records.len() == all;
+        Ok((records, are_all))
+    }
+
+    /// The records before `end` in the log that still wait, in the order of the log.
+    fn waiting_before(
+        &self,
+        broker: &Broker,
+        end: PhysicalOffset,
+    ) -> Result<Vec<Unit>, StoreError> {
+        let levels = broker.delay.levels().iter().map(|(level, _)| queue_of(level));
+        let queues = levels.map(|queue| (SCHEDULE_TOPIC, queue, self.next_in(queue))).chain([
+            (TIMER_TOPIC, QueueId(0), QueueOffset(0)),
+            (HALF_TOPIC, HALF_QUEUE, check_progress(broker, HALF_TOPIC)),
+        ]);
+        let mut waiting = Vec::new();
+        for (topic, queue, from) in queues {
+            for unit in units_from(self.store, (topic, queue), from) {
+                let unit = unit?;
+                if unit.physical_offset >= end {
+                    break;
+                }
+                // Most timer messages are delivered, which their units show.
+                let is_covered = |entry| self.delivered.covers(&entry);
+                if (topic != TIMER_TOPIC || !entry_of(self.store, &unit).is_some_and(is_covered))
+                    && let Some(bytes) = stamped_record(self.store, &unit)
+                    && Record::decode(&bytes).is_ok_and(|record| self.waits(&record))
+                {
+                    waiting.push(unit);
+                }
+            }
+        }
+        waiting.order_by_key(|unit| unit.physical_offset);
+        Ok(waiting)
+    }
+}
+
+/// The record of `unit`, with the log offset of the unit: the one in a record has no checksum.
+/// `None` if the record is deleted or damaged.
+fn stamped_record(store: &Store, unit: &Unit) -> Option<Bytes> {
+    let mut record = store.record_of(unit).ok()??.to_vec();
+    set_physical_offset(&mut record, unit.physical_offset);
+    Some(record.into())
+}
+
+/// Rescues the waiting messages before `end` in the log. Returns whether the log may be deleted up to
+/// there. `delivery` is the state of a master; no message may be delivered meanwhile. Blocks.
+pub fn before_deletion(
+    broker: &Broker,
+    delivery: Option<&State>,
+    end: PhysicalOffset,
+) -> Result<bool, StoreError> {
+    let (store, rescued) = (&*broker.store, broker.store.rescued());
+    if !hides_any(broker) && rescued.is_empty() {
+        return Ok(true);
+    }
+    let delivered =
+        delivery.map_or_else(|| load_delivered(broker), |state| state.delivered().clone());
+    let (levels, ledger) = (broker.delay.to_table().offset_table, load_ledger(broker));
+    let census = Census { store, delivered: &delivered, levels, ledger: &ledger };
+    // The deliveries and notes that the census relies on must outlive the messages.
+    if !store.flush_log() {
+        return Ok(false);
+    }
+    // The notes that finish rescued messages may be in the file that is about to be deleted.
+    for name in rescued.names() {
+        match census.waiting_in(name)? {
+            (records, _) if records.is_empty() => rescued.remove(name)?,
+            (records, false) => rescued.write(name, &records)?,
+            (_, true) => {}
+        }
+    }
+    let waiting = census.waiting_before(broker, end)?;
+    if delivery.zip(waiting.first()).is_some_and(|(state, first)| !gains_space(store, state, first))
+    {
+        return Ok(false);
+    }
+    let mut rest = waiting.iter().peekable();
+    while let Some(name) = rest.peek().map(|first| first.physical_offset) {
+        let (mut records, mut len) = (Vec::new(), 0);
+        while let Some(unit) = rest.next_if(|_| len < BATCH_BYTES) {
+            records.extend(stamped_record(store, unit));
+            len += unit.size.unsigned_abs() as usize;
+        }
+        rescued.write(name, &records)?;
+    }
+    if !waiting.is_empty() {
+        tracing::info!(messages = waiting.len(), %end, "waiting messages are rescued");
+    }
+    Ok(true)
+}
+
+/// Whether the store has ever had a timer, delayed or half message.
+pub fn hides_any(broker: &Broker) -> bool {
+    let levels = broker.delay.levels().iter().map(|(level, _)| (SCHEDULE_TOPIC, queue_of(level)));
+    let mut queues = levels.chain([(TIMER_TOPIC, QueueId(0)), (HALF_TOPIC, HALF_QUEUE)]);
+    queues.any(|(topic, queue)| broker.store.find_queue(topic, queue).is_some())
+}
+
+/// Whether it is worth copying the waiting messages, of which `first` is the oldest.
+fn gains_space(store: &Store, state: &State, first: &Unit) -> bool {
+    let waiting = i64::try_from(state.waiting_bytes()).unwrap_or(i64::MAX);
+    let log_len = store.max_physical_offset().since(store.min_physical_offset());
+    let stored = stamped_record(store, first)
+        .and_then(|bytes| Record::decode(&bytes).ok().map(|record| record.store_timestamp));
+    log_len.saturating_sub(waiting) >= waiting / LEAST_GAIN
+        || stored.is_none_or(|stored| store.now().since(stored).abs() >= ALWAYS_COPIED_MS)
+}
+
+/// Appends the rescued messages to the log, and deletes their files. Only for a master. Blocks.
+pub fn restore(broker: &Broker, state: &mut State) -> Result<(), NotDelivered> {
+    let store = &*broker.store;
+    for name in store.rescued().names() {
+        let mut ledger = broker.transactions.lock(|| load_ledger(broker));
+        let (delivered, levels) = (state.delivered(), broker.delay.to_table().offset_table);
+        let (waiting, _) = Census { store, delivered, levels, ledger: &ledger }.waiting_in(name)?;
+        let decoded = waiting.iter().filter_map(|bytes| Record::decode(bytes).ok());
+        let (mut puts, mut records) = (Puts::of(broker).in_reserve(), Vec::new());
+        for record in decoded {
+            match add_copy(store, &record, &mut puts) {
+                Ok(()) => records.push(record),
+                Err(error) => tracing::error!(%error, "a rescued message is left out"),
+            }
+        }
+        for (record, result) in records.iter().zip(store_each(puts)?) {
+            match (result?, record.topic) {
+                (Some(copy), HALF_TOPIC) => {
+                    let (offset, physical) = (copy.queue_offset, copy.physical_offset);
+                    ledger.copied(Half { offset, physical, ..Half::of(record) });
+                }
+                (Some(_), TIMER_TOPIC) => state.copy_stored(&entry_of_record(store, record)),
+                _ => {}
+            }
+            state.keep_before(record.physical_offset.plus(1));
+        }
+        drop(ledger);
+        state.save(broker)?;
+        if !store.flush_log() {
+            return Err(NotPut::Unknown.into());
+        }
+        store.rescued().remove(name)?;
+    }
+    Ok(())
+}
+
+/// Adds a copy of a rescued record to `puts`. A message with a delay level becomes a timer message,
+/// because a copy in the queue of its level would wait for the whole delay again.
+fn add_copy(store: &Store, record: &Record<'_>, puts: &mut Puts<'_>) -> Result<(), NotPut> {
+    Ok(match record.topic {
+        HALF_TOPIC => {
+            let prepared_transaction_offset = Half::of(record).origin_field();
+            puts.add(&Record { prepared_transaction_offset, ..record.clone() })
+        }
+        SCHEDULE_TOPIC => {
+            let due = store.unit_tag(record.topic, record.properties).code(record.store_timestamp);
+            let changes = [
+                (property::TIMER_OUT_MS, Some(&*due.to_string())),
+                (property::TIMER_DELETED_KEY, None),
+            ];
+            let properties = &with_properties(record.properties, &changes);
+            puts.add(&Record {
+                topic: TIMER_TOPIC,
+                queue_id: QueueId(0),
+                properties,
+                ..record.clone()
+            })
+        }
+        _ => puts.add(record),
+    }?)
+}
