@@ -21,6 +21,7 @@ mod hostile;
 mod java_store;
 mod live_keys;
 mod messages;
+mod model;
 mod monitor;
 mod names;
 mod pops;

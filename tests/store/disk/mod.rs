@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -97,6 +98,14 @@ pub trait Hook: Send + Sync {
     /// Returns the free and used space of the disk.
     fn space(&self) -> DiskSpace {
         DiskSpace { used: 5 << 30, available: 95 << 30 }
+    }
+    /// Returns the time of the machine.
+    fn now(&self) -> TimestampMs {
+        TimestampMs::now()
+    }
+    /// Returns the time of its monotonic clock.
+    fn instant(&self) -> Instant {
+        Instant::now()
     }
 }
 
@@ -221,6 +230,14 @@ impl MemDisk {
 }
 
 impl Disk for MemDisk {
+    fn now(&self) -> TimestampMs {
+        self.0.hook.read().now()
+    }
+
+    fn instant(&self) -> Instant {
+        self.0.hook.read().instant()
+    }
+
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         self.ask(Op::Open, path)?;
         Ok(self.handle(path, self.file(path).ok_or_else(not_found)?))

@@ -1,0 +1,240 @@
+//! The model: which group must, may, or must not get each message.
+
+use std::collections::BTreeMap;
+
+use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq::engine::util::clock::TimestampMs;
+
+use super::Finding;
+use super::steps::{GROUPS, Group, WANTED_TAG};
+
+/// Whether a message belongs into its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// It may arrive from the first time on, and must from the second.
+    Due(TimestampMs, TimestampMs),
+    Undecided,
+    /// Its transaction was rolled back, or its topic was deleted.
+    Never,
+    /// The broker has not confirmed the send.
+    Unknown,
+}
+
+/// What a group can expect of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Claim {
+    Owed,
+    /// Owed, but invisible until this many milliseconds have passed.
+    Held(i64),
+    /// Acknowledged or skipped; it must not come again.
+    Done,
+    /// It may come or not.
+    Free,
+}
+
+#[derive(Debug)]
+pub struct Message {
+    pub topic: &'static str,
+    pub queue: QueueId,
+    pub tag: &'static str,
+    pub key: u8,
+    pub fate: Fate,
+    /// Where it is in its queue. Only a crash may lead to more than one copy.
+    pub copies: Vec<(QueueOffset, PhysicalOffset)>,
+    /// Whether its log file was deleted after it had arrived in its queue.
+    is_cleaned: bool,
+    has_seen_crash: bool,
+    claims: BTreeMap<Group, Claim>,
+}
+
+impl Message {
+    pub fn new(
+        topic: &'static str,
+        queue: QueueId,
+        tag: &'static str,
+        key: u8,
+        fate: Fate,
+    ) -> Self {
+        let wanting = GROUPS.into_iter().filter(|g| *g != Group::Filtered || tag == WANTED_TAG);
+        let claims = wanting.map(|group| (group, Claim::Owed)).collect();
+        let copies = Vec::new();
+        Self {
+            topic,
+            queue,
+            tag,
+            key,
+            fate,
+            copies,
+            is_cleaned: false,
+            has_seen_crash: false,
+            claims,
+        }
+    }
+
+    fn is_owed(&self, group: Group) -> bool {
+        matches!(self.fate, Fate::Due(..))
+            && !self.is_cleaned
+            && matches!(self.claims.get(&group), Some(Claim::Owed | Claim::Held(_)))
+    }
+
+    fn set(&mut self, group: Group, claim: Claim) {
+        self.claims.entry(group).and_modify(|old| *old = claim);
+    }
+}
+
+/// The messages by their numbers.
+#[derive(Default)]
+pub struct Expected(pub Vec<Message>);
+
+impl Expected {
+    fn of(&mut self, topic: &str) -> impl Iterator<Item = &mut Message> {
+        self.0.iter_mut().filter(move |message| message.topic == topic)
+    }
+
+    fn find(&self, what: &str, is_wrong: impl Fn(&Message) -> bool) -> Result<(), Finding> {
+        let wrong = self.0.iter().position(is_wrong);
+        wrong.map_or(Ok(()), |number| Err(format!("{what}: {number} {:?}", self.0[number])))
+    }
+
+    /// Notes what the queues contain now, and checks it. `latest` is the latest time that the clock
+    /// has shown.
+    pub fn stored(
+        &mut self,
+        mut copies: BTreeMap<usize, Vec<(QueueOffset, PhysicalOffset)>>,
+        log_start: PhysicalOffset,
+        latest: TimestampMs,
+    ) -> Result<(), Finding> {
+        for (number, message) in self.0.iter_mut().enumerate() {
+            message.is_cleaned |= message.copies.iter().any(|(_, at)| *at < log_start);
+            message.copies = copies.remove(&number).unwrap_or_default();
+        }
+        self.find("stored twice", |m| m.copies.len() > 1 && !m.has_seen_crash)?;
+        self.find("must not be in its queue", |message| match message.fate {
+            _ if message.copies.is_empty() => false,
+            Fate::Due(earliest, _) => earliest > latest,
+            fate => fate != Fate::Unknown,
+        })
+    }
+
+    /// Checks that all messages that are due have arrived.
+    pub fn arrived(&self, now: TimestampMs) -> Result<(), Finding> {
+        self.find("is not in its queue", |m| {
+            matches!(m.fate, Fate::Due(_, due) if due <= now)
+                && m.copies.is_empty()
+                && !m.is_cleaned
+        })
+    }
+
+    /// Checks that a committed offset has passed no message that the group still needs.
+    pub fn committed(
+        &self,
+        (group, topic, queue): (Group, &str, QueueId),
+        offset: QueueOffset,
+    ) -> Result<(), Finding> {
+        self.find(&format!("{group:?} is at {offset}, beyond"), |m| {
+            (m.topic, m.queue) == (topic, queue)
+                && m.is_owed(group)
+                && m.copies.last().is_some_and(|(at, _)| *at < offset)
+        })
+    }
+
+    /// Checks that the group needs nothing more.
+    pub fn all_consumed(&self, group: Group) -> Result<(), Finding> {
+        self.find(&format!("{group:?} never got"), |message| message.is_owed(group))
+    }
+
+    /// Checks and notes one answer to a consumer that acknowledges each message.
+    pub fn received(
+        &mut self,
+        group: Group,
+        numbers: &[usize],
+        (now, invisible_until): (i64, i64),
+    ) -> Result<(), Finding> {
+        for (index, &number) in numbers.iter().enumerate() {
+            let message = &self.0[number];
+            let is_sure = matches!(message.fate, Fate::Due(..)) && message.copies.len() < 2;
+            let wrong = match message.claims.get(&group) {
+                None => Some("which its filter rejects"),
+                Some(_) if !is_sure || message.is_cleaned => None,
+                Some(Claim::Done) => Some("again"),
+                Some(Claim::Held(until)) if *until > now => Some("while it is invisible"),
+                Some(Claim::Owed | Claim::Held(_)) if group == Group::Ordered => {
+                    if let Some(earlier) = self.overtaken(message, &numbers[..index]) {
+                        let overtaken = &self.0[earlier];
+                        return Err(format!("{numbers:?} overtake {earlier}: {overtaken:?}"));
+                    }
+                    None
+                }
+                Some(_) => None,
+            };
+            if let Some(wrong) = wrong {
+                return Err(format!("{group:?} got {number} {wrong}: {message:?}"));
+            }
+        }
+        for &number in numbers {
+            if self.0[number].is_owed(group) {
+                self.0[number].set(group, Claim::Held(invisible_until));
+            }
+        }
+        Ok(())
+    }
+
+    /// An earlier message with the same key that is neither finished nor in `before`.
+    fn overtaken(&self, message: &Message, before: &[usize]) -> Option<usize> {
+        self.0.iter().enumerate().position(|(number, other)| {
+            (other.topic, other.queue, other.key) == (message.topic, message.queue, message.key)
+                && other.is_owed(Group::Ordered)
+                && !before.contains(&number)
+                && other.copies.last().is_some_and(|at| Some(at) < message.copies.first())
+        })
+    }
+
+    pub fn acknowledged(&mut self, group: Group, number: usize) {
+        let message = &mut self.0[number];
+        // After a crash, another copy of a delayed message can still arrive.
+        let claim = if message.has_seen_crash { Claim::Free } else { Claim::Done };
+        message.set(group, claim);
+    }
+
+    /// A pull starts at the committed offset, so it and later receives can repeat what was
+    /// acknowledged beyond that offset.
+    pub fn pulled(&mut self, topic: &str, queue: QueueId, numbers: &[usize]) {
+        for message in self.of(topic).filter(|message| message.queue == queue) {
+            message.claims.entry(Group::Mixed).and_modify(Claim::forget);
+        }
+        numbers.iter().for_each(|&number| self.0[number].set(Group::Mixed, Claim::Free));
+    }
+
+    pub fn reset(&mut self, group: Group, topic: &str, to_end: bool) {
+        for message in self.of(topic).filter(|message| !message.copies.is_empty()) {
+            let skipped = if message.has_seen_crash { Claim::Free } else { Claim::Done };
+            message.set(group, if to_end { skipped } else { Claim::Owed });
+        }
+    }
+
+    pub fn topic_deleted(&mut self, topic: &str) {
+        self.of(topic).for_each(|message| message.fate = Fate::Never);
+    }
+
+    pub fn group_deleted(&mut self, group: Group) {
+        let stored = self.0.iter_mut().filter(|message| !message.copies.is_empty());
+        stored.for_each(|message| message.set(group, Claim::Free));
+    }
+
+    /// After a crash, anything may come again.
+    pub fn crashed(&mut self) {
+        for message in &mut self.0 {
+            message.has_seen_crash = true;
+            message.claims.values_mut().for_each(Claim::forget);
+        }
+    }
+}
+
+impl Claim {
+    fn forget(&mut self) {
+        *self = match self {
+            Self::Owed | Self::Held(_) => Self::Owed,
+            Self::Done | Self::Free => Self::Free,
+        };
+    }
+}

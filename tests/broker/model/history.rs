@@ -1,0 +1,394 @@
+//! Plays the steps of a history as requests to the broker, and tells the model what happened.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use rmq::engine::protocol::bodies::Body;
+use rmq::engine::protocol::bodies::stats::ConsumeStats;
+use rmq::engine::protocol::headers::groups::{
+    DeleteSubscriptionGroupHeader, GetConsumeStatsHeader,
+};
+use rmq::engine::protocol::headers::messages::pop::{
+    AckMessageHeader, PopMessageHeader, PopMessageReply,
+};
+use rmq::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq::engine::protocol::headers::messages::transaction::EndTransactionHeader;
+use rmq::engine::protocol::headers::offsets::{ResetOffsetHeader, UpdateConsumerOffsetHeader};
+use rmq::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
+use rmq::engine::protocol::message::properties::push_property;
+use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
+use rmq::engine::protocol::message::sys_flag;
+use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::{Frame, Request};
+use rmq::engine::util::clock::TimestampMs;
+
+use super::Finding;
+use super::expected::{Expected, Fate, Message};
+use super::machine::Machine;
+use super::steps::{GROUPS, Group, Kind, Step, Stop, TOPICS, WANTED_TAG};
+use crate::broker::java_store::place_of;
+use crate::broker::support::{Peer, consumer};
+
+/// Milliseconds for which a received message is invisible, and the delay of the only level.
+const MINUTE: i64 = 60_000;
+
+pub struct History {
+    machine: Machine,
+    expected: Expected,
+    /// The latest time that the clock has shown.
+    latest: TimestampMs,
+    queues: BTreeMap<&'static str, i32>,
+    /// All transactions, also decided ones, each with the number of its message.
+    transactions: Vec<(usize, EndTransactionHeader)>,
+    /// Deliveries that are not acknowledged, also those that have expired.
+    handles: Vec<(Group, usize, AckMessageHeader)>,
+    patience: Duration,
+}
+
+fn number_of(message: &ReceivedMessage) -> usize {
+    std::str::from_utf8(&message.body).unwrap().trim().parse().unwrap()
+}
+
+impl History {
+    pub async fn begin(port: u16, patience: Duration) -> Self {
+        let machine = Machine::start(port).await;
+        let (latest, queues) = (machine.now(), TOPICS.map(|topic| (topic, 2)).into());
+        let (expected, transactions, handles) = Default::default();
+        Self { machine, expected, latest, queues, transactions, handles, patience }
+    }
+
+    pub async fn end(self) {
+        self.machine.running.broker.stop().await;
+    }
+
+    /// Plays the steps, and then lets all groups consume what they still need.
+    pub async fn play(&mut self, steps: &[Step]) -> Result<(), Finding> {
+        for topic in TOPICS {
+            self.update_topic(topic).await?;
+            self.subscribe(&GROUPS, &[topic]).await?;
+        }
+        for &step in steps.iter().chain(&[Step::FreeDisk]) {
+            self.step(step).await?;
+        }
+        for transaction in 0..self.transactions.len() as u8 {
+            self.step(Step::Decide { transaction, commit: true }).await?;
+        }
+        self.step(Step::Clock(self.latest.since(self.machine.now()) / 1000 + 1000)).await?;
+        self.handles.clear();
+        for group in GROUPS {
+            for topic in TOPICS {
+                while self.receive(group, topic, 32).await? > 0 {
+                    while !self.handles.is_empty() {
+                        self.acknowledge(0).await;
+                    }
+                }
+            }
+            self.expected.all_consumed(group)?;
+            let lag = self.check_offsets(group).await?;
+            if lag != 0 {
+                return Err(format!("{group:?} has consumed everything, but its lag is {lag}"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn step(&mut self, step: Step) -> Result<(), Finding> {
+        self.act(step).await.map_err(|finding| format!("at {step:?}: {finding}"))?;
+        self.check().await.map_err(|finding| format!("after {step:?}: {finding}"))
+    }
+
+    async fn act(&mut self, step: Step) -> Result<(), Finding> {
+        match step {
+            Step::Send { topic, queue, tag, key, kind } => {
+                let message =
+                    Message::new(topic, self.queue(topic, queue), tag, key, Fate::Unknown);
+                self.send(message, kind).await?;
+            }
+            Step::Decide { transaction, commit } => self.decide(transaction, commit).await,
+            Step::Receive { group, topic, max } => drop(self.receive(group, topic, max).await?),
+            Step::Acknowledge { handle } => self.acknowledge(handle).await,
+            Step::Pull { topic, queue } => self.pull(topic, self.queue(topic, queue)).await?,
+            Step::Reset { group, topic, to_end } => self.reset(group, topic, to_end).await?,
+            Step::RecreateTopic(topic) => self.recreate_topic(topic).await?,
+            Step::RecreateGroup(group) => self.recreate_group(group).await?,
+            Step::AddQueue(topic) => {
+                self.queues.entry(topic).and_modify(|queues| *queues += 1);
+                self.update_topic(topic).await?;
+            }
+            Step::Clock(seconds) => {
+                self.machine.move_clock(seconds * 1000);
+                self.latest = self.latest.max(self.machine.now());
+            }
+            Step::FillDisk { stays_full } => {
+                self.machine.set_full(true).await;
+                if !stays_full {
+                    self.machine.set_full(false).await;
+                }
+            }
+            Step::FreeDisk => self.machine.set_full(false).await,
+            Step::Restart(stop) => {
+                self.machine.restart(stop).await;
+                if stop != Stop::Clean {
+                    self.expected.crashed();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for the messages that are due, and compares queues and offsets with the model.
+    async fn check(&mut self) -> Result<(), Finding> {
+        let (began, running) = (Instant::now(), &self.machine.running);
+        loop {
+            let mut copies = BTreeMap::<usize, Vec<_>>::new();
+            for (topic, &queues) in &self.queues {
+                for message in (0..queues).flat_map(|queue| running.stored(topic, queue)) {
+                    let place = (message.queue_offset, message.physical_offset);
+                    copies.entry(number_of(&message)).or_default().push(place);
+                }
+            }
+            self.expected.stored(
+                copies,
+                running.broker.store.min_physical_offset(),
+                self.latest,
+            )?;
+            match self.expected.arrived(self.machine.now()) {
+                Err(_) if self.machine.is_full() => break,
+                Err(_) if began.elapsed() < self.patience => {}
+                arrived => break arrived?,
+            }
+            running.broker.delay.news.notify_one();
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        for group in GROUPS {
+            self.check_offsets(group).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks the offsets that the broker shows to operators. Returns the lag.
+    async fn check_offsets(&self, group: Group) -> Result<i64, Finding> {
+        let mut lag = 0;
+        for topic in TOPICS {
+            let (consumer_group, only) = (group.name().into(), Some(topic.into()));
+            let header = GetConsumeStatsHeader { consumer_group, topic: only };
+            let answer =
+                self.confirmed(Request::new(RequestCode::GetConsumeStats, &header)).await?;
+            for (queue, at) in ConsumeStats::decode(answer.body()).unwrap().offset_table.iter() {
+                if at.consumer_offset > at.broker_offset {
+                    return Err(format!("{group:?} is beyond the end of {queue:?}: {at:?}"));
+                }
+                self.expected.committed((group, topic, queue.queue_id), at.consumer_offset)?;
+                lag += at.broker_offset.0 - at.consumer_offset.0;
+            }
+        }
+        Ok(lag)
+    }
+
+    async fn confirmed(&self, request: Request) -> Result<Frame, Finding> {
+        let answer = self.machine.peer.call(request).await;
+        match answer.code {
+            0 => Ok(answer),
+            code => Err(format!("refused with code {code}: {:?}", answer.remark)),
+        }
+    }
+
+    fn queue(&self, topic: &str, number: u8) -> QueueId {
+        QueueId(i32::from(number) % self.queues[topic])
+    }
+
+    async fn send(&mut self, mut message: Message, kind: Kind) -> Result<(), Finding> {
+        let (number, now, mut text) = (self.expected.0.len(), self.machine.now(), String::new());
+        let mut add = |name: &str, value: &str| push_property(&mut text, name, value);
+        add("TAGS", message.tag);
+        add("UNIQ_KEY", &number.to_string());
+        add("__SHARDINGKEY", &message.key.to_string());
+        let fate = match kind {
+            Kind::Plain => Fate::Due(TimestampMs(0), TimestampMs(0)),
+            Kind::Timer(seconds) => {
+                let due = TimestampMs(now.0 + seconds * 1000);
+                add("TIMER_DELIVER_MS", &due.to_string());
+                Fate::Due(due, due)
+            }
+            // When the clock is set back, a level delivers early, or after its earlier messages.
+            Kind::Level => {
+                add("DELAY", "1");
+                Fate::Due(now, TimestampMs(self.latest.0 + MINUTE))
+            }
+            Kind::Half => {
+                add("TRAN_MSG", "true");
+                add("PGROUP", "P");
+                Fate::Undecided
+            }
+        };
+        let header = SendMessageHeader {
+            producer_group: "P".into(),
+            topic: message.topic.into(),
+            queue_id: message.queue,
+            born_timestamp: now,
+            properties: Some(text.into()),
+            ..SendMessageHeader::default()
+        };
+        let request = Request::short(RequestCode::SendMessageV2, &header);
+        match self.confirmed(request.with_body(format!("{number:500}"))).await {
+            Ok(answer) => {
+                message.fate = fate;
+                let reply: SendMessageReply = answer.header().unwrap();
+                let end = EndTransactionHeader {
+                    producer_group: "P".into(),
+                    tran_state_table_offset: reply.queue_offset,
+                    commit_log_offset: PhysicalOffset(place_of(&reply.msg_id)),
+                    msg_id: number.to_string(),
+                    ..EndTransactionHeader::default()
+                };
+                self.transactions.extend((kind == Kind::Half).then_some((number, end)));
+            }
+            Err(_) if self.machine.is_full() => {}
+            Err(refusal) => return Err(refusal),
+        }
+        self.expected.0.push(message);
+        Ok(())
+    }
+
+    async fn decide(&mut self, transaction: u8, commit: bool) {
+        let Some(index) = usize::from(transaction).checked_rem(self.transactions.len()) else {
+            return;
+        };
+        let (number, end) = self.transactions[index].clone();
+        let end = EndTransactionHeader { commit_or_rollback: if commit { 8 } else { 12 }, ..end };
+        let answer = self.confirmed(Request::new(RequestCode::EndTransaction, &end)).await;
+        let fate = &mut self.expected.0[number].fate;
+        if *fate == Fate::Undecided {
+            *fate = match (answer.is_err() && self.machine.is_full(), commit) {
+                (true, _) => Fate::Undecided,
+                (false, true) => Fate::Due(TimestampMs(0), TimestampMs(0)),
+                (false, false) => Fate::Never,
+            };
+        }
+    }
+
+    /// Returns the number of received messages.
+    async fn receive(&mut self, group: Group, topic: &str, max: i32) -> Result<usize, Finding> {
+        let header = PopMessageHeader {
+            consumer_group: group.name().into(),
+            topic: topic.into(),
+            queue_id: QueueId(-1),
+            max_msg_nums: max,
+            invisible_time: MINUTE,
+            expression: (group == Group::Filtered).then_some(WANTED_TAG.into()),
+            order: Some(group == Group::Ordered),
+            ..PopMessageHeader::default()
+        };
+        let answer = self.machine.peer.call(Request::new(RequestCode::PopMessage, &header)).await;
+        if ![0, 210].contains(&answer.code) {
+            return Err(format!("refused with code {}: {:?}", answer.code, answer.remark));
+        }
+        let reply: PopMessageReply = answer.header().unwrap();
+        let messages = decode_records(answer.body_bytes()).0;
+        let numbers: Vec<usize> = messages.iter().map(number_of).collect();
+        let now = self.machine.passed();
+        self.expected.received(group, &numbers, (now, now + MINUTE))?;
+        self.handles.extend(messages.iter().map(|message| {
+            let header = AckMessageHeader {
+                consumer_group: group.name().into(),
+                topic: topic.into(),
+                queue_id: message.queue_id,
+                extra_info: reply.handle_of(message, "broker-a").to_string(),
+                offset: message.queue_offset,
+            };
+            (group, number_of(message), header)
+        }));
+        Ok(numbers.len())
+    }
+
+    async fn acknowledge(&mut self, handle: u8) {
+        let Some(index) = usize::from(handle).checked_rem(self.handles.len()) else { return };
+        let (group, number, header) = self.handles.remove(index);
+        if self.confirmed(Request::new(RequestCode::AckMessage, &header)).await.is_ok() {
+            self.expected.acknowledged(group, number);
+        }
+    }
+
+    async fn pull(&mut self, topic: &str, queue_id: QueueId) -> Result<(), Finding> {
+        let group = Group::Mixed.name();
+        let committed = self.machine.running.broker.offsets.get(&group, topic, queue_id);
+        let header = PullMessageHeader {
+            consumer_group: group.as_str().into(),
+            topic: topic.into(),
+            queue_id,
+            queue_offset: committed.unwrap_or(QueueOffset(0)),
+            max_msg_nums: 2,
+            sys_flag: sys_flag::PULL_SUBSCRIPTION,
+            subscription: Some("*".into()),
+            ..PullMessageHeader::default()
+        };
+        let answer = self.machine.peer.call(Request::new(RequestCode::PullMessage, &header)).await;
+        let commit_offset = answer.header::<PullMessageReply>().unwrap().next_begin_offset;
+        let numbers: Vec<_> = decode_records(answer.body_bytes()).0.iter().map(number_of).collect();
+        self.expected.pulled(topic, queue_id, &numbers);
+        let (consumer_group, topic) = (group.as_str().into(), topic.into());
+        let commit = UpdateConsumerOffsetHeader { consumer_group, topic, queue_id, commit_offset };
+        self.confirmed(Request::new(RequestCode::UpdateConsumerOffset, &commit)).await.map(drop)
+    }
+
+    async fn reset(&mut self, group: Group, topic: &str, to_end: bool) -> Result<(), Finding> {
+        let timestamp = TimestampMs(if to_end { -1 } else { 0 });
+        let (name, is_force) = (group.name().into(), true);
+        let header = ResetOffsetHeader { topic: topic.into(), group: name, timestamp, is_force };
+        let member = Peer::new(&self.machine.running.address);
+        member.heartbeat(&consumer("member", &group.name(), &[topic])).await;
+        self.confirmed(Request::new(RequestCode::InvokeBrokerToResetOffset, &header)).await?;
+        member.disconnect().await;
+        self.expected.reset(group, topic, to_end);
+        self.handles.retain(|(of, _, handle)| *of != group || &*handle.topic != topic);
+        Ok(())
+    }
+
+    async fn update_topic(&self, topic: &str) -> Result<(), Finding> {
+        let header = UpdateTopicHeader {
+            topic: topic.into(),
+            read_queue_nums: self.queues[topic],
+            write_queue_nums: self.queues[topic],
+            perm: 6,
+            topic_filter_type: Some("SINGLE_TAG".to_owned()),
+            ..UpdateTopicHeader::default()
+        };
+        self.confirmed(Request::new(RequestCode::UpdateAndCreateTopic, &header)).await.map(drop)
+    }
+
+    async fn subscribe(&mut self, groups: &[Group], topics: &[&str]) -> Result<(), Finding> {
+        for &group in groups {
+            for topic in topics {
+                self.receive(group, topic, 1).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn recreate_topic(&mut self, topic: &str) -> Result<(), Finding> {
+        let header = TopicHeader { topic: topic.into() };
+        self.confirmed(Request::new(RequestCode::DeleteTopicInBroker, &header)).await?;
+        self.expected.topic_deleted(topic);
+        self.has_no_offsets(&GROUPS, &[topic])?;
+        self.update_topic(topic).await?;
+        self.subscribe(&GROUPS, &[topic]).await
+    }
+
+    async fn recreate_group(&mut self, group: Group) -> Result<(), Finding> {
+        let group_name = group.name().into();
+        let header = DeleteSubscriptionGroupHeader { group_name, remove_offset: true };
+        self.confirmed(Request::new(RequestCode::DeleteSubscriptionGroup, &header)).await?;
+        self.expected.group_deleted(group);
+        self.has_no_offsets(&[group], &TOPICS)?;
+        self.subscribe(&[group], &TOPICS).await
+    }
+
+    fn has_no_offsets(&self, groups: &[Group], topics: &[&str]) -> Result<(), Finding> {
+        let offsets = &self.machine.running.broker.offsets;
+        let mut pairs = groups.iter().flat_map(|group| topics.iter().map(move |t| (group, t)));
+        let left = pairs.find(|(group, topic)| !offsets.of_group(&group.name(), topic).is_empty());
+        left.map_or(Ok(()), |left| Err(format!("the offsets of {left:?} are left")))
+    }
+}

@@ -1,0 +1,130 @@
+//! The steps of a history. Every step is valid in every state, so that any of them can be left out.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+pub const TOPICS: [&str; 2] = ["T", "U"];
+pub const GROUPS: [Group; 3] = [Group::Filtered, Group::Ordered, Group::Mixed];
+/// The tag that [`Group::Filtered`] subscribes to. `BB` has the same hash.
+pub const WANTED_TAG: &str = "Aa";
+const STEPS: usize = 100;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Group {
+    /// Acknowledges each message, and wants one tag.
+    Filtered,
+    /// Acknowledges each message, and gets the messages of a key in order.
+    Ordered,
+    /// Changes between acknowledging each message and pulling.
+    Mixed,
+}
+
+impl Group {
+    pub fn name(self) -> String {
+        format!("{self:?}")
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Plain,
+    /// Due in this many seconds.
+    Timer(i64),
+    /// Delayed by the only level, one minute.
+    Level,
+    Half,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    Clean,
+    Kill,
+    PowerCut,
+    /// A power cut, after which the progress of delayed messages is missing.
+    LostProgress,
+}
+
+/// Numbers that select a queue, a transaction or a handle count modulo the number of those that exist.
+#[derive(Clone, Copy, Debug)]
+pub enum Step {
+    Send {
+        topic: &'static str,
+        queue: u8,
+        tag: &'static str,
+        key: u8,
+        kind: Kind,
+    },
+    Decide {
+        transaction: u8,
+        commit: bool,
+    },
+    Receive {
+        group: Group,
+        topic: &'static str,
+        max: i32,
+    },
+    Acknowledge {
+        handle: u8,
+    },
+    /// Pulls for [`Group::Mixed`], and commits the offset.
+    Pull {
+        topic: &'static str,
+        queue: u8,
+    },
+    Reset {
+        group: Group,
+        topic: &'static str,
+        to_end: bool,
+    },
+    RecreateTopic(&'static str),
+    RecreateGroup(Group),
+    AddQueue(&'static str),
+    /// Moves the clock by this many seconds.
+    Clock(i64),
+    /// Fills the disk, so that all log files but the last are deleted.
+    FillDisk {
+        stays_full: bool,
+    },
+    FreeDisk,
+    Restart(Stop),
+}
+
+pub fn random(seed: u64) -> Vec<Step> {
+    let random = &mut StdRng::seed_from_u64(seed);
+    (0..STEPS).map(|_| step(random)).collect()
+}
+
+fn one_of<T: Copy>(random: &mut StdRng, all: &[T]) -> T {
+    *all.choose(random).unwrap()
+}
+
+fn step(random: &mut StdRng) -> Step {
+    use Kind::{Half, Level, Plain, Timer};
+    let (topic, group) = (one_of(random, &["T", "T", "U"]), one_of(random, &GROUPS));
+    let (number, coin) = (random.random(), random.random());
+    match random.random_range(0..100) {
+        0..34 => Step::Send {
+            topic,
+            queue: number,
+            tag: one_of(random, &[WANTED_TAG, WANTED_TAG, "BB", "C"]),
+            key: random.random_range(0..2),
+            kind: one_of(random, &[Plain, Plain, Plain, Timer(30), Timer(400), Level, Half]),
+        },
+        34..40 => Step::Decide { transaction: number, commit: coin },
+        40..57 => Step::Receive { group, topic, max: one_of(random, &[1, 3, 32]) },
+        57..72 => Step::Acknowledge { handle: number },
+        72..75 => Step::Pull { topic, queue: number },
+        75..77 => Step::Reset { group, topic, to_end: coin },
+        77 => Step::RecreateTopic(topic),
+        78 => Step::RecreateGroup(group),
+        79 => Step::AddQueue(topic),
+        80..87 => Step::Clock(one_of(random, &[20, 20, 70, 70, 500, -100])),
+        87..90 => Step::FillDisk { stays_full: coin },
+        90..95 => Step::FreeDisk,
+        _ => Step::Restart(one_of(
+            random,
+            &[Stop::Clean, Stop::Kill, Stop::PowerCut, Stop::LostProgress],
+        )),
+    }
+}
