@@ -261,6 +261,11 @@ fn killed_masters_and_slaves_of_bf524d3_open_whole() {
 }
 
 #[test]
+fn killed_masters_and_slaves_of_format_3_open_whole() {
+    Cluster::open("format3-slaves-killed", 2).check_bf524d3();
+}
+
+#[test]
 fn a_stopped_group_of_bf524d3_opens_whole() {
     Cluster::open("bf524d3-group-stopped", 3).check_bf524d3();
 }
