@@ -162,17 +162,19 @@ impl Store {
             Arc::new(DispatchProgress::new(dispatch_limit(&log, config), report.newest));
         let submissions = Submissions::new(config.max_waiting_bytes, config.max_waiting_requests);
         let config = Arc::new(LiveConfig::from_pointee(config.clone()));
-        let wake_cleaning = Arc::new(Wakeup::default());
+        let (wakeup, interval) = (Arc::<Wakeup>::default(), config.load().checkpoint_interval);
         let space = Arc::new(FreeSpace {
             config: config.clone(),
             disk: disk.clone(),
             log: log.clone(),
             queue_root: queues.files.root().to_owned(),
             refusals: refusals.clone(),
-            cleaning: wake_cleaning.clone(),
+            cleaning: wakeup.clone(),
         });
         space.check();
         tracing::info!(?report, "store opened");
+        let checkpointer =
+            Checkpointer::new(&checkpoint, &queues, &index, &dispatched, &refusals, interval);
         let cleaning = Arc::new(Cleaning {
             config: config.clone(),
             log: log.clone(),
@@ -180,17 +182,17 @@ impl Store {
             index: index.clone(),
             dispatched: dispatched.clone(),
             space: space.clone(),
-            wakeup: wake_cleaning,
+            wakeup,
             listener: arrivals.clone(),
+            checkpointer: Arc::new(checkpointer),
             state: CleaningState::default(),
         });
         let flusher = Arc::new(Flusher::new(&config, &log, &checkpoint, &refusals, &dispatch));
         let next_file = Arc::new(NextFile::new(log.clone(), space.clone()));
-        let writer = LogWriter::new(log.clone(), next_file.clone(), space.clone());
         let appender = Arc::new(Appender {
             submissions,
             disk: disk.clone(),
-            writer: Arc::new(Mutex::new(writer)),
+            writer: Arc::new(LogWriter::new(log.clone(), next_file.clone(), space.clone()).into()),
             refusals: refusals.clone(),
             next: NextStep::new(&config.load(), &flusher, &dispatch),
         });
@@ -213,8 +215,8 @@ impl Store {
             report,
             running: Mutex::new(None),
         };
-        store.group = store.new_group_log(checkpoint.clone());
-        store.start(ownership, checkpoint, dispatcher, arrivals.clone())?;
+        store.group = store.new_group_log(checkpoint);
+        store.start(ownership, dispatcher, arrivals.clone())?;
         Ok(Arc::new(store))
     }
 
@@ -240,7 +242,6 @@ impl Store {
     fn start(
         &self,
         ownership: Ownership,
-        checkpoint: Arc<Checkpoint>,
         dispatcher: Dispatcher,
         listener: Arc<dyn ArrivalListener>,
     ) -> Result<(), StoreError> {
@@ -262,14 +263,7 @@ impl Store {
         threads.start("files", &self.next_file, NextFile::stop, NextFile::run)?;
         let disk = self.disk.clone();
         threads.start("cleaning", &self.cleaning, Cleaning::stop, move |c| c.run(&*disk))?;
-        let checkpointer = Arc::new(Checkpointer {
-            checkpoint,
-            queues: self.queues.clone(),
-            index: self.index.clone(),
-            dispatched: self.dispatched.clone(),
-            refusals: self.refusals.clone(),
-            interval: config.checkpoint_interval,
-        });
+        let checkpointer = self.cleaning.checkpointer.clone();
         let periodic = PeriodicWork {
             config: self.config.clone(),
             flusher: self.flusher.clone(),

@@ -27,11 +27,11 @@ use crate::engine::protocol::message::properties::{
 use crate::engine::protocol::message::record::{Record, RecordLimit};
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
-use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::store::AppendStatus;
+use crate::engine::store::{AppendStatus, Store, Unit};
 use crate::engine::util::generics::{spawn, spawn_blocking};
 
 /// The queue in which new half messages are stored.
@@ -75,7 +75,7 @@ pub(in crate::engine::broker) fn load_ledger(broker: &Broker) -> Ledger {
             let Ok(record) = Record::decode(&bytes) else { continue };
             let half = Half::of(&record);
             if topic == OP_HALF_TOPIC {
-                finished_by(&record).inspect(|offset| ledger.end(*offset, None));
+                finished_by(store, &record).inspect(|offset| ledger.end(*offset, None));
             } else if half.origin != half.physical {
                 ledger.copied(half);
             }
@@ -85,11 +85,21 @@ pub(in crate::engine::broker) fn load_ledger(broker: &Broker) -> Ledger {
     ledger
 }
 
+/// Whether the half message at `offset` was stored before `note` in the log. It was not if the queue
+/// counts from 0 again, as on a slave that has copied notes but no half message.
+fn is_before(store: &Store, offset: QueueOffset, note: PhysicalOffset) -> bool {
+    let is_later = |units: Vec<Unit>| units.iter().any(|unit| unit.physical_offset > note);
+    offset < store.min_offset(HALF_TOPIC, HALF_QUEUE)
+        || (offset < store.max_offset(HALF_TOPIC, HALF_QUEUE)
+            && !store.units(HALF_TOPIC, HALF_QUEUE, offset, 1).is_ok_and(is_later))
+}
+
 /// The offset of the half message that `note` marks as finished.
-pub(super) fn finished_by(note: &Record<'_>) -> Option<QueueOffset> {
+pub(super) fn finished_by(store: &Store, note: &Record<'_>) -> Option<QueueOffset> {
     let offset = std::str::from_utf8(note.body).ok()?.parse().ok()?;
     (property_value(note.properties, property::TAGS) == Some(DONE_TAG))
         .then_some(QueueOffset(offset))
+        .filter(|half| is_before(store, *half, note.physical_offset))
 }
 
 /// A decision that is submitted to the append thread.

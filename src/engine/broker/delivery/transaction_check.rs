@@ -111,7 +111,7 @@ impl Notes {
                 }
             }
             for note in read.records.iter().filter_map(|bytes| Record::decode(bytes).ok()) {
-                match finished_by(&note) {
+                match finished_by(&broker.store, &note) {
                     Some(half) => {
                         self.passed.remove(&note.queue_offset);
                         self.done.insert(half, note.queue_offset);

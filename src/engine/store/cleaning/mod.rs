@@ -27,6 +27,7 @@ use super::error::{IoContext, StoreError};
 use super::index::Index;
 use super::log::CommitLog;
 use super::queues::Queues;
+use super::recovery::checkpointer::Checkpointer;
 use super::threads::wakeup::Wakeup;
 use crate::engine::protocol::name_rules::holds_state;
 use crate::engine::protocol::names::PhysicalOffset;
@@ -49,6 +50,7 @@ pub struct Cleaning {
     pub wakeup: Arc<Wakeup>,
     /// Is asked before a log file is deleted.
     pub listener: Arc<dyn ArrivalListener>,
+    pub checkpointer: Arc<Checkpointer>,
     pub state: CleaningState,
 }
 
@@ -149,7 +151,7 @@ impl Cleaning {
         let is_requested = self.take_request();
         let now = self.trusted_time(moment.time);
         let mut used = self.space.most_used();
-        let mut removed = 0;
+        let (mut removed, mut queues_flushed_to) = (0, PhysicalOffset(0));
         while removed < MAX_FILES {
             let allowed = rules.allowed(moment.hour, used, is_requested);
             let Some(first) = self.log.segments.first().filter(|_| allowed != Allowed::Nothing)
@@ -168,6 +170,13 @@ impl Cleaning {
             drop(first);
             if !self.listener.removing(end) {
                 break;
+            }
+            // After a power cut, queues without their units would count from an earlier offset.
+            if queues_flushed_to < end {
+                queues_flushed_to = self.dispatched.to();
+                if let Err(error) = self.checkpointer.flush_and_save() {
+                    tracing::warn!(%error, "the queues are not flushed before cleaning");
+                }
             }
             if !self.log.segments.remove_first()? {
                 break;

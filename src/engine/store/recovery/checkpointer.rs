@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
 use super::checkpoint::Checkpoint;
 use super::recover::RecoveryReport;
 use crate::engine::protocol::names::PhysicalOffset;
@@ -23,14 +25,30 @@ pub struct Checkpointer {
     pub refusals: Arc<Refusals>,
     /// Log bytes after which the index is flushed again.
     pub interval: i64,
+    /// Locked during a flush, so that no caller relies on one that is still running.
+    flushing: Mutex<()>,
 }
 
 impl Checkpointer {
+    pub fn new(
+        checkpoint: &Arc<Checkpoint>,
+        queues: &Arc<Queues>,
+        index: &Option<Arc<Index>>,
+        dispatched: &Arc<DispatchProgress>,
+        refusals: &Arc<Refusals>,
+        interval: i64,
+    ) -> Self {
+        let (checkpoint, queues, index) = (checkpoint.clone(), queues.clone(), index.clone());
+        let (dispatched, refusals) = (dispatched.clone(), refusals.clone());
+        Self { checkpoint, queues, index, dispatched, refusals, interval, flushing: Mutex::new(()) }
+    }
+
     /// Flushes queues and index, then saves the checkpoint. The newest index file is only flushed if
     /// the log has grown much, since its changes are spread over many pages. If a flush fails, the
     /// store refuses messages until it is restarted: the kernel may have dropped the data, and a
     /// later flush would succeed without it.
     pub fn flush_and_save(&self) -> Result<(), StoreError> {
+        let _flushing = self.flushing.lock();
         if self.refusals.poisoned().is_some() {
             return Ok(());
         }
