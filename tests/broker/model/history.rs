@@ -1,8 +1,11 @@
 //! Plays the steps of a history as requests to the broker, and tells the model what happened.
 
 use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rmq::engine::namesrv::Running;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::stats::ConsumeStats;
 use rmq::engine::protocol::headers::groups::{
@@ -26,16 +29,22 @@ use rmq::engine::util::clock::TimestampMs;
 
 use super::Finding;
 use super::expected::{Expected, Fate, Message};
-use super::machine::Machine;
+use super::machine::{Clock, Machine};
 use super::steps::{GROUPS, Group, Kind, Step, Stop, TOPICS, WANTED_TAG};
 use crate::broker::java_store::place_of;
+use crate::broker::replication::{SLAVE, caught_up, start_namesrv};
 use crate::broker::support::{Peer, consumer};
+use crate::support::waiting::in_task::until;
 
 /// Milliseconds for which a received message is invisible, and the delay of the only level.
 const MINUTE: i64 = 60_000;
 
 pub struct History {
+    clock: Arc<Clock>,
+    /// The master.
     machine: Machine,
+    slave: Option<Machine>,
+    namesrv: Running,
     expected: Expected,
     /// The latest time that the clock has shown.
     latest: TimestampMs,
@@ -53,21 +62,61 @@ fn number_of(message: &ReceivedMessage) -> usize {
 
 impl History {
     pub async fn begin(port: u16, patience: Duration) -> Self {
-        let machine = Machine::start(port).await;
-        let (latest, queues) = (machine.now(), TOPICS.map(|topic| (topic, 2)).into());
-        let (expected, transactions, handles) = Default::default();
-        Self { machine, expected, latest, queues, transactions, handles, patience }
+        let (clock, namesrv) = (Clock::new(), start_namesrv().await);
+        let role = format!("namesrvAddr={}\n", namesrv.local_addr());
+        let machine = Machine::start(&clock, port, role).await;
+        let (latest, queues) = (clock.now(), TOPICS.map(|topic| (topic, 2)).into());
+        let (slave, expected, transactions, handles) = Default::default();
+        Self {
+            clock,
+            machine,
+            slave,
+            namesrv,
+            expected,
+            latest,
+            queues,
+            transactions,
+            handles,
+            patience,
+        }
     }
 
     pub async fn end(self) {
-        self.machine.running.broker.stop().await;
+        for machine in self.slave.iter().chain([&self.machine]) {
+            machine.running.broker.stop().await;
+        }
+    }
+
+    /// Starts a slave, and waits until it knows where the groups have started.
+    async fn add_slave(&mut self, port: u16) {
+        let role = format!("{SLAVE}namesrvAddr={}\n", self.namesrv.local_addr());
+        let slave = self.slave.insert(Machine::start(&self.clock, port, role).await);
+        let offsets = &slave.running.broker.offsets;
+        until("the slave has offsets", || offsets.get("Mixed", "U", QueueId(0)).is_some()).await;
+    }
+
+    async fn promote(&mut self) -> Result<(), Finding> {
+        let Some(mut slave) = self.slave.take() else { return Ok(()) };
+        caught_up(&self.machine.running, &slave.running).await;
+        slave.role.clear();
+        // The slave ends first, so that it copies nothing that a stopping master writes.
+        slave.restart(Stop::Kill).await;
+        mem::replace(&mut self.machine, slave).running.broker.stop().await;
+        self.expected.crashed();
+        for topic in TOPICS {
+            self.update_topic(topic).await?;
+        }
+        Ok(())
     }
 
     /// Plays the steps, and then lets all groups consume what they still need.
-    pub async fn play(&mut self, steps: &[Step]) -> Result<(), Finding> {
+    pub async fn play(&mut self, steps: &[Step], slave_port: u16) -> Result<(), Finding> {
         for topic in TOPICS {
             self.update_topic(topic).await?;
             self.subscribe(&GROUPS, &[topic]).await?;
+        }
+        if steps.iter().any(|step| matches!(step, Step::Promote)) {
+            self.add_slave(slave_port).await;
         }
         for &step in steps.iter().chain(&[Step::FreeDisk]) {
             self.step(step).await?;
@@ -75,7 +124,7 @@ impl History {
         for transaction in 0..self.transactions.len() as u8 {
             self.step(Step::Decide { transaction, commit: true }).await?;
         }
-        self.step(Step::Clock(self.latest.since(self.machine.now()) / 1000 + 1000)).await?;
+        self.step(Step::Clock(self.latest.since(self.clock.now()) / 1000 + 1000)).await?;
         self.handles.clear();
         for group in GROUPS {
             for topic in TOPICS {
@@ -118,10 +167,21 @@ impl History {
                 self.update_topic(topic).await?;
             }
             Step::Clock(seconds) => {
-                self.machine.move_clock(seconds * 1000);
-                self.latest = self.latest.max(self.machine.now());
+                self.clock.shift(seconds * 1000);
+                self.latest = self.latest.max(self.clock.now());
             }
+            Step::CleanSlave => {
+                if let Some(slave) = &self.slave {
+                    caught_up(&self.machine.running, &slave.running).await;
+                    slave.set_full(true).await;
+                    slave.set_full(false).await;
+                }
+            }
+            Step::Promote => self.promote().await?,
             Step::FillDisk { stays_full } => {
+                if let Some(slave) = &self.slave {
+                    caught_up(&self.machine.running, &slave.running).await;
+                }
                 self.machine.set_full(true).await;
                 if !stays_full {
                     self.machine.set_full(false).await;
@@ -154,7 +214,7 @@ impl History {
                 running.broker.store.min_physical_offset(),
                 self.latest,
             )?;
-            match self.expected.arrived(self.machine.now()) {
+            match self.expected.arrived(self.clock.now()) {
                 Err(_) if self.machine.is_full() => break,
                 Err(_) if began.elapsed() < self.patience => {}
                 arrived => break arrived?,
@@ -200,7 +260,7 @@ impl History {
     }
 
     async fn send(&mut self, mut message: Message, kind: Kind) -> Result<(), Finding> {
-        let (number, now, mut text) = (self.expected.0.len(), self.machine.now(), String::new());
+        let (number, now, mut text) = (self.expected.0.len(), self.clock.now(), String::new());
         let mut add = |name: &str, value: &str| push_property(&mut text, name, value);
         add("TAGS", message.tag);
         add("UNIQ_KEY", &number.to_string());
@@ -288,7 +348,7 @@ impl History {
         let reply: PopMessageReply = answer.header().unwrap();
         let messages = decode_records(answer.body_bytes()).0;
         let numbers: Vec<usize> = messages.iter().map(number_of).collect();
-        let now = self.machine.passed();
+        let now = self.clock.passed();
         self.expected.received(group, &numbers, (now, now + MINUTE))?;
         self.handles.extend(messages.iter().map(|message| {
             let header = AckMessageHeader {

@@ -22,11 +22,36 @@ const SETTINGS: &str = "flushDiskType=SYNC_FLUSH\nmappedFileSizeCommitLog=8192\n
     deleteConsumeQueueFilesInterval=0\ntransactionCheckInterval=3600000\nmessageIndexEnable=false\n\
     destroyMapedFileIntervalForcibly=0\n";
 
-struct Conditions {
+/// The time of all machines. It only moves when the test says so.
+pub struct Clock {
     now: AtomicI64,
     /// Milliseconds that have passed since `began`. Unlike `now`, they never go back.
     passed: AtomicI64,
     began: Instant,
+}
+
+impl Clock {
+    pub fn new() -> Arc<Self> {
+        Arc::new(Self { now: TimestampMs::now().0.into(), passed: 0.into(), began: Instant::now() })
+    }
+
+    pub fn now(&self) -> TimestampMs {
+        TimestampMs(self.now.load(Ordering::SeqCst))
+    }
+
+    pub fn passed(&self) -> i64 {
+        self.passed.load(Ordering::SeqCst)
+    }
+
+    /// Lets time pass, or sets the wall clock back.
+    pub fn shift(&self, ms: i64) {
+        self.passed.fetch_add(ms.max(0), Ordering::SeqCst);
+        self.now.fetch_add(ms, Ordering::SeqCst);
+    }
+}
+
+struct Conditions {
+    clock: Arc<Clock>,
     is_full: AtomicBool,
 }
 
@@ -41,51 +66,37 @@ impl Hook for Conditions {
     }
 
     fn now(&self) -> TimestampMs {
-        TimestampMs(self.now.load(Ordering::SeqCst))
+        self.clock.now()
     }
 
     fn instant(&self) -> Instant {
-        self.began + Duration::from_millis(self.passed.load(Ordering::SeqCst).unsigned_abs())
+        self.clock.began + Duration::from_millis(self.clock.passed().unsigned_abs())
     }
 }
 
 pub struct Machine {
     pub running: TestBroker,
     pub peer: Peer,
+    /// Settings of the next start, besides [`SETTINGS`].
+    pub role: String,
     conditions: Arc<Conditions>,
     disk: MemDisk,
     root: TempDir,
     port: u16,
 }
 
-async fn start(disk: &MemDisk, root: &Path, port: u16) -> TestBroker {
-    TestBroker::try_start(Arc::new(disk.clone()), port, root, SETTINGS, None).await.unwrap()
+async fn start(disk: &MemDisk, root: &Path, port: u16, role: &str) -> TestBroker {
+    let settings = format!("{SETTINGS}{role}");
+    TestBroker::try_start(Arc::new(disk.clone()), port, root, &settings, None).await.unwrap()
 }
 
 impl Machine {
-    pub async fn start(port: u16) -> Self {
-        let (now, passed, began) = (TimestampMs::now().0.into(), 0.into(), Instant::now());
-        let conditions = Arc::new(Conditions { now, passed, began, is_full: false.into() });
+    pub async fn start(clock: &Arc<Clock>, port: u16, role: String) -> Self {
+        let conditions = Arc::new(Conditions { clock: clock.clone(), is_full: false.into() });
         let (disk, root) = (MemDisk::new(false), tempfile::tempdir().unwrap());
         disk.set_hook(conditions.clone());
-        let running = start(&disk, root.path(), port).await;
-        Self { peer: Peer::new(&running.address), running, conditions, disk, root, port }
-    }
-
-    pub fn now(&self) -> TimestampMs {
-        self.conditions.now()
-    }
-
-    /// Milliseconds since the first start.
-    pub fn passed(&self) -> i64 {
-        self.conditions.passed.load(Ordering::SeqCst)
-    }
-
-    /// Lets time pass, or sets the wall clock back.
-    pub fn move_clock(&self, ms: i64) {
-        self.conditions.passed.fetch_add(ms.max(0), Ordering::SeqCst);
-        self.conditions.now.fetch_add(ms, Ordering::SeqCst);
-        self.running.broker.delay.news.notify_one();
+        let running = start(&disk, root.path(), port, &role).await;
+        Self { peer: Peer::new(&running.address), running, role, conditions, disk, root, port }
     }
 
     pub fn is_full(&self) -> bool {
@@ -95,9 +106,10 @@ impl Machine {
     /// Fills or frees the disk, and lets the broker clean.
     pub async fn set_full(&self, is_full: bool) {
         self.conditions.is_full.store(is_full, Ordering::SeqCst);
-        let (store, now) = (self.running.broker.store.clone(), self.now());
+        let (store, now) = (self.running.broker.store.clone(), self.conditions.now());
         tokio::task::spawn_blocking(move || store.clean(Moment::at(now)).unwrap()).await.unwrap();
-        assert_eq!(self.running.broker.store.refusal().is_some(), is_full);
+        let broker = &self.running.broker;
+        assert_eq!(broker.store.refusal().is_some(), is_full || broker.config().is_slave());
     }
 
     pub async fn restart(&mut self, stop: Stop) {
@@ -118,7 +130,7 @@ impl Machine {
             self.disk = MemDisk::from_image(&image);
             self.disk.set_hook(self.conditions.clone());
         }
-        self.running = start(&self.disk, self.root.path(), self.port).await;
+        self.running = start(&self.disk, self.root.path(), self.port, &self.role).await;
         self.peer = Peer::new(&self.running.address);
     }
 

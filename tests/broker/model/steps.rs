@@ -88,11 +88,34 @@ pub enum Step {
     },
     FreeDisk,
     Restart(Stop),
+    /// Like [`Step::FillDisk`], on the slave.
+    CleanSlave,
+    /// The slave replaces the master. Only histories with this step have a slave.
+    Promote,
 }
 
 pub fn random(seed: u64) -> Vec<Step> {
     let random = &mut StdRng::seed_from_u64(seed);
-    (0..STEPS).map(|_| step(random)).collect()
+    let mut steps: Vec<Step> = (0..STEPS).map(|_| step(random)).collect();
+    if seed.is_multiple_of(3) {
+        let promotion = random.random_range(STEPS / 4..STEPS);
+        steps[promotion] = Step::Promote;
+        let before = steps[..promotion].iter_mut();
+        before.filter(|step| !reaches_slave(step)).for_each(|step| *step = Step::CleanSlave);
+    }
+    steps
+}
+
+/// Whether a slave with the whole log knows of the step. It copies the changes of operators only
+/// every 10 s, and after a crash its log can differ from that of the master.
+fn reaches_slave(step: &Step) -> bool {
+    !matches!(
+        step,
+        Step::Reset { .. }
+            | Step::RecreateTopic(_)
+            | Step::RecreateGroup(_)
+            | Step::Restart(Stop::Kill | Stop::PowerCut | Stop::LostProgress)
+    )
 }
 
 fn one_of<T: Copy>(random: &mut StdRng, all: &[T]) -> T {

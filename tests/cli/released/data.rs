@@ -289,6 +289,7 @@ fn timers_of_bf524d3_that_are_decades_ahead_still_wait() {
         let soon = TimestampMs::now().0 + 300;
         cluster.rows(&format!("produce Timed new --at {soon}"), &[]).unwrap();
         until_equal("timers", || cluster.bodies("Timed").join(", "), &"delivered, new".into());
-        until_equal("waiting timers", || cluster.waiting("timer", None), &3);
+        // Progress that was saved in the future proves nothing, so the delivered timer waits again.
+        until_equal("waiting timers", || cluster.waiting("timer", None), &4);
     }
 }
