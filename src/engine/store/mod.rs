@@ -539,7 +539,7 @@ impl Store {
     /// Deletes the queues of a topic. Its records stay in the log until their files expire.
     pub fn delete_topic(&self, topic: &str) -> Result<(), StoreError> {
         // In a group, other records may still replace those that are not committed.
-        self.queues.delete_topic(topic, self.log.min()..self.log.readable_end())
+        self.queues.delete_topic(topic, self.oldest_kept()..self.log.readable_end())
     }
 
     /// The deleted topics whose records the log may still contain, each with the offset before which
@@ -552,10 +552,10 @@ impl Store {
     /// topic may have been created again since. Nothing may be committed meanwhile. Blocks.
     pub fn delete_messages(&self, topic: &str, end: PhysicalOffset) -> Result<(), StoreError> {
         let deleted = &self.queues.deleted_topics;
-        if end <= self.log.min() || deleted.covers(topic, end.plus(-1)) {
+        if end <= self.oldest_kept() || deleted.covers(topic, end.plus(-1)) {
             return Ok(());
         }
-        deleted.add(topic, end, self.log.min())?;
+        deleted.add(topic, end, self.oldest_kept())?;
         // If dispatch is stuck, the next start empties the queues.
         match self.wait_for_dispatch(Duration::from_secs(60)) {
             true => self.queues.clear_older(topic, end),

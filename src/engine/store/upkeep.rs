@@ -22,6 +22,11 @@ impl Store {
         self.dispatched.wait_for(self.log.written(), patience)
     }
 
+    /// The log offset of the oldest record that may still be delivered, also from a rescued file.
+    pub(super) fn oldest_kept(&self) -> PhysicalOffset {
+        self.rescued.names().into_iter().fold(self.log.min(), PhysicalOffset::min)
+    }
+
     /// Whether `topic` was deleted after the record at `offset` was stored.
     pub(crate) fn is_deleted(&self, topic: &str, offset: PhysicalOffset) -> bool {
         self.queues.deleted_topics.covers(topic, offset)

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
+use super::hidden_messages::real_topic;
 use super::put::{NotPut, Puts};
 use super::transaction::{HALF_QUEUE, check_progress, finished_by, load_ledger, real_place};
 use crate::engine::broker::Broker;
@@ -226,6 +227,11 @@ impl<'b> Round<'b> {
             // The note about the decision is not readable yet.
             Standing::Ended(Some(_)) => return Ok(Verdict::Wait),
             Standing::Ended(None) | Standing::Copied => return Ok(Verdict::Pass),
+        }
+        // A copy would no longer count as older than the deletion.
+        if store.is_deleted(real_topic(half), half.physical_offset) {
+            ledger.end(half.queue_offset, None);
+            return Ok(Verdict::Pass);
         }
         let old_ms = store.trusted_now().since(half.born_timestamp);
         let times = property_value(half.properties, property::TRANSACTION_CHECK_TIMES);

@@ -52,7 +52,7 @@ impl Census<'_> {
             return false;
         }
         let is_open = match record.topic {
-            HALF_TOPIC => return self.ledger.standing(&Half::of(record)) == Standing::Open,
+            HALF_TOPIC => self.ledger.standing(&Half::of(record)) == Standing::Open,
             SCHEDULE_TOPIC => record.queue_offset >= self.next_in(record.queue_id),
             _ => !self.delivered.covers(&entry_of_record(self.store, record)),
         };
