@@ -69,6 +69,8 @@ pub struct Batch {
 /// Reads the selected queues.
 pub struct Reader {
     batches: mpsc::Receiver<Result<Batch>>,
+    /// Is closed when each task has dropped its sender.
+    positioned: mpsc::Receiver<()>,
     _tasks: JoinSet<()>,
 }
 
@@ -98,18 +100,27 @@ impl Reader {
             consumer.check_filter(topic, &reading.filter).await?;
         }
         let (sender, batches) = mpsc::channel(WAITING);
+        let (searching, positioned) = mpsc::channel(1);
         let mut tasks = JoinSet::new();
         for queue in queues {
             let (consumer, reading, sender) = (consumer.clone(), reading.clone(), sender.clone());
+            let searching = searching.clone();
             tasks.spawn(boxed(async move {
-                let outcome = read(&consumer, &reading, queue, &sender).await;
+                let span = span(&consumer, &reading, queue).await;
+                drop(searching);
+                let outcome = async { read(&consumer, &reading, span?, &sender).await }.await;
                 if let Err(error) = outcome {
                     // Sending fails only if the reader was dropped.
                     drop(sender.send(Err(error)).await);
                 }
             }));
         }
-        Ok(Self { batches, _tasks: tasks })
+        Ok(Self { batches, positioned, _tasks: tasks })
+    }
+
+    /// Waits until the start in each queue is known, so that no message sent afterwards is missed.
+    pub(crate) async fn until_positioned(&mut self) {
+        self.positioned.recv().await;
     }
 
     /// Returns the next batch, or `None` after the end of all queues.
@@ -121,10 +132,9 @@ impl Reader {
 async fn read(
     consumer: &PullConsumer,
     reading: &Reading,
-    queue: MessageQueue,
+    Span { queue, from, end, waits }: Span,
     batches: &mpsc::Sender<Result<Batch>>,
 ) -> Result<()> {
-    let Span { queue, from, end, waits } = span(consumer, reading, queue).await?;
     let mut at = from;
     let wait = waits.then_some(SUSPEND);
     while end.is_none_or(|end| at < end) {

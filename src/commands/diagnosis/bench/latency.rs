@@ -87,7 +87,8 @@ impl Command for BenchLatency {
             let stamps = Arc::new(Stamps::new(size));
             let consumer = Arc::new(PullConsumer::start(client, TOOLS_GROUP));
             let reading = Reading::all(self.topic.as_str().into(), Start::Last);
-            let reader = Reader::start(consumer, &reading).await?;
+            let mut reader = Reader::start(consumer, &reading).await?;
+            reader.until_positioned().await;
             let arrivals = Arc::new(Mutex::new(Latencies::default()));
             let receiving = spawn(receive(reader, stamps.clone(), arrivals.clone()));
             let lanes = senders.clone();
