@@ -77,6 +77,11 @@ impl Message {
             && matches!(self.claims.get(&group), Some(Claim::Owed | Claim::Held(_)))
     }
 
+    /// Whether it is in its queue, or has no exact time and can arrive during the current step.
+    fn may_be_stored(&self) -> bool {
+        !self.copies.is_empty() || matches!(self.fate, Fate::Due(from, until) if from < until)
+    }
+
     fn set(&mut self, group: Group, claim: Claim) {
         self.claims.entry(group).and_modify(|old| *old = claim);
     }
@@ -206,8 +211,9 @@ impl Expected {
     }
 
     pub fn reset(&mut self, group: Group, topic: &str, to_end: bool) {
-        for message in self.of(topic).filter(|message| !message.copies.is_empty()) {
-            let skipped = if message.has_seen_crash { Claim::Free } else { Claim::Done };
+        for message in self.of(topic).filter(|message| message.may_be_stored()) {
+            let is_sure = !message.has_seen_crash && !message.copies.is_empty();
+            let skipped = if is_sure { Claim::Done } else { Claim::Free };
             message.set(group, if to_end { skipped } else { Claim::Owed });
         }
     }
@@ -217,7 +223,7 @@ impl Expected {
     }
 
     pub fn group_deleted(&mut self, group: Group) {
-        let stored = self.0.iter_mut().filter(|message| !message.copies.is_empty());
+        let stored = self.0.iter_mut().filter(|message| message.may_be_stored());
         stored.for_each(|message| message.set(group, Claim::Free));
     }
 

@@ -148,15 +148,14 @@ fn offset_key(topic: &str, group: &str) -> String {
     format!("{topic}{TOPIC_GROUP_SEPARATOR}{group}")
 }
 
-/// Adopts the offsets of the master, and drops those of topics and groups that it has deleted. A
-/// group that is not in `earlier`, the keys of the previous round, may consume here only. Blocks.
+/// Adopts the offsets of the master, and drops those of topics and groups that it has deleted. Keeps
+/// those that it did not list in the previous round (`earlier`): the group consumes here only. Blocks.
 fn adopt_offsets(broker: &Broker, table: MarkedTable, earlier: &BTreeSet<String>) {
     let MarkedTable { offset_table, agrees_with_cursors } = table;
     broker.offsets.retain(&|topic, group| {
         let key = offset_key(topic, group);
-        let is_deleted = broker.topics.get(topic).is_none()
-            || (broker.groups.get(group).is_none() && earlier.contains(&key));
-        group == CHECK_GROUP || offset_table.contains_key(&key) || !is_deleted
+        let exists = broker.topics.get(topic).is_some() && broker.groups.get(group).is_some();
+        exists || offset_table.contains_key(&key) || !earlier.contains(&key)
     });
     broker.offsets.adopt(ConsumerOffsetTable { offset_table });
     broker.offsets.set_agrees_with_cursors(agrees_with_cursors);
