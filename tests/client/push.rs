@@ -341,9 +341,11 @@ async fn a_callback_acknowledges_or_retries_each_message() {
             }
         }
     };
-    let both_back = broker.until_seen(back, 2);
-    consumer.run(4, consume, both_back).await;
-    eventually("all consumed", || (consumed.lock().len() == 10).then_some(())).await;
+    let finished = async {
+        broker.until_seen(back, 2).await;
+        eventually("all consumed", || (consumed.lock().len() == 10).then_some(())).await;
+    };
+    consumer.run(4, consume, finished).await;
     consumer.shutdown().await;
     assert_eq!(committed(&broker).as_deref(), Some("10"));
     let offsets: HashSet<String> =
