@@ -70,7 +70,8 @@ impl World {
         std::fs::write(conf.join("plain_acl.yml"), ACCOUNTS).expect("a file");
         let place = format!("rocketmqHome={}", world.path().join("rocketmq").display());
         let traces = "traceTopicEnable=true";
-        let up = world.rmq(&["up", "--set", "aclEnable=true", "--set", &place, "--set", traces]);
+        let up = ["up", "--set", "aclEnable=true", "--set", &place, "--set", traces];
+        let up = world.rmq(&[&up[..], &node_process::PATIENT].concat());
         assert!(up.status.success(), "{}", String::from_utf8_lossy(&up.stderr));
         world.account = Some(ADMIN);
         world
@@ -90,7 +91,7 @@ impl World {
             world.peer = Some((namesrv.to_owned(), broker.to_owned()));
             return world;
         }
-        let up = world.rmq(&["up"]);
+        let up = world.rmq(&[&["up"], &node_process::PATIENT[..]].concat());
         assert!(up.status.success(), "{}", String::from_utf8_lossy(&up.stderr));
         world
     }

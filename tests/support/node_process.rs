@@ -40,6 +40,16 @@ pub fn name_server(home: &Path, port: u16) -> Command {
     command
 }
 
+/// Options with which sends wait on a machine with a slow disk, instead of being rejected.
+pub const PATIENT: [&str; 6] = [
+    "--set",
+    "waitTimeMillsInSendQueue=600000",
+    "--set",
+    "osPageCacheBusyTimeOutMills=600000",
+    "--set",
+    "syncFlushTimeout=600000",
+];
+
 /// Builds the command that runs a broker on `port` of 127.0.0.1, with its own files in `home`, its
 /// store in `store`, small index files, and the given `settings`.
 pub fn broker(home: &Path, port: u16, store: &Path, settings: &[impl AsRef<str>]) -> Command {
@@ -49,10 +59,7 @@ pub fn broker(home: &Path, port: u16, store: &Path, settings: &[impl AsRef<str>]
     command.args(["--port", &port.to_string()]);
     command.args(["--set", &format!("storePathRootDir={}", store.display())]);
     command.args(["--set", "maxHashSlotNum=500", "--set", "maxIndexNum=2000"]);
-    // On a machine with a slow disk, sends wait instead of being rejected.
-    for limit in ["waitTimeMillsInSendQueue", "osPageCacheBusyTimeOutMills", "syncFlushTimeout"] {
-        command.args(["--set", &format!("{limit}=600000")]);
-    }
+    command.args(PATIENT);
     for setting in settings {
         command.args(["--set", setting.as_ref()]);
     }

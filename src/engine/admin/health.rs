@@ -6,12 +6,12 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::cluster::{group_place, log_end};
-use super::servers::BrokerAt;
-use super::view::GroupPlace;
-use super::{Admin, for_all};
+use crate::engine::admin::cluster::{group_place, log_end};
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::view::GroupPlace;
+use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::route::TopicRouteData;
+use crate::engine::protocol::bodies::route::{MASTER_ID, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
 
@@ -48,7 +48,7 @@ type Figures = BTreeMap<String, String>;
 
 impl Admin {
     /// Checks each of `brokers`. Keeps their order. A broker that does not answer is a row with
-    /// this problem, not an error.
+    /// this problem, not an error, and so is a member of a group that no name server knows.
     pub async fn health_of(&self, brokers: Vec<BrokerAt>) -> Result<Vec<BrokerHealth>> {
         let masters: BTreeMap<BrokerName, Option<i64>> =
             for_all(brokers.iter().filter(|broker| broker.is_master()).cloned(), |broker| {
@@ -65,19 +65,42 @@ impl Admin {
             let (admin, master) = (self.clone(), masters.get(&broker.name).copied());
             async move { admin.health(broker, master).await }
         });
-        Ok(rows.await)
+        let mut checked = rows.await;
+        let silent: Vec<_> =
+            checked.iter().flat_map(|(row, peers)| silent_members(row, peers)).collect();
+        for member in silent {
+            let of_group = |row: &BrokerHealth| row.broker_name == member.broker_name;
+            match checked
+                .iter_mut()
+                .find(|(row, _)| of_group(row) && row.broker_id == member.broker_id)
+            {
+                Some((row, _)) => row.problem = row.problem.take().or(member.problem),
+                None => {
+                    let before = checked
+                        .iter()
+                        .rposition(|(row, _)| of_group(row) && row.broker_id < member.broker_id);
+                    checked.insert(before.map_or(0, |at| at + 1), (member, String::new()));
+                }
+            }
+        }
+        Ok(checked.into_iter().map(|(row, _)| row).collect())
     }
 
     /// Checks one broker. `master` is the end of its master's commit log. It is `None` if there is
-    /// no master, and `Some(None)` if the master does not answer.
-    async fn health(&self, broker: BrokerAt, master: Option<Option<i64>>) -> BrokerHealth {
+    /// no master, and `Some(None)` if the master does not answer. Also returns the members of its group, in
+    /// the form of `dLegerPeers`.
+    async fn health(
+        &self,
+        broker: BrokerAt,
+        master: Option<Option<i64>>,
+    ) -> (BrokerHealth, String) {
         let figures = self.broker_runtime(&broker.address, None).await;
         let group = figures.as_ref().ok().and_then(group_place);
+        let peers = figures.as_ref().ok().and_then(|figures| figures.get("groupPeers").cloned());
         let (behind_bytes, problem) = match figures {
             Err(error) => (None, Some(error.to_string())),
             Ok(figures) if broker.is_master() => {
-                let problem = self.why_not_written(&broker, &figures).await;
-                (None, problem.or_else(|| silent_members(group.as_ref()?)))
+                (None, self.why_not_written(&broker, &figures).await)
             }
             Ok(figures) => match master {
                 None => (None, Some("its master is not registered".to_owned())),
@@ -91,7 +114,7 @@ impl Admin {
                 }
             },
         };
-        BrokerHealth {
+        let row = BrokerHealth {
             cluster: broker.cluster,
             broker_name: broker.name,
             broker_id: broker.id,
@@ -99,7 +122,8 @@ impl Admin {
             behind_bytes,
             group,
             problem,
-        }
+        };
+        (row, peers.unwrap_or_default())
     }
 
     /// Returns the number of bytes that the slave lacks up to `end`. Waits at most [`STEP`] for the
@@ -130,10 +154,24 @@ impl Admin {
     }
 }
 
-/// The members of a group that do not answer its leader.
-fn silent_members(group: &GroupPlace) -> Option<String> {
-    let silent = &group.silent;
-    (!silent.is_empty()).then(|| format!("{} of its group do not answer", silent.join(", ")))
+/// A row for each member that does not answer `leader`. Its address is the one in `peers`.
+fn silent_members(leader: &BrokerHealth, peers: &str) -> Vec<BrokerHealth> {
+    let Some(group) = leader.group.as_ref().filter(|_| leader.broker_id == MASTER_ID) else {
+        return Vec::new();
+    };
+    let row = |member: &String| {
+        let mut peers = peers.split(';').filter_map(|peer| peer.split_once('-'));
+        let address = peers.find(|(name, _)| name == member).map(|(_, address)| address);
+        Some(BrokerHealth {
+            broker_id: member.strip_prefix('n')?.parse::<i64>().ok()?.checked_add(1)?,
+            address: address.unwrap_or_default().to_owned(),
+            behind_bytes: None,
+            group: Some(GroupPlace { member: member.clone(), silent: Vec::new(), ..group.clone() }),
+            problem: Some(format!("{member} does not answer the leader of its group")),
+            ..leader.clone()
+        })
+    };
+    group.silent.iter().filter_map(row).collect()
 }
 
 fn is_writable(route: &TopicRouteData, broker: &BrokerName) -> bool {

@@ -1,5 +1,11 @@
 //! The broker: stores messages, serves producers and consumers, and answers administrative
 //! requests.
+//!
+//! It has three floors, and imports point down only:
+//! - Doors decode a request, call an operation and encode its result: `grpc`, `send`, `pull`, `clients`,
+//!   `topics`, `delivery`, `admin` and `peers`. `requests` and `start` connect them to the ports.
+//! - `operations` combines several parts, once for all kinds of client.
+//! - `parts`, `acl`, `config`, `filter` and `stats` own the state, and know no [`Broker`].
 
 pub mod acl;
 pub mod admin;
@@ -9,47 +15,47 @@ pub mod delivery;
 pub mod filter;
 mod grpc;
 mod operations;
+mod parts;
 pub mod peers;
-mod progress;
 mod pull;
+mod released;
 pub mod requests;
-mod schedule;
 mod send;
 pub mod start;
 pub mod stats;
 pub mod topics;
-mod transactions;
 
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use self::acl::Acl;
-use self::clients::consumers::Consumers;
-use self::clients::order_lock::OrderLocks;
-use self::clients::producers::Producers;
 use self::config::live::{CurrentConfig, LiveConfig};
-use self::delivery::delay::Delay;
-use self::delivery::timer::Timers;
 use self::filter::filters::Filters;
-use self::operations::save_progress::Journal;
-use self::peers::group::GroupPlace;
-use self::peers::new_topics::NewTopics;
-use self::peers::register::Registration;
-use self::progress::Pops;
-use self::pull::long_poll::LongPolls;
-use self::requests::blocking::BlockingLanes;
-use self::requests::room::Room;
-use self::send::helpers::AppendHelpers;
-use self::start::Serving;
+use self::parts::appends::Appender;
+use self::parts::catalog::Topics;
+use self::parts::catalog::groups::Groups;
+use self::parts::catalog::new_topics::NewTopics;
+use self::parts::catalog::offsets::Offsets;
+use self::parts::delayed::levels::Delay;
+use self::parts::delayed::timers::Timers;
+use self::parts::membership::GroupPlace;
+use self::parts::online::consumers::Consumers;
+use self::parts::online::order_locks::OrderLocks;
+use self::parts::online::producers::Producers;
+use self::parts::progress::Pops;
+use self::parts::progress::journal::Journal;
+use self::parts::registration::Registration;
+use self::parts::registration::announcer::Announcer;
+use self::parts::room::Room;
+use self::parts::transactions::Transactions;
+use self::parts::waiting::lanes::BlockingLanes;
+use self::parts::waiting::long_poll::LongPolls;
 use self::stats::Stats;
-use self::topics::Topics;
-use self::topics::groups::Groups;
-use self::topics::offsets::Offsets;
-use self::transactions::Transactions;
 use crate::engine::protocol::message::record::OffsetMessageIds;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::protocol::names::QueueId;
 use crate::engine::replication::acknowledged::Acknowledged;
 use crate::engine::store::Store;
 
@@ -85,8 +91,8 @@ pub struct Broker {
     pub order_locks: OrderLocks,
     /// The message store.
     pub store: Arc<Store>,
-    /// Submits the messages of producers to the store.
-    append_helpers: AppendHelpers,
+    /// Appends to the store, and counts what is stored.
+    appender: Appender,
     /// Statistics.
     pub stats: Arc<Stats>,
     /// Registration with the name servers.
@@ -103,11 +109,21 @@ pub struct Broker {
     relayed: Room,
     /// Requests that wait for a thread that may access files.
     blocking: BlockingLanes,
-    /// The address that clients use, which is also stored with every message.
-    store_host: SocketAddr,
-    /// Creates ids for the messages stored here. The ids contain that address.
+    /// Creates ids for the messages stored here. The ids contain the address of the broker.
     message_ids: OffsetMessageIds,
-    serving: Mutex<Option<Serving>>,
+    phase: watch::Sender<Phase>,
+    /// Stops the ports and tasks when it is awaited. `None` if the broker does not serve.
+    stopping: Mutex<Option<BoxFuture<'static, ()>>>,
+}
+
+/// How far a broker is with its stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Serving,
+    /// It still serves, but wants no new clients.
+    Leaving,
+    /// Its ports accept no connections.
+    Closing,
 }
 
 impl Broker {
@@ -116,10 +132,14 @@ impl Broker {
         self.live_config.current()
     }
 
+    fn announcer(&self) -> Announcer<'_> {
+        let Self { registration, live_config: config, topics, .. } = self;
+        Announcer { registration, config, topics }
+    }
+
     /// Whether a new group should start at the first message of the queue: nothing was deleted, and
     /// the first message still counts as in memory (`broker.md` 5.7).
     pub fn is_young(&self, topic: &str, queue: QueueId) -> bool {
-        let first = QueueOffset(0);
-        self.store.min_offset(topic, queue) <= first && !self.store.is_on_disk(topic, queue, first)
+        self.store.is_young(topic, queue)
     }
 }

@@ -226,6 +226,8 @@ impl Clusters {
         let mut stopping = Vec::new();
         for (node, process) in nodes {
             send(process, Signal::SIGTERM)?;
+            // After a second signal, a broker does not wait for its clients to leave.
+            send(process, Signal::SIGINT)?;
             // A suspended process handles SIGTERM only after SIGCONT.
             send(process, Signal::SIGCONT)?;
             stopping.push((node, process));

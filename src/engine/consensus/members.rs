@@ -160,9 +160,12 @@ impl Member {
                 "the member at {address} is n{found}, not n{id}"
             )));
         }
-        let own = self.storage.member;
+        // A member that is catching up knows only earlier members, and a former one outdated ones.
+        let ours = self.members();
+        let is_common =
+            |(other, at): (&MemberId, &String)| *other != id && ours.get(other) == Some(at);
         let is_of_others =
-            !theirs.members.is_empty() && theirs.members.get(&own) != self.members().get(&own);
+            known.is_none() && !theirs.members.is_empty() && !theirs.members.iter().any(is_common);
         if is_of_others {
             return Err(io::Error::other(format!(
                 "n{id} belongs to another group: give it an empty store, and list all members in its dLegerPeers"
@@ -188,6 +191,7 @@ impl Member {
         if members.len() == 1 {
             return Err(io::Error::other(format!("n{id} is the only member")));
         }
+        self.check_majority_without(id)?;
         if id == self.storage.member {
             return self.hand_over(None).await.map(|_| Step::Moved);
         }
@@ -198,6 +202,24 @@ impl Member {
         };
         self.change(change).await?;
         Ok(Step::Done)
+    }
+
+    /// Fails if too few of the other voters answer: the group could neither finish the removal of `id`
+    /// nor undo it.
+    fn check_majority_without(&self, id: MemberId) -> io::Result<()> {
+        let mut voters = self.voters();
+        if !voters.remove(&id) {
+            return Ok(());
+        }
+        let silent = self.silent_members().into_iter().filter(|other| voters.contains(other));
+        let silent: Vec<String> = silent.map(|other| format!("n{other}")).collect();
+        if voters.len() - silent.len() > voters.len() / 2 {
+            return Ok(());
+        }
+        let silent = silent.join(", ");
+        Err(io::Error::other(format!(
+            "the group needs n{id} for a majority while {silent} does not answer: start or remove {silent} first"
+        )))
     }
 
     async fn change(&self, change: ChangeMembers<MemberId, BasicNode>) -> io::Result<()> {

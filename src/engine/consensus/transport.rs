@@ -25,6 +25,8 @@ use crate::engine::util::generics::spawn;
 const GROUP_REQUEST: i32 = 51_100;
 /// Request code of a frame whose body is the frame of a client. A member passes it on to the leader.
 pub const CLIENT_REQUEST: i32 = 51_101;
+/// Field with the address of the client, in a frame that one member sends for it to another.
+pub(crate) const CLIENT_ADDRESS: &str = "clientAddress";
 
 /// Sends requests to other members.
 #[derive(Clone)]
@@ -51,7 +53,11 @@ impl Peer for RemotingPeer {
         let answer = self.client.call_with_slices(&self.address, &request, pieces, timeout).await;
         let answer = answer.map_err(io::Error::other)?;
         if answer.response_code() != ResponseCode::Success {
-            return Err(io::Error::other(answer.remark.clone().unwrap_or_default()));
+            let kind = match answer.response_code() {
+                ResponseCode::NoPermission => io::ErrorKind::PermissionDenied,
+                _ => io::ErrorKind::Other,
+            };
+            return Err(io::Error::new(kind, answer.remark.clone().unwrap_or_default()));
         }
         postcard::from_bytes(answer.body()).map_err(io::Error::other)
     }
@@ -113,7 +119,18 @@ impl MemberRouter {
             Ok(mut request) => {
                 // The answer to the client's request is also the answer to this frame.
                 request.opaque = outer.opaque;
-                self.clients.handle(connection, &mut vec![request]);
+                let client = outer.fields().get(CLIENT_ADDRESS).ok().flatten();
+                let Some(client) = client.and_then(|address| address.parse().ok()) else {
+                    return self.clients.handle(connection, &mut vec![request]);
+                };
+                let (member, opaque) = (connection.clone(), outer.opaque);
+                let answer = Box::new(move |frame: Frame| {
+                    if frame.is_response() && frame.opaque == opaque {
+                        member.pass_on(frame);
+                    }
+                });
+                let client = Connection::in_process(client, connection.local(), answer);
+                self.clients.handle(&client, &mut vec![request]);
             }
             Err(error) => {
                 let reply = Reply::refuse(ResponseCode::SystemError, error.to_string());

@@ -10,12 +10,13 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::{NameServer, StartError};
+use crate::engine::namesrv::{NameServer, StartError};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::remoting::tls::TlsSettings;
 use crate::engine::util::addresses::AddressList;
+use crate::engine::util::addresses::listening::bindable;
 use crate::engine::util::config_keys::{ConfigValue, config_keys};
 use crate::engine::util::{properties, text_file};
 
@@ -43,9 +44,9 @@ config_keys! {
     "serverSocketBacklog" server_socket_backlog: i32 = 1024, Count, Never, "Connections the system may queue (Apache only).";
     "serverPooledByteBufAllocatorEnable" server_pooled_byte_buf_allocator_enable: bool = true, None, Never, "Netty's allocator (Apache only).";
     "useEpollNativeSelector" use_epoll_native_selector: bool = false, None, Never, "Netty's selector (Apache only).";
-    "bindAddress" bind_address: String = ANY_ADDRESS.to_owned(), None, Start, "Local address to listen on (rmq only).";
+    "bindAddress" bind_address: String = ANY_ADDRESS.to_owned(), None, Start, "Local address to listen on; `::` means all IPv4 and IPv6 addresses (rmq only).";
     "otherListenPorts" other_listen_ports: Option<PortList> = None, None, Start, "Further ports to listen on, separated by `;`. The key `advertise` of brokers can give their clients other addresses (rmq only).";
-    "monitorEnable" monitor_enable: bool = true, None, Live, "Serve /metrics, /healthz and /readyz on listenPort (rmq only).";
+    "monitorEnable" monitor_enable: bool = true, None, Live, "Serve /metrics on listenPort; /healthz and /readyz are always served (rmq only).";
     "consolePort" console_port: u16 = 0, None, Start, "Serve the web console on this port of 127.0.0.1, or on the next free one; 0 for no console (rmq only).";
     "writeAllowList" write_allow_list: Option<AddressList> = None, None, Start, "Addresses that may register brokers and change routes and settings (rmq only). Default: all.";
 }
@@ -73,7 +74,7 @@ const OWN_KEYS: &[&str] =
     &["bindAddress", "otherListenPorts", "monitorEnable", "consolePort", "writeAllowList"];
 
 /// The default of `bindAddress`.
-const ANY_ADDRESS: &str = "0.0.0.0";
+const ANY_ADDRESS: &str = "::";
 
 fn user_home() -> PathBuf {
     std::env::var_os("HOME").map(PathBuf::from).unwrap_or_else(std::env::temp_dir)
@@ -86,7 +87,7 @@ impl NamesrvConfig {
         let bind = bind.map_err(|_| StartError::BindAddress(self.bind_address.clone()))?;
         let others = self.other_listen_ports.iter().flat_map(|ports| &ports.0);
         let ports = std::iter::once(&self.listen_port).chain(others);
-        Ok(ports.map(|port| SocketAddr::new(bind, *port)).collect())
+        Ok(ports.map(|port| SocketAddr::new(bindable(bind), *port)).collect())
     }
 
     /// Why a name server could not listen with this configuration. A port in use is not a problem,

@@ -5,26 +5,29 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use super::NameServer;
-use super::kv::ORDER_NAMESPACE;
-use super::routes::{ConnectionId, Master, Registration, UnitTopics, WritePermission};
+use crate::engine::namesrv::NameServer;
+use crate::engine::namesrv::kv::ORDER_NAMESPACE;
+use crate::engine::namesrv::routes::{
+    ConnectionId, Master, Registration, UnitTopics, WritePermission,
+};
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::bodies::register_broker::{RegisterBrokerBody, RegisterBrokerHead};
 use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
 use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::headers::register::{
-    AddWritePermReply, BrokerIdentityHeader, BrokerNameHeader, QueryDataVersionReply,
-    RegisterBrokerHeader, RegisterBrokerReply, WipeWritePermReply,
+    AddWritePermReply, BrokerIdentityHeader, BrokerNameHeader, IS_GROUP_ADDRESS,
+    QueryDataVersionReply, RegisterBrokerHeader, RegisterBrokerReply, WipeWritePermReply,
 };
 use crate::engine::protocol::headers::route::{
-    DeleteTopicInNamesrvHeader, GetRouteInfoHeader, GetTopicsByClusterHeader,
+    DeleteTopicInNamesrvHeader, FOR_CLIENT, GetRouteInfoHeader, GetTopicsByClusterHeader,
 };
 use crate::engine::protocol::message::record::body_crc;
 use crate::engine::protocol::names::check_len;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::addresses::Ends;
 use crate::engine::util::addresses::advertised::Advertised;
 use crate::engine::util::config_keys::ConfigValue;
 
@@ -70,6 +73,9 @@ pub fn register_broker(
     };
     server.remember(connection);
     let master = register(server, &who, request, header.compressed)?;
+    if request.fields().get(IS_GROUP_ADDRESS)?.is_some() {
+        server.routes.write().keep_for_group(&who.address);
+    }
     let answer = match master {
         Some(master) => RegisterBrokerReply {
             ha_server_addr: Some(master.ha_address),
@@ -171,7 +177,12 @@ pub fn route(
     let strict =
         request.version >= STRICT_JSON_SINCE || header.accept_standard_json_only.unwrap_or(false);
     let form = if strict { Form::Strict } else { Form::Compact };
-    let route = server.encoded_route(&header.topic, form, &connection.ends()).ok_or_else(|| {
+    let client = request.fields().get(FOR_CLIENT)?.and_then(|ends| {
+        let (peer, local) = ends.split_once(' ')?;
+        Some(Ends { peer: peer.parse().ok()?, local: local.parse().ok()? })
+    });
+    let caller = client.unwrap_or_else(|| connection.ends());
+    let route = server.encoded_route(&header.topic, form, &caller).ok_or_else(|| {
         let remark = format!(
             "No topic route info in name server for the topic: {}\n\
              See http://rocketmq.apache.org/docs/faq/ for further details.",

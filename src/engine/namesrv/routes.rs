@@ -130,6 +130,8 @@ pub struct Routes {
     clusters: BTreeMap<ClusterName, BTreeSet<BrokerName>>,
     live: BTreeMap<String, Live>,
     filter_servers: BTreeMap<String, Vec<String>>,
+    /// Addresses that lead to any member of a group.
+    group_addresses: BTreeSet<String>,
     generation: u64,
     brokers_removed: u64,
 }
@@ -263,6 +265,12 @@ impl Routes {
         }
     }
 
+    /// Keeps `address` in the routes as long as any member of its group is registered. A client that
+    /// asks during an election would otherwise know no master until it asks again.
+    pub(super) fn keep_for_group(&mut self, address: &str) {
+        self.group_addresses.insert(address.to_owned());
+    }
+
     /// Removes the broker at `address`, because it has unregistered.
     pub fn unregister(&mut self, address: &str) {
         self.forget(&BTreeSet::from([address.to_owned()]), "it unregistered");
@@ -303,7 +311,12 @@ impl Routes {
         }
         let mut gone = BTreeSet::new();
         self.brokers.retain(|name, data| {
-            data.broker_addrs.retain(|_, known| !addresses.contains(known));
+            let is_alive = data.broker_addrs.values().any(|known| self.live.contains_key(known));
+            data.broker_addrs.retain(|_, known| match self.group_addresses.contains(known) {
+                true if !is_alive => !self.group_addresses.remove(known),
+                true => true,
+                false => !addresses.contains(known),
+            });
             if data.broker_addrs.is_empty() {
                 gone.insert(name.clone());
             }

@@ -108,7 +108,7 @@ fn banner(config: &BrokerConfig) -> String {
 /// Addresses of the main port and the second client port.
 fn listen_addresses(config: &BrokerConfig) -> Vec<String> {
     let ports = [config.listen_port, config.vip_port()];
-    ports.map(|port| format!("{}:{port}", config.bind_address)).into()
+    ports.map(|port| config.listens_at(port)).into()
 }
 
 /// Fails if another process uses the store. The store itself checks this too, but here the error

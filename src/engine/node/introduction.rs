@@ -80,6 +80,10 @@ fn ports(config: &BrokerConfig) -> Vec<String> {
         format!("port {port} for clients: listenPort, on {bind} (bindAddress)"),
         format!("port {} for clients with VIP channels: listenPort - 2", config.vip_port()),
     ];
+    if let Some(address) = &config.group_address {
+        let port = config.group_listen_port;
+        lines.push(format!("port {port} for clients of {address}: groupListenPort"));
+    }
     if !config.is_slave() {
         lines.push(format!("port {} for slaves: listenPort + 1", config.ha_listen_port));
     }

@@ -7,14 +7,13 @@
 
 use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::Role;
-use super::host::process::ProcessId;
-use super::state_dir;
+use crate::engine::node::host::process::ProcessId;
+use crate::engine::node::{Role, state_dir};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::file_lock::FileLock;
 use crate::engine::util::generics::SortIndirect;
@@ -125,11 +124,8 @@ pub fn announce(node: Announcement<'_>) -> Option<Registration> {
 
 /// Returns `local`, or the loopback address if `local` is a wildcard address.
 pub fn reachable(local: SocketAddr) -> SocketAddr {
-    let ip = match local.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
-        ip => ip,
-    };
+    // A server on `::` accepts IPv4 too, and not every machine has `::1`.
+    let ip = if local.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { local.ip() };
     SocketAddr::new(ip, local.port())
 }
 

@@ -156,7 +156,7 @@ impl Prepared {
             name: config.broker_name.clone(),
             broker_id: Some(config.broker_id),
             address: self.address.to_string(),
-            listens: vec![format!("{}:{}", config.bind_address, config.listen_port)],
+            listens: vec![config.listens_at(config.listen_port)],
             store: Some(config.root()),
             config: self.file.as_deref(),
             console: has_console.then(|| self.address.to_string()),

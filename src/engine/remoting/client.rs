@@ -122,7 +122,11 @@ impl Client {
 
     /// `request` with account and signature, if this client signs its requests. The signature covers the
     /// whole body, so `slices` are then moved into it.
-    fn signed<'r>(&self, request: &'r Request, slices: &mut Vec<Bytes>) -> Cow<'r, Request> {
+    pub(crate) fn signed<'r>(
+        &self,
+        request: &'r Request,
+        slices: &mut Vec<Bytes>,
+    ) -> Cow<'r, Request> {
         let Some(credentials) = &self.credentials else { return Cow::Borrowed(request) };
         let mut request = request.clone();
         if !slices.is_empty() {

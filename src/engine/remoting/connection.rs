@@ -16,8 +16,8 @@ use std::future::{Future, poll_fn};
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -154,13 +154,18 @@ pub struct Connection {
     id: u64,
     side: Side,
     peer: SocketAddr,
+    /// The address of the client, if `peer` is a broker that relays its connection.
+    relayed_for: OnceLock<SocketAddr>,
     local: SocketAddr,
     unread: Arc<Unread>,
     /// The client, if it is in this process.
     receiver: Option<Receiver>,
     outbox: Outbox,
     closing: AtomicBool,
+    /// Whether the connection ends with a TCP reset.
+    resets: AtomicBool,
     closed: AtomicBool,
+    is_marked: AtomicBool,
     next_opaque: AtomicI32,
     pending: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
     /// Bytes that were taken from the outbox, but are not written to the socket yet.
@@ -218,12 +223,15 @@ impl Connection {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             side,
             peer: unmap(peer),
+            relayed_for: OnceLock::new(),
             local: unmap(local),
             outbox: Outbox::new(&unread),
             unread,
             receiver,
             closing: AtomicBool::new(false),
+            resets: AtomicBool::new(false),
             closed: AtomicBool::new(false),
+            is_marked: AtomicBool::new(false),
             next_opaque: AtomicI32::new(1),
             pending: Mutex::default(),
             unwritten: AtomicUsize::new(0),
@@ -246,7 +254,22 @@ impl Connection {
 
     /// The other end's address.
     pub fn peer(&self) -> SocketAddr {
-        self.peer
+        self.relayed_for.get().copied().unwrap_or(self.peer)
+    }
+
+    /// Makes `client` the peer, because the other end relays its connection. Only the first call counts.
+    pub(crate) fn relay_for(&self, client: SocketAddr) {
+        self.relayed_for.get_or_init(|| client);
+    }
+
+    /// Whether [`Connection::relay_for`] was called.
+    pub(crate) fn is_relayed(&self) -> bool {
+        self.relayed_for.get().is_some()
+    }
+
+    /// Sets a flag for the router. Returns whether it was not set before.
+    pub(crate) fn mark(&self) -> bool {
+        !self.is_marked.load(Ordering::Relaxed) && !self.is_marked.swap(true, Ordering::Relaxed)
     }
 
     /// This end's address.
@@ -256,7 +279,7 @@ impl Connection {
 
     /// The addresses of both ends, as a server sees them.
     pub fn ends(&self) -> Ends {
-        Ends { peer: self.peer, local: self.local }
+        Ends { peer: self.peer(), local: self.local }
     }
 
     /// Whether the connection has ended.
@@ -290,6 +313,14 @@ impl Connection {
     pub fn write_with_slices(&self, fill: impl FnOnce(&mut Vec<u8>), slices: Vec<Bytes>) {
         self.outbox.append_with_slices(fill, slices);
         self.pass_frames();
+    }
+
+    /// Sends a frame as it was received.
+    pub(crate) fn pass_on(&self, frame: Frame) {
+        let bytes = frame.into_bytes();
+        // A frame has at most 16 MiB.
+        let len = (bytes.len() as u32).to_be_bytes();
+        self.write_with_slices(|out| out.extend_from_slice(&len), vec![bytes]);
     }
 
     /// Sends a one-way request, which has no answer.
@@ -384,6 +415,18 @@ impl Connection {
             self.closed.store(true, Ordering::Release);
         }
         self.outbox.wake();
+    }
+
+    /// Like [`Connection::close`], but with a TCP reset if the server was bound for that. After an
+    /// orderly close, Java 4.9 clients wait for their open requests until the timeout.
+    pub(crate) fn reset(&self) {
+        self.resets.store(true, Ordering::Release);
+        self.close();
+    }
+
+    /// Whether [`Connection::reset`] was called.
+    pub(super) fn is_reset(&self) -> bool {
+        self.resets.load(Ordering::Acquire)
     }
 
     /// Ends a connection with a client in this process, and tells `router`.
@@ -544,8 +587,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<'_, S> {
     /// Shuts down the stream, without waiting for the socket. Without this, a TLS peer would regard
     /// the received data as truncated.
     fn part(&mut self, reason: CloseReason, cx: &mut Context<'_>) -> CloseReason {
-        // An error makes no difference: the connection ends anyway.
-        drop(Pin::new(&mut self.stream).poll_shutdown(cx));
+        if !self.connection.is_reset() {
+            // An error makes no difference: the connection ends anyway.
+            drop(Pin::new(&mut self.stream).poll_shutdown(cx));
+        }
         reason
     }
 

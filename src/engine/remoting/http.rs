@@ -5,6 +5,7 @@
 
 use std::convert::Infallible;
 use std::error::Error;
+use std::io;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
@@ -24,6 +25,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::stalled::{Activity, Busy, Waiting, WatchedStream};
+use super::tls::ClientTls;
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::generics::spawn;
 
@@ -38,6 +40,9 @@ const PING: Duration = Duration::from_secs(40);
 const LAST_ANSWERS: Duration = Duration::from_millis(500);
 /// Most requests of one connection that run at the same time.
 const MAX_REQUESTS: u32 = 2048;
+/// Most requests of one connection that may be cancelled before the server has begun to handle them.
+const MAX_CANCELLED: usize = 16_384;
+
 /// Most HTTP connections of a port that wait for their clients.
 const MOST_WAITING: usize = 1024;
 /// Time for which a port that serves only HTTP waits for a client.
@@ -199,6 +204,8 @@ pub(super) async fn serve_within(
     server.http1().timer(TokioTimer::new());
     server.http2().timer(TokioTimer::new()).keep_alive_interval(PING);
     server.http2().max_concurrent_streams(MAX_REQUESTS);
+    // After a stall, the client has cancelled calls that this server has not even read.
+    server.http2().max_pending_accept_reset_streams(MAX_CANCELLED);
     let stream = TokioIo::new(WatchedStream { stream, activity: activity.clone() });
     let mut serving = pin!(server.serve_connection(stream, service));
     let closing = async {
@@ -240,6 +247,19 @@ pub(crate) async fn serve_port(listener: TcpListener, http: Arc<dyn HttpService>
             }
         }
     }
+}
+
+/// Connects to `address`, with TLS if `tls` is set.
+pub(crate) async fn dial(
+    address: &str,
+    tls: Option<Arc<ClientTls>>,
+) -> io::Result<Box<dyn HttpStream>> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    Ok(match tls {
+        Some(tls) => Box::new(tls.connect(address, stream).await?),
+        None => Box::new(stream),
+    })
 }
 
 /// Whether the client speaks HTTP. Its first byte must have arrived.

@@ -6,17 +6,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::io::BufReader;
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::connection::{CloseReason, Connection, Router};
 use super::http::{self, ACCEPT_PAUSE, HttpService, HttpStream, Limits};
+use super::socket::set_resetting;
 use super::stalled::Waiting;
 use super::tls::{Accepted, Refusal, ServerTls};
 use super::unread::Unread;
+use crate::engine::util::addresses::listening::listen;
 use crate::engine::util::generics::spawn;
 
 /// Connections the kernel may queue before they are accepted (`serverSocketBacklog`).
@@ -28,12 +31,21 @@ const STOP_PATIENCE: Duration = Duration::from_secs(3);
 
 type Open = Arc<Mutex<HashMap<u64, Arc<Connection>>>>;
 
+/// How connections end when the server stops or its process is killed. Does not apply to HTTP.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ending {
+    Orderly,
+    /// See [`Connection::reset`].
+    Reset,
+}
+
 /// A listening socket with the connections that it accepted.
 pub struct Server {
     local: SocketAddr,
     open: Open,
     unread: Arc<Unread>,
     stop: watch::Sender<bool>,
+    ending: Ending,
     accepting: JoinHandle<()>,
 }
 
@@ -55,10 +67,18 @@ impl Server {
         idle_limit: Duration,
         tls: Arc<ServerTls>,
     ) -> io::Result<Self> {
-        let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        socket.set_reuseaddr(true)?;
-        socket.bind(address)?;
-        let listener = socket.listen(BACKLOG)?;
+        Self::bind_ending(address, router, idle_limit, tls, Ending::Orderly)
+    }
+
+    /// Like [`Server::bind_with`], with the given `ending`. Call it on a runtime.
+    pub(crate) fn bind_ending(
+        address: SocketAddr,
+        router: Arc<dyn Router>,
+        idle_limit: Duration,
+        tls: Arc<ServerTls>,
+        ending: Ending,
+    ) -> io::Result<Self> {
+        let listener = listen(address, BACKLOG)?;
         let local = listener.local_addr()?;
         let open = Open::default();
         let (stop, stopped) = watch::channel(false);
@@ -73,9 +93,10 @@ impl Server {
             open: open.clone(),
             unread,
             stopped,
+            ending,
         };
         let accepting = spawn(doorway.accept(listener));
-        Ok(Self { local, open, unread: waiting, stop, accepting })
+        Ok(Self { local, open, unread: waiting, stop, ending, accepting })
     }
 
     /// The address on which the server listens.
@@ -96,14 +117,23 @@ impl Server {
     /// Stops accepting connections, and closes the open ones after their queued data has been
     /// written. Waits at most 3 seconds for this.
     pub async fn stop(self) {
+        self.stop_after(Box::pin(async {})).await;
+    }
+
+    /// Like [`Server::stop`], and awaits `leaving` before it closes the open connections.
+    pub(crate) async fn stop_after(self, leaving: BoxFuture<'_, ()>) {
         self.stop.send_replace(true);
         // The accept task stops by itself. If it panicked, this was already reported.
-        let Self { open, accepting, .. } = self;
+        let Self { open, accepting, ending, .. } = self;
         drop(accepting.await);
+        leaving.await;
         let wait_until = tokio::time::Instant::now() + STOP_PATIENCE;
         let connections: Vec<_> = open.lock().values().cloned().collect();
         for connection in connections {
-            connection.close();
+            match ending {
+                Ending::Orderly => connection.close(),
+                Ending::Reset => connection.reset(),
+            }
         }
         while !open.lock().is_empty() && tokio::time::Instant::now() < wait_until {
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -122,6 +152,7 @@ struct Doorway {
     open: Open,
     unread: Arc<Unread>,
     stopped: watch::Receiver<bool>,
+    ending: Ending,
 }
 
 impl Doorway {
@@ -170,6 +201,9 @@ impl Doorway {
 
     async fn serve(self, connection: Arc<Connection>, accepted: Accepted) {
         let (driven, router, limit) = (connection.clone(), self.router, self.idle_limit);
+        let resets = self.ending == Ending::Reset;
+        let begin = |socket: &TcpStream| resets.then(|| set_resetting(socket, true));
+        let end = |socket: &TcpStream| resets.then(|| set_resetting(socket, connection.is_reset()));
         let serve_http = |service: Arc<dyn HttpService>, stream: Box<dyn HttpStream>| {
             http::serve_within(self.http_limits, service, stream, connection.ends(), self.stopped)
         };
@@ -180,8 +214,11 @@ impl Doorway {
                 {
                     return serve_http(http, Box::new(stream)).await;
                 }
-                let stream = connection.share(stream);
-                driven.run(stream, router, limit).await
+                begin(&stream);
+                let mut stream = connection.share(stream);
+                let reason = driven.run(&mut stream, router, limit).await;
+                end(stream.reader().as_ref());
+                reason
             }
             // Boxed, so that the many connections without TLS need no memory for it.
             Accepted::Tls(stream) => {
@@ -193,7 +230,10 @@ impl Doorway {
                         None => return,
                     }
                 }
-                Box::pin(driven.run(stream, router, limit)).await
+                begin(stream.get_ref().get_ref().0);
+                let reason = Box::pin(driven.run(&mut stream, router, limit)).await;
+                end(stream.get_ref().get_ref().0);
+                reason
             }
         };
         match reason {

@@ -6,6 +6,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use nix::libc::linger;
+use nix::sys::socket::sockopt::Linger;
+use nix::sys::socket::{getsockopt, setsockopt};
 use tokio::io::{AsyncWrite, Join};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -15,19 +18,46 @@ pub type SharedStream = Join<OwnedReadHalf, SharedWriter>;
 
 /// A handle to the write half. The stream is closed when the last handle is dropped.
 #[derive(Clone)]
-pub struct SharedWriter(Arc<OwnedWriteHalf>);
+pub struct SharedWriter(Arc<WriteHalf>);
+
+/// Only empty while it is dropped.
+struct WriteHalf(Option<OwnedWriteHalf>);
+
+impl WriteHalf {
+    fn socket(&self) -> io::Result<&OwnedWriteHalf> {
+        self.0.as_ref().ok_or_else(|| io::ErrorKind::NotConnected.into())
+    }
+}
+
+impl Drop for WriteHalf {
+    fn drop(&mut self) {
+        let resets = |half: &mut OwnedWriteHalf| {
+            getsockopt(half.as_ref(), Linger).is_ok_and(|linger| linger.l_onoff != 0)
+        };
+        // Dropping the half would close the stream in order before the reset.
+        if let Some(half) = self.0.take_if(resets) {
+            half.forget();
+        }
+    }
+}
+
+/// Sets whether closing `stream` resets it, also when this process is killed.
+pub fn set_resetting(stream: &TcpStream, resets: bool) {
+    // Fails only if the connection has ended already.
+    let _ = setsockopt(stream, Linger, &linger { l_onoff: resets.into(), l_linger: 0 });
+}
 
 /// Splits `stream` into a stream for the connection's task and a writer for other threads.
 pub fn share(stream: TcpStream) -> (SharedStream, SharedWriter) {
     let (reader, writer) = stream.into_split();
-    let writer = SharedWriter(Arc::new(writer));
+    let writer = SharedWriter(Arc::new(WriteHalf(Some(writer))));
     (tokio::io::join(reader, writer.clone()), writer)
 }
 
 impl SharedWriter {
     /// Writes as many bytes as the socket accepts without waiting, and returns their number.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
+        self.0.socket()?.try_write(bytes)
     }
 
     fn poll_with(
@@ -36,8 +66,8 @@ impl SharedWriter {
         write: impl Fn(&OwnedWriteHalf) -> io::Result<usize>,
     ) -> Poll<io::Result<usize>> {
         loop {
-            ready!(self.0.as_ref().as_ref().poll_write_ready(cx))?;
-            match write(&self.0) {
+            ready!(self.0.socket()?.as_ref().poll_write_ready(cx))?;
+            match write(self.0.socket()?) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 done => return Poll::Ready(done),
             }

@@ -12,16 +12,18 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::acknowledged::Acknowledged;
-use super::admission::{self, Admission, NotAdmitted};
-use super::wire::{self, TransferHead};
 use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::replication::acknowledged::Acknowledged;
+use crate::engine::replication::admission::{Admission, NotAdmitted};
+use crate::engine::replication::wire::TransferHead;
+use crate::engine::replication::{admission, wire};
 use crate::engine::store::Store;
+use crate::engine::util::addresses::listening::listen;
 use crate::engine::util::generics::{boxed, spawn_blocking};
 
 /// Maximum number of connections that wait to be accepted.
@@ -92,10 +94,7 @@ impl Master {
         settings: impl Fn() -> MasterSettings + Send + Sync + 'static,
         admission: impl Fn(IpAddr) -> Admission + Send + Sync + 'static,
     ) -> io::Result<Self> {
-        let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        socket.set_reuseaddr(true)?;
-        socket.bind(address)?;
-        let listener = socket.listen(BACKLOG)?;
+        let listener = listen(address, BACKLOG)?;
         let local = listener.local_addr()?;
         let grown = Arc::new(Notify::new());
         let ring = grown.clone();
@@ -157,7 +156,7 @@ async fn replicate(
 ) -> Result<Never, Parting> {
     stream.set_nodelay(true)?;
     let patience = (shared.settings)().housekeeping;
-    let admitted = admission::admit(&mut stream, (shared.admission)(peer.ip()));
+    let admitted = admission::admit(&mut stream, (shared.admission)(peer.ip().to_canonical()));
     timeout(patience, admitted).await.map_err(|_| Parting::Silent(patience))??;
     let (reading, writing) = stream.into_split();
     let (first, asked) = oneshot::channel();

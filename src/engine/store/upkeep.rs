@@ -2,8 +2,14 @@
 
 use std::time::Duration;
 
-use super::{AppendStatus, Rescued, Store};
-use crate::engine::protocol::names::PhysicalOffset;
+use super::{AppendStatus, Rescued, Store, StoreError};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+
+/// Largest end of a queue that another broker may report. Its position in the files must not overflow.
+const LARGEST_END: i64 = 1 << 56;
+
+/// A queue, and the offset of its next message.
+type QueueEnd = (TopicName, QueueId, QueueOffset);
 
 impl Store {
     /// The records that outlive their log files.
@@ -25,6 +31,38 @@ impl Store {
     /// The log offset of the oldest record that may still be delivered, also from a rescued file.
     pub(super) fn oldest_kept(&self) -> PhysicalOffset {
         self.rescued.names().into_iter().fold(self.log.min(), PhysicalOffset::min)
+    }
+
+    /// Whether the queue still has its first message, and that message counts as in memory.
+    pub(crate) fn is_young(&self, topic: &str, queue: QueueId) -> bool {
+        let first = QueueOffset(0);
+        self.min_offset(topic, queue) <= first && !self.is_on_disk(topic, queue, first)
+    }
+
+    /// The end of each queue that has ever had a message.
+    pub(crate) fn queue_ends(&self) -> Vec<QueueEnd> {
+        let queues = self.queues.all().into_iter().filter(|queue| queue.max() > QueueOffset(0));
+        queues.map(|queue| (queue.topic().clone(), queue.id(), queue.max())).collect()
+    }
+
+    /// Lets the queues whose messages this copy of the log has never had continue at their `ends`. The
+    /// log must reach the point at which the ends were read. Blocks.
+    pub(crate) fn continue_queues(&self, ends: &[QueueEnd]) -> Result<(), StoreError> {
+        let is_behind = |(topic, id, end): &&QueueEnd| {
+            self.max_offset(topic, *id) < *end && end.0 <= LARGEST_END && id.0 >= 0
+        };
+        let mut behind = ends.iter().filter(is_behind).peekable();
+        if behind.peek().is_none() || !self.wait_for_dispatch(Duration::from_secs(60)) {
+            return Ok(());
+        }
+        for (topic, id, end) in behind {
+            let queue = self.queues.get(topic, *id);
+            if queue.max() < *end && queue.physical_end() <= self.log.min() {
+                self.queues.files.continue_at(&queue, *end)?;
+                self.queues.mark_unflushed(&queue);
+            }
+        }
+        self.queues.flush()
     }
 
     /// Whether `topic` was deleted after the record at `offset` was stored.

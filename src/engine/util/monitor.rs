@@ -22,7 +22,7 @@ use crate::engine::util::generics::spawn_blocking;
 
 /// A server that can be monitored.
 pub trait Monitored: Send + Sync + 'static {
-    /// Whether the pages are switched on.
+    /// Whether `/metrics` is switched on.
     fn is_monitored(&self) -> bool;
     /// Labels of all its figures.
     fn labels(&self) -> Labels;
@@ -141,8 +141,8 @@ impl<S: Monitored> Monitor<S> {
         Self { server: Arc::downgrade(server), collecting: Mutex::default() }
     }
 
-    /// Answers a request for one of the pages. `None` if `request` is for something else, or if the pages
-    /// are switched off.
+    /// Answers a request for one of the pages. `None` if `request` is for something else, or if the page
+    /// is switched off.
     pub fn answer<'s, B>(
         &'s self,
         request: &Request<B>,
@@ -152,7 +152,7 @@ impl<S: Monitored> Monitor<S> {
     }
 
     async fn page(&self, asked: Asked) -> Option<Response<Full<Bytes>>> {
-        let server = self.server.upgrade().filter(|server| server.is_monitored())?;
+        let server = self.server.upgrade()?;
         let is_open = match asked {
             Asked::Health => return Some(page(StatusCode::OK, PLAIN, "ok\n")),
             Asked::Readiness => {
@@ -163,6 +163,7 @@ impl<S: Monitored> Monitor<S> {
                     }
                 });
             }
+            _ if !server.is_monitored() => return None,
             Asked::OpenMetrics => true,
             Asked::Metrics => false,
         };

@@ -8,6 +8,7 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use md5::Digest as _;
 use serde_yaml_ng::{Mapping, Value};
 
 use super::account::{

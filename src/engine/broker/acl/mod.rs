@@ -25,25 +25,22 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use md5::Digest as _;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use self::account::{Account, AclFile};
 use self::needs::{Fields, Needs};
-pub(super) use self::permission::Permission;
-use super::Broker;
-use super::delivery::hidden_messages::real_topic;
 use crate::engine::protocol::bodies::acl::AclConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::signature::{ACCESS_KEY, Credentials, SIGNATURE};
 use crate::engine::protocol::request::table::RequestCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::remoting::frame::Frame;
 use crate::engine::util::addresses::Addresses;
 use crate::engine::util::generics::{SortIndirect, spawn_blocking};
+
+pub(super) use self::permission::Permission;
 
 /// Time between two checks whether the files have changed (`FileWatchService`).
 const WATCH_PERIOD: Duration = Duration::from_millis(500);
@@ -182,6 +179,16 @@ impl Acl {
         if account.white_list.contains(peer) { Ok(()) } else { holds(account, topic, right) }
     }
 
+    /// Checks that a client at `peer` has an account or needs none. Does not check a signature.
+    pub(super) fn check_account(
+        &self,
+        access_key: Option<&str>,
+        peer: IpAddr,
+    ) -> Result<(), String> {
+        let rules = self.rules.read();
+        if rules.is_white(peer) { Ok(()) } else { rules.account(access_key).map(drop) }
+    }
+
     /// The account that this broker uses for requests to brokers with the same files: the first
     /// administrator by name, or the first account if there is no administrator.
     pub fn own_credentials(&self) -> Option<Credentials> {
@@ -283,33 +290,6 @@ impl Acl {
             ),
         }
     }
-}
-
-/// Checks whether the sender of `request` has the permission `right` for the topic of `record`.
-/// This is for requests that name a stored message by its commit log offset: [`Acl::check`], which
-/// has accepted the request, does not know the topic. Without access control, everything is
-/// allowed.
-pub(super) fn check_record(
-    broker: &Broker,
-    connection: &Connection,
-    request: &Frame,
-    record: &[u8],
-    right: Permission,
-) -> Result<(), Reply> {
-    let Some(acl) = &broker.acl else { return Ok(()) };
-    let refuse = |reason: String| refusal(request, connection, &reason);
-    let record = Record::decode(record).map_err(|error| refuse(error.to_string()))?;
-    let access_key = request.fields().get(ACCESS_KEY)?;
-    acl.check_topic(access_key.as_deref(), connection.peer().ip(), real_topic(&record), right)
-        .map_err(refuse)
-}
-
-/// The answer to a request that access control rejects. Clients recognize the beginning of the
-/// remark.
-pub(super) fn refusal(request: &Frame, connection: &Connection, reason: &str) -> Reply {
-    tracing::debug!(code = request.code, peer = %connection.peer(), reason, "not allowed");
-    let remark = format!("org.apache.rocketmq.acl.common.AclException: {reason}");
-    Reply::refuse(ResponseCode::SystemError, remark)
 }
 
 /// Reads changed files again until `stop` is true.

@@ -1,14 +1,34 @@
-//! Decides which slaves may replicate the commit log when access control is on.
+//! Decides which other brokers are trusted when access control is on.
 
 use std::net::IpAddr;
 
 use super::Acl;
+use super::account::Account;
 use crate::engine::replication::admission::Signature;
 
 impl Acl {
     /// Whether `peer` is in the global white list, and so needs no signature.
     pub fn is_white_listed(&self, peer: IpAddr) -> bool {
         self.rules.read().is_white(peer)
+    }
+
+    /// Whether `access_key` is the account that brokers use, or another administrator.
+    pub(in crate::engine::broker) fn may_act_as_broker(&self, access_key: &str) -> bool {
+        let is_admin = self.rules.read().account(Some(access_key)).is_ok_and(|known| known.admin);
+        is_admin || self.own_credentials().is_some_and(|own| own.access_key == access_key)
+    }
+
+    /// Whether an account that [may act as a broker](Acl::may_act_as_broker) has signed `text`.
+    pub(in crate::engine::broker) fn is_signed_by_admin(
+        &self,
+        access_key: &str,
+        text: &[u8],
+        signature: &str,
+    ) -> bool {
+        let rules = self.rules.read().clone();
+        let verify =
+            |known: &Account| known.credentials.verify(std::iter::empty(), text, signature);
+        rules.account(Some(access_key)).is_ok_and(verify) && self.may_act_as_broker(access_key)
     }
 
     /// Checks whether a slave with this signature may replicate the commit log. The log contains

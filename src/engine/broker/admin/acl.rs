@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use md5::Digest as _;
+
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Acl;
 use crate::engine::broker::acl::edit::EditError;
@@ -35,7 +37,7 @@ fn answer(
     not_found: String,
     change: impl FnOnce(&Acl) -> Result<(), EditError>,
 ) -> Result<Reply, Reply> {
-    change(acl_of(broker, failed)?).map_err(|error| match error {
+    change(acl_of(&broker.acl, failed)?).map_err(|error| match error {
         EditError::NotFound => Reply::refuse(failed, not_found),
         error => Reply::refuse(failed, error.to_string()),
     })?;
@@ -44,9 +46,9 @@ fn answer(
 }
 
 /// Access control, or the refusal with `code` if it is off.
-fn acl_of(broker: &Broker, code: ResponseCode) -> Result<&Acl, Reply> {
+fn acl_of(acl: &Option<Arc<Acl>>, code: ResponseCode) -> Result<&Acl, Reply> {
     let remark = "access control is off (aclEnable=false)";
-    broker.acl.as_deref().ok_or_else(|| Reply::refuse(code, remark))
+    acl.as_deref().ok_or_else(|| Reply::refuse(code, remark))
 }
 
 /// UPDATE_AND_CREATE_ACL_CONFIG (50).
@@ -104,7 +106,7 @@ pub fn set_white_list(
 
 /// GET_BROKER_CLUSTER_ACL_INFO (52): versions of the access control files.
 pub fn versions(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
-    let (version, files) = acl_of(broker, ResponseCode::SystemError)?.versions();
+    let (version, files) = acl_of(&broker.acl, ResponseCode::SystemError)?.versions();
     let files: BTreeMap<String, DataVersion> = files
         .into_iter()
         .map(|(path, version)| (path.display().to_string(), version))
@@ -121,6 +123,6 @@ pub fn versions(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply
 
 /// GET_BROKER_CLUSTER_ACL_CONFIG (54): all accounts and white lists. The answer contains secrets.
 pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
-    let accounts = acl_of(broker, ResponseCode::SystemError)?.config();
+    let accounts = acl_of(&broker.acl, ResponseCode::SystemError)?.config();
     Ok(Reply::with_body(accounts.encode()).and_fields(FieldList::default()))
 }

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use md5::Digest as _;
+
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::config::live::ChangeError;
-use crate::engine::broker::start;
+use crate::engine::broker::config::{BrokerConfig, startable};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::headers::admin::GetBrokerConfigReply;
 use crate::engine::protocol::request::ext::Header;
@@ -30,7 +31,7 @@ pub fn update(
 ) -> Result<Reply, Reply> {
     let given = properties::parse(&String::from_utf8_lossy(request.body()));
     let apply = |config: &BrokerConfig| broker.store.reconfigure(&config.store_config());
-    let changed = broker.live_config.change(&given, start::check, apply).map_err(|error| {
+    let changed = broker.live_config.change(&given, startable::check, apply).map_err(|error| {
         let code = match error {
             ChangeError::Fixed(_) => ResponseCode::NoPermission,
             _ => ResponseCode::SystemError,

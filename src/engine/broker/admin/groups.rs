@@ -3,11 +3,13 @@
 
 use std::sync::Arc;
 
+use md5::Digest as _;
+
 use super::{check_master, check_queues};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::broker::peers::group::settings::{confirm, share};
-use crate::engine::broker::topics::settings::Settings;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::headers::groups::{DeleteSubscriptionGroupHeader, GroupHeader};

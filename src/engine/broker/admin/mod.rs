@@ -10,13 +10,14 @@ pub mod groups;
 
 pub mod progress;
 
+pub(super) mod receive_mode;
 pub mod runtime;
 
 pub mod stats;
 
 pub mod topics;
 
-use super::Broker;
+use crate::engine::broker::Broker;
 use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;

@@ -4,9 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use md5::Digest as _;
+
 use super::stats::{MAX_ROWS, consume_stats, queues_of, too_many_rows};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::parts::catalog::offsets::Offsets;
+use crate::engine::broker::peers::queue_ends;
 use crate::engine::broker::topics::offsets::commit;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::CorrectionOffsetBody;
@@ -20,6 +24,7 @@ use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffs
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::store::Store;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
@@ -34,17 +39,17 @@ pub fn time_span(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resul
         let remark = format!("topic[{topic}] not exist");
         return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
     };
-    let queues = queues_of(broker, &topic, settings.write_queue_nums);
-    let spans = queues.map(|queue| span(broker, queue, &group));
+    let queues = queues_of(&broker.config(), &topic, settings.write_queue_nums);
+    let spans = queues.map(|queue| span(&broker.store, &broker.offsets, queue, &group));
     Ok(Reply::with_body(ConsumeTimeSpanBody { consume_time_span_set: spans.collect() }.encode()))
 }
 
-fn span(broker: &Broker, queue: MessageQueue, group: &GroupName) -> QueueTimeSpan {
-    let (store, topic, id) = (&broker.store, &queue.topic, queue.queue_id);
+fn span(store: &Store, offsets: &Offsets, queue: MessageQueue, group: &GroupName) -> QueueTimeSpan {
+    let (topic, id) = (&queue.topic, queue.queue_id);
     let time = |at: QueueOffset| store.store_time_at(topic, id, at).unwrap_or(NO_TIME);
     let end = store.max_offset(topic, id);
     let first = store.earliest_store_time_of(topic, id).unwrap_or(NO_TIME);
-    let next = broker.offsets.get(group, topic, id).unwrap_or(QueueOffset(-1));
+    let next = offsets.get(group, topic, id).unwrap_or(QueueOffset(-1));
     let consumed = if next.0 > 0 { time(next.plus(-1)) } else { first };
     let behind = if next < end { TimestampMs::now().since(time(next)) } else { 0 };
     let times = [first, time(end.plus(-1)), consumed];
@@ -104,10 +109,10 @@ pub fn clone_offsets(
         }
         for (queue, offset) in broker.offsets.of_group(&header.src_group, topic) {
             commit(broker, &header.dest_group, topic, queue, offset)?;
-            lifecycle::move_group(broker, &header.dest_group, topic, queue, offset);
+            broker.pops.move_group(&broker.offsets, (&header.dest_group, topic, queue), offset);
         }
     }
-    lifecycle::save_moves(broker);
+    lifecycle::confirm_moves(broker, &header.dest_group, &topics)?;
     Ok(Reply::success())
 }
 
@@ -141,6 +146,10 @@ pub fn correction(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resu
 }
 
 /// GET_ALL_CONSUMER_OFFSET (43).
-pub fn all_offsets(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
-    Reply::with_body(broker.offsets.to_answer())
+pub fn all_offsets(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
+    let from = request.fields().get(queue_ends::FIELD).ok().flatten();
+    Reply::with_body(match from.and_then(|from| from.parse().ok()) {
+        Some(from) => queue_ends::Page::of(&broker.store, from).encode(),
+        None => broker.offsets.to_answer(),
+    })
 }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::requests::blocking::Class;
+use crate::engine::broker::parts::waiting::lanes::Class;
+use crate::engine::broker::stats::Stats;
 use crate::engine::broker::stats::broker_rates::java_double;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::lists::KvTable;
@@ -20,11 +21,12 @@ use crate::engine::util::platform;
 /// or `timer` are from rmq.
 pub fn info(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
     let mut table = Table::default();
-    counters(broker, &mut table);
+    counters(&broker.stats, &mut table);
     lanes(broker, &mut table);
     store(broker, &mut table);
     if let Some(group) = broker.group.get() {
         table.0.extend(group.figures());
+        table.put("groupPeers", group.peers());
     }
     Reply::with_body(KvTable { table: table.0 }.encode())
 }
@@ -38,8 +40,8 @@ impl Table {
     }
 }
 
-fn counters(broker: &Broker, table: &mut Table) {
-    let (stats, totals) = (&broker.stats, broker.stats.totals());
+fn counters(stats: &Stats, table: &mut Table) {
+    let totals = stats.totals();
     // Apache shows a total of 0 as 1, to avoid a division by zero.
     let puts = totals.puts.max(1);
     table.put("brokerVersion", CURRENT_VERSION);

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::pull::query::await_dispatch;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::lists::GroupList;
@@ -21,6 +22,7 @@ use crate::engine::protocol::names::{
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
+use crate::engine::store::Store;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
 
@@ -35,12 +37,12 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
         let remark = format!("topic[{topic}] not exist");
         return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
     };
-    await_dispatch(broker);
-    let queues = queues_of(broker, &topic, settings.write_queue_nums);
+    await_dispatch(&broker.store);
+    let queues = queues_of(&broker.config(), &topic, settings.write_queue_nums);
     let offset_table = queues.map(|queue| {
         let min_offset = broker.store.min_offset(&topic, queue.queue_id).max(QueueOffset(0));
         let max_offset = broker.store.max_offset(&topic, queue.queue_id).max(QueueOffset(0));
-        let last_update_timestamp = last_store_time(broker, &queue, max_offset);
+        let last_update_timestamp = last_store_time(&broker.store, &queue, max_offset);
         (queue, TopicOffset { last_update_timestamp, max_offset, min_offset })
     });
     Ok(Reply::with_body(TopicStatsTable { offset_table: offset_table.collect() }.encode()))
@@ -54,7 +56,7 @@ pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
         Some(topic) if !topic.trim().is_empty() => vec![topic],
         _ => broker.offsets.topics_of(&group),
     };
-    await_dispatch(broker);
+    await_dispatch(&broker.store);
     Ok(Reply::with_body(consume_stats(broker, &group, &topics)?.encode()))
 }
 
@@ -82,11 +84,11 @@ pub fn consume_stats(
         if stats.offset_table.len() + queues > MAX_ROWS {
             return Err(too_many_rows());
         }
-        for queue in queues_of(broker, topic, settings.read_queue_nums) {
+        for queue in queues_of(&broker.config(), topic, settings.read_queue_nums) {
             let stored = broker.offsets.get(group, topic, queue.queue_id);
             let consumer_offset = stored.unwrap_or_default().max(QueueOffset(0));
             let broker_offset = broker.store.max_offset(topic, queue.queue_id).max(QueueOffset(0));
-            let last_timestamp = last_store_time(broker, &queue, consumer_offset);
+            let last_timestamp = last_store_time(&broker.store, &queue, consumer_offset);
             let progress = OffsetWrapper { broker_offset, consumer_offset, last_timestamp };
             stats.offset_table.insert(queue, progress);
         }
@@ -121,11 +123,11 @@ pub fn figures(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
 
 /// The first `count` queues of a topic on this broker.
 pub(super) fn queues_of(
-    broker: &Broker,
+    config: &BrokerConfig,
     topic: &TopicName,
     count: i32,
 ) -> impl Iterator<Item = MessageQueue> + use<> {
-    let broker_name = BrokerName::from(broker.config().broker_name.as_str());
+    let broker_name = BrokerName::from(config.broker_name.as_str());
     let topic = topic.clone();
     (0..count).map(move |id| MessageQueue {
         broker_name: broker_name.clone(),
@@ -135,8 +137,8 @@ pub(super) fn queues_of(
 }
 
 /// Store time of the message before `end`; 0 if it is unknown.
-fn last_store_time(broker: &Broker, queue: &MessageQueue, end: QueueOffset) -> TimestampMs {
+fn last_store_time(store: &Store, queue: &MessageQueue, end: QueueOffset) -> TimestampMs {
     let last = end.plus(-1);
-    let time = || broker.store.store_time_at(&queue.topic, queue.queue_id, last);
+    let time = || store.store_time_at(&queue.topic, queue.queue_id, last);
     if last.0 < 0 { None } else { time() }.unwrap_or_default()
 }

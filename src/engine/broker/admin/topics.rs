@@ -6,11 +6,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use md5::Digest as _;
+
 use super::{check_master, check_queues};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::parts::catalog::Topics;
+use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::broker::peers::group::settings::{confirm, share};
-use crate::engine::broker::topics::settings::Settings;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::topic_config::{
@@ -36,7 +39,7 @@ pub fn update(
         return Err(Reply::refuse(ResponseCode::SystemError, remark));
     };
     check_master(broker)?;
-    check_name(broker, &header.topic)?;
+    check_name(&broker.topics, &header.topic)?;
     check_queues("readQueueNums", header.read_queue_nums)?;
     check_queues("writeQueueNums", header.write_queue_nums)?;
     let before = broker.topics.get(&header.topic).map(|topic| topic.attributes.clone());
@@ -54,7 +57,7 @@ pub fn update(
     };
     let changed = broker.topics.put(topic);
     confirm(broker)?;
-    broker.registration.announce(broker, &changed, Duration::MAX);
+    broker.announcer().announce(&changed, Duration::MAX);
     // Apache answers with this initial remark, because it never sets another one.
     Ok(Reply::refuse(ResponseCode::Success, NO_REMARK))
 }
@@ -94,7 +97,7 @@ pub fn delete(
 ) -> Result<Reply, Reply> {
     let TopicHeader { topic } = request.header()?;
     check_master(broker)?;
-    check_name(broker, &topic)?;
+    check_name(&broker.topics, &topic)?;
     tracing::info!(%topic, from = %connection.peer(), "topic deleted");
     broker.topics.remove(&topic);
     confirm(broker)?;
@@ -110,8 +113,8 @@ pub fn delete(
 }
 
 /// Refuses to create or delete topics with reserved or invalid names.
-fn check_name(broker: &Broker, topic: &str) -> Result<(), Reply> {
-    let checked = broker.topics.system().check(topic);
+fn check_name(topics: &Topics, topic: &str) -> Result<(), Reply> {
+    let checked = topics.system().check(topic);
     checked.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use md5::Digest as _;
 use tokio::task::JoinSet;
 
 use crate::engine::broker::Broker;
@@ -45,9 +46,10 @@ pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     }
     if !broker.config().is_slave() {
         for (queue, offset) in &offset_table.0 {
-            lifecycle::move_group(broker, &header.group, &header.topic, queue.queue_id, *offset);
+            let place = (&*header.group, &*header.topic, queue.queue_id);
+            broker.pops.move_group(&broker.offsets, place, *offset);
         }
-        lifecycle::save_moves(broker);
+        lifecycle::confirm_moves(broker, &header.group, std::slice::from_ref(&header.topic))?;
     }
     let body = ResetOffsetBody { offset_table };
     let (answer, for_members) = (

@@ -10,11 +10,12 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
+use md5::Digest as _;
 use tokio::sync::watch;
 
 use super::rules::{ConfigError, Overruled};
+use super::start_error::StartError;
 use super::{BrokerConfig, BrokerRole};
-use crate::engine::broker::start::error::StartError;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::util::config_keys::SetError;
 use crate::engine::util::config_keys::running::{ChangedKeys, Current, RunningConfig};

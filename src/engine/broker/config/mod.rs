@@ -7,9 +7,13 @@
 
 pub mod live;
 pub mod rules;
+pub(super) mod start_error;
+pub(super) mod startable;
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+
+use md5::Digest as _;
 
 use crate::engine::protocol::delay_level::DEFAULT_DELAY_LEVELS;
 use crate::engine::remoting::tls::TlsSettings;
@@ -70,7 +74,7 @@ config_keys! {
     "brokerIP2" broker_ip2: String = local_address(), None, Start, "Address slaves are told.";
     "advertise" advertise: Option<Advertised> = None, None, Live, "Addresses for certain clients: NETWORK=HOST:PORT, :PORT=HOST:PORT for clients of this port of the name server, or HOST:PORT for all others, separated by `;` (rmq only).";
     "listenPort" listen_port: i32 = 10911, Port, Start, "Main port; the second port for clients is this minus 2, replication this plus 1.";
-    "bindAddress" bind_address: String = "0.0.0.0".to_owned(), None, Start, "Local address to listen on (rmq only).";
+    "bindAddress" bind_address: String = "::".to_owned(), None, Start, "Local address to listen on; `::` means all IPv4 and IPv6 addresses (rmq only).";
     "haListenPort" ha_listen_port: i32 = 10912, Port, Start, "Always listenPort + 1, whatever is written.";
     "namesrvAddr" namesrv_addr: Option<String> = env("NAMESRV_ADDR"), None, Start, "Name servers, separated by `;`.";
     "fetchNamesrvAddrByAddressServer" fetch_namesrv_addr_by_address_server: bool = false, None, Start, "Ask an address server for the name servers.";
@@ -80,7 +84,7 @@ config_keys! {
     "drainSeconds" drain_seconds: i32 = 0, Seconds, Live, "Time that a master lets producers leave before it stops, if another broker takes their messages. They need up to 30 s (rmq only).";
     "brokerPermission" broker_permission: i32 = 6, Bits, Live, "Permission of the whole broker: 4 read, 2 write.";
     "regionId" region_id: String = "DefaultRegion".to_owned(), None, Live, "Region, sent as MSG_REGION with every send answer.";
-    "monitorEnable" monitor_enable: bool = true, None, Live, "Serve /metrics, /healthz and /readyz on listenPort (rmq only).";
+    "monitorEnable" monitor_enable: bool = true, None, Live, "Serve /metrics on listenPort; /healthz and /readyz are always served (rmq only).";
     "configBlackList" config_black_list: Option<String> = None, None, Start, "Keys that may not be changed while running, separated by `;`.";
     // Registration with the name servers
     "registerNameServerPeriod" register_name_server_period: i32 = 30000, Milliseconds, Start, "Between registrations, kept within 10000 and 60000.";
@@ -260,6 +264,9 @@ config_keys! {
     "dLegerPeers" dleger_peers: Option<String> = None, None, Start, "Group: its members, such as n0-10.0.0.1:40911;n1-10.0.0.2:40911;n2-10.0.0.3:40911.";
     "dLegerSelfId" dleger_self_id: Option<String> = None, None, Start, "Group: the member that this broker is, such as n0.";
     "preferredLeaderId" preferred_leader_id: Option<String> = None, None, Live, "Group: the member that should lead, if it is in sync.";
+    "groupAddress" group_address: Option<String> = None, None, Start, "Group: HOST:PORT that clients get as the address of the master. It must lead to groupListenPort of any member (rmq only).";
+    "groupListenPort" group_listen_port: i32 = 0, Port, Start, "Group: the port behind groupAddress; 0 without one (rmq only).";
+    "groupDrainSeconds" group_drain_seconds: i32 = 35, Seconds, Live, "Group: longest time after its leadership for which a stopping member serves the clients that still use its own address (rmq only).";
     // Delayed messages and light queues
     "enableScheduleMessageStats" enable_schedule_message_stats: bool = true, None, Never, "Count delayed messages.";
     "enableScheduleAsyncDeliver" enable_schedule_async_deliver: bool = false, None, Never, "Deliver delayed messages in parallel (Apache only).";

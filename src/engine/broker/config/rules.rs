@@ -4,12 +4,15 @@
 //! This module does not log or print. It returns its findings, and the caller shows them.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use md5::Digest as _;
+
 use super::{BrokerConfig, BrokerRole, FlushDiskType};
-use crate::engine::broker::filter::bit_map_len;
 use crate::engine::protocol::delay_level::{DelayLevelError, DelayLevels};
 use crate::engine::store::{CleaningRules, FlushMode, StoreConfig, share_of_memory};
+use crate::engine::util::addresses::listening::bindable;
 
 /// A value that has no effect because of another key. The broker starts anyway.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,6 +58,9 @@ pub enum ConfigError {
         /// The member as written.
         found: String,
     },
+    /// `groupAddress` or `groupListenPort` cannot be used, for this reason.
+    #[error("{0}")]
+    GroupAddress(String),
 }
 
 impl ConfigError {
@@ -66,6 +72,7 @@ impl ConfigError {
             Self::NoGroupMember { .. } => "dLegerSelfId",
             Self::ListenPort { .. } => "listenPort",
             Self::DelayLevels(_) => "messageDelayLevel",
+            Self::GroupAddress(_) => "groupAddress",
         }
     }
 }
@@ -76,6 +83,55 @@ const LOWEST_PORT: i32 = 3;
 const HIGHEST_PORT: i32 = 65534;
 
 impl BrokerConfig {
+    fn check_group_address(&self) -> Result<(), String> {
+        let port = self.group_listen_port;
+        let Some(address) = &self.group_address else {
+            return if port == 0 {
+                Ok(())
+            } else {
+                Err("groupListenPort needs groupAddress".into())
+            };
+        };
+        let is_port = |text: &str| text.parse::<u16>().is_ok_and(|port| port > 0);
+        let parts = address.rsplit_once(':');
+        if !parts
+            .is_some_and(|(host, port)| !host.is_empty() && !host.contains(' ') && is_port(port))
+        {
+            return Err(format!("groupAddress must be HOST:PORT, found `{address}`"));
+        }
+        if !self.enable_dleger_commit_log {
+            return Err("groupAddress needs enableDLegerCommitLog=true".into());
+        }
+        if !is_port(&port.to_string()) || [self.listen_port, self.vip_port()].contains(&port) {
+            return Err(format!(
+                "groupAddress needs a port of its own in groupListenPort, found {port}"
+            ));
+        }
+        if self.advertise.as_ref().is_some_and(|rules| rules.default_address().is_some()) {
+            return Err("groupAddress has no effect if advertise has a rule for all clients".into());
+        }
+        Ok(())
+    }
+
+    /// `bindAddress` with `port`, as `IP:PORT`.
+    pub(crate) fn listens_at(&self, port: i32) -> String {
+        match (self.bind_address.parse(), u16::try_from(port)) {
+            (Ok(ip), Ok(port)) => SocketAddr::new(bindable(ip), port).to_string(),
+            _ => format!("{}:{port}", self.bind_address),
+        }
+    }
+
+    /// Bits in a bit map of filters, and bits for each group, from `maxErrorRateOfBloomFilter` and
+    /// `expectConsumerNumUseFilter`. Values out of range are replaced by the nearest valid ones.
+    pub(in crate::engine::broker) fn bloom_filter_size(&self) -> (i32, i32) {
+        let error_rate = f64::from(self.max_error_rate_of_bloom_filter.clamp(1, 99)) / 100.0;
+        let groups = f64::from(self.expect_consumer_num_use_filter.max(1));
+        let hashes = (error_rate.ln() / 0.5_f64.ln()).ceil() as i32;
+        let ln2 = std::f64::consts::LN_2;
+        let bits = (groups * ((1.0 / error_rate).ln() / ln2) * (1.0 / ln2)).ceil();
+        (((bits / 8.0).ceil() * 8.0) as i32, hashes.max(1))
+    }
+
     /// Applies the rules between keys. Call it after all keys are set. Returns the values that have
     /// no effect.
     pub fn settle(&mut self) -> Result<Vec<Overruled>, ConfigError> {
@@ -111,7 +167,8 @@ impl BrokerConfig {
         }
         self.delay_levels()?;
         self.group_member()?;
-        self.bit_map_length_consume_queue_ext = bit_map_len(self);
+        self.check_group_address().map_err(ConfigError::GroupAddress)?;
+        self.bit_map_length_consume_queue_ext = self.bloom_filter_size().0;
         if self.store_path_commit_log.is_none() {
             self.store_path_commit_log = Some(format!("{}/commitlog", self.store_path_root_dir));
         }

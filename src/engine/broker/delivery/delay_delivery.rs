@@ -7,20 +7,22 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use md5::Digest as _;
 use tokio::sync::watch;
 
-use super::copies::{add_copy, store_each};
-use super::delay::queue_of;
-use super::put::Puts;
-use super::timer::deliver::{NotDelivered, SAVE_PERIOD, State};
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::rescue;
+use crate::engine::broker::parts::appends::Appender;
+use crate::engine::broker::parts::appends::copies::{add_copy, store_each};
+use crate::engine::broker::parts::delayed::levels::{Delay, queue_of};
+use crate::engine::broker::parts::delayed::timer_state::{NotDelivered, SAVE_PERIOD};
 use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::store::Store;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::spawn_blocking;
 
-pub use super::copies::{Undeliverable, add_due, store_all};
+pub use crate::engine::broker::parts::appends::copies::Undeliverable;
+pub use crate::engine::broker::released::{add_due, store_all};
 
 /// Most messages of a level that are delivered together.
 const BATCH: usize = 256;
@@ -77,7 +79,8 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let closing = spawn_blocking(move || {
         let state = broker.timers.state.lock().take();
         broker.timers.publish(&broker.store, None);
-        if let Some(Err(error)) = state.map(|mut state| state.save(&broker)) {
+        if let Some(Err(error)) = state.map(|mut state| state.save(&broker.appender, &broker.delay))
+        {
             tracing::warn!(%error, "the latest timer messages will be delivered again");
         }
     });
@@ -85,23 +88,30 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
 }
 
 /// Delivers one batch of each level and of the timers. Returns the time until the next round. Blocks.
-fn round(broker: &Arc<Broker>, levels: &mut Vec<Level>) -> Result<Duration, NotDelivered> {
+fn round(broker: &Broker, levels: &mut Vec<Level>) -> Result<Duration, NotDelivered> {
     let mut state = broker.timers.state.lock();
-    let state = state.get_or_insert_with(|| State::load(broker));
+    if !*broker.pops.is_ready.borrow() {
+        // The progress is being handed over to the next leader.
+        return Ok(RETRY);
+    }
+    let state = state.get_or_insert_with(|| broker.load_timers());
+    let (appender, delays) = (&broker.appender, &*broker.delay);
     // First, because the steps below take a deleted message for a lost one.
-    rescue::restore(broker, state)?;
+    broker.rescue().restore(state)?;
     if levels.is_empty() {
         let numbered = broker.delay.levels().iter();
-        levels.extend(numbered.map(|(number, delay)| Level::new(broker, number, delay)));
+        levels.extend(
+            numbered.map(|(number, delay)| Level::new(&broker.store, delays, number, delay)),
+        );
     }
-    levels.iter_mut().for_each(|level| level.deliver(broker, state.delivered().kept));
-    let next_timer = state.round(broker);
+    levels.iter_mut().for_each(|level| level.deliver(appender, delays, state.delivered().kept));
+    let next_timer = state.deliver_due(appender);
     broker.timers.publish(&broker.store, Some(state));
     if state.may_save() {
-        state.save(broker)?;
+        state.save(appender, delays)?;
     }
     let now = broker.store.now();
-    let pauses = levels.iter().map(|level| level.pause(broker, now));
+    let pauses = levels.iter().map(|level| level.pause(&broker.store, now));
     let pauses = pauses.chain(next_timer?.map(|due| time_until(due, now)));
     let saving = state.is_unsaved().then_some(SAVE_PERIOD);
     Ok(pauses.chain(saving).fold(LONGEST_SLEEP, Duration::min))
@@ -112,17 +122,17 @@ fn time_until(due: TimestampMs, now: TimestampMs) -> Duration {
 }
 
 impl Level {
-    fn new(broker: &Broker, number: i32, delay: Duration) -> Self {
-        let next = broker.delay.next_of(number, &broker.store);
+    fn new(store: &Store, delays: &Delay, number: i32, delay: Duration) -> Self {
+        let next = delays.next_of(number, store);
         let delay_ms = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
         Self { number, queue: queue_of(number), delay_ms, next, head: Head::Unknown }
     }
 
-    fn may_be_due(&self, broker: &Broker) -> bool {
+    fn may_be_due(&self, store: &Store) -> bool {
         match self.head {
-            Head::Unknown => broker.store.max_offset(SCHEDULE_TOPIC, self.queue) > self.next,
+            Head::Unknown => store.max_offset(SCHEDULE_TOPIC, self.queue) > self.next,
             Head::Due(at) => {
-                let now = broker.store.now();
+                let now = store.now();
                 self.due(at, now) <= now
             }
             Head::Blocked(until) => until <= Instant::now(),
@@ -130,9 +140,9 @@ impl Level {
     }
 
     /// How long nothing has to be done for this level if no message arrives.
-    fn pause(&self, broker: &Broker, now: TimestampMs) -> Duration {
+    fn pause(&self, store: &Store, now: TimestampMs) -> Duration {
         match self.head {
-            Head::Unknown if self.may_be_due(broker) => Duration::ZERO,
+            Head::Unknown if self.may_be_due(store) => Duration::ZERO,
             Head::Unknown => LONGEST_SLEEP,
             Head::Due(at) => time_until(at, now),
             Head::Blocked(until) => until.saturating_duration_since(Instant::now()),
@@ -141,13 +151,13 @@ impl Level {
 
     /// Delivers one batch of due messages. Those before `kept` in the log have become timer
     /// messages. Blocks.
-    fn deliver(&mut self, broker: &Broker, kept: PhysicalOffset) {
-        if !self.may_be_due(broker) {
+    fn deliver(&mut self, appender: &Appender, delays: &Delay, kept: PhysicalOffset) {
+        if !self.may_be_due(&appender.store) {
             return;
         }
         let was_blocked = matches!(self.head, Head::Blocked(_));
         self.head = Head::Unknown;
-        if let Err(error) = self.deliver_batch(broker, kept) {
+        if let Err(error) = self.deliver_batch(appender, delays, kept) {
             self.head = Head::Blocked(Instant::now() + RETRY);
             if !was_blocked {
                 tracing::error!(level = self.number, next = %self.next, %error,
@@ -156,14 +166,20 @@ impl Level {
         }
     }
 
-    fn deliver_batch(&mut self, broker: &Broker, kept: PhysicalOffset) -> Result<(), NotDelivered> {
-        let units = broker.store.units(SCHEDULE_TOPIC, self.queue, self.next, BATCH)?;
+    fn deliver_batch(
+        &mut self,
+        appender: &Appender,
+        delays: &Delay,
+        kept: PhysicalOffset,
+    ) -> Result<(), NotDelivered> {
+        let store = &*appender.store;
+        let units = store.units(SCHEDULE_TOPIC, self.queue, self.next, BATCH)?;
         if units.is_empty() {
             // The next messages may have been deleted with expired files.
-            self.next = self.next.max(broker.store.min_offset(SCHEDULE_TOPIC, self.queue));
+            self.next = self.next.max(store.min_offset(SCHEDULE_TOPIC, self.queue));
         }
-        let now = broker.store.now();
-        let mut puts = Puts::of(broker);
+        let now = store.now();
+        let mut puts = appender.puts();
         // For each record in `puts`, the offset at which delivery continues once the record is
         // stored.
         let mut nexts = Vec::with_capacity(units.len());
@@ -180,15 +196,15 @@ impl Level {
             }
             end = end.plus(1);
             let place = (unit.physical_offset, unit.size.unsigned_abs());
-            if !is_copied && add_copy(&broker.store, place, &mut puts) {
+            if !is_copied && add_copy(store, place, &mut puts) {
                 nexts.push(end);
             }
         }
         for (next, result) in nexts.into_iter().zip(store_each(puts)?) {
             result?;
-            self.reached(broker, next);
+            self.reached(delays, next);
         }
-        self.reached(broker, end);
+        self.reached(delays, end);
         Ok(())
     }
 
@@ -199,10 +215,10 @@ impl Level {
         if stored.since(now) > self.delay_ms { now } else { stored }
     }
 
-    fn reached(&mut self, broker: &Broker, next: QueueOffset) {
+    fn reached(&mut self, delays: &Delay, next: QueueOffset) {
         if next != self.next {
             self.next = next;
-            broker.delay.delivered_to(self.number, next);
+            delays.delivered_to(self.number, next);
         }
     }
 }

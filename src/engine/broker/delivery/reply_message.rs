@@ -2,16 +2,21 @@
 //! broker pushes the reply to the client that waits for it (request code 326), and then stores the
 //! reply if `storeReplyMessageEnable` is on (`remoting.md` 2.2, Apache's `ReplyMessageProcessor`).
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::put::{NotPut, Puts};
+use md5::Digest as _;
+
 use crate::engine::broker::Broker;
-use crate::engine::broker::requests::blocking::run_blocking;
-use crate::engine::broker::requests::busy::{OVERLOAD, busy};
-use crate::engine::broker::send::checks::{
+use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::send::checks::{
     Accepted, NotAccepted, accept, common_fields, create_topics, prepare,
 };
+use crate::engine::broker::parts::appends::{Appender, NotPut};
+use crate::engine::broker::parts::online::producers::Producers;
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::broker::send::outgoing;
 use crate::engine::protocol::headers::messages::reply_message::ReplyMessageHeader;
 use crate::engine::protocol::message::properties::{property, property_value, with_properties};
 use crate::engine::protocol::message::record::{Record, body_crc, offset_message_id};
@@ -29,7 +34,8 @@ const PUSH_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Serves a reply: SEND_REPLY_MESSAGE (324), SEND_REPLY_MESSAGE_V2 (325).
 pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
-    match accept(broker, &broker.config(), connection, &request) {
+    let send = outgoing(connection, &request).map_err(NotAccepted::Refused);
+    match send.and_then(|send| accept((&broker.topics, &broker.groups), &broker.config(), send)) {
         Ok(_) => start_passing_on(broker, connection, request),
         Err(NotAccepted::Refused(refusal)) => connection.reply(&request, &refusal),
         Err(NotAccepted::Unprepared) => {
@@ -39,8 +45,9 @@ pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame)
 }
 
 fn prepare_and_pass_on(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
-    create_topics(broker, std::slice::from_ref(&request));
-    match prepare(broker, &request) {
+    create_topics(broker.announcer(), request.header().into_iter());
+    let send = outgoing(connection, &request);
+    match send.and_then(|send| prepare(broker.announcer(), &broker.groups, &send)) {
         Ok(()) => start_passing_on(broker, connection, request),
         Err(refusal) => connection.reply(&request, &refusal),
     }
@@ -62,7 +69,9 @@ fn start_passing_on(broker: &Arc<Broker>, connection: &Arc<Connection>, request:
 /// reply is stored even if the push fails.
 async fn pass_on(broker: Arc<Broker>, connection: Arc<Connection>, request: Frame) {
     let config = broker.config();
-    let reply = match accept(&broker, &config, &connection, &request) {
+    let send = outgoing(&connection, &request).map_err(NotAccepted::Refused);
+    let reply = match send.and_then(|send| accept((&broker.topics, &broker.groups), &config, send))
+    {
         Ok(reply) => reply,
         Err(NotAccepted::Refused(refusal)) => return connection.reply(&request, &refusal),
         Err(NotAccepted::Unprepared) => {
@@ -76,7 +85,7 @@ async fn pass_on(broker: Arc<Broker>, connection: Arc<Connection>, request: Fram
         fields.set("queueId", reply.answered_queue.to_string());
         fields.set("queueOffset", offset.to_string());
     };
-    let answer = match push(&broker, &connection, &reply).await {
+    let answer = match push(&broker.producers, broker.appender.host, &reply).await {
         Ok(()) => {
             put_fields("0".to_owned(), QueueOffset(0));
             Reply::success()
@@ -87,9 +96,9 @@ async fn pass_on(broker: Arc<Broker>, connection: Arc<Connection>, request: Fram
         }
     };
     if config.store_reply_message_enable {
-        match store(&broker, &connection, &reply).await {
+        match store(&broker.appender, &reply).await {
             Ok(put) => put_fields(
-                offset_message_id(broker.store_host, put.physical_offset),
+                offset_message_id(broker.appender.host, put.physical_offset),
                 put.queue_offset,
             ),
             Err(error) => tracing::warn!(%error, "a reply is not stored"),
@@ -99,23 +108,18 @@ async fn pass_on(broker: Arc<Broker>, connection: Arc<Connection>, request: Fram
 }
 
 /// Pushes the reply to the client that waits for it. The error is the remark of the answer.
-async fn push(
-    broker: &Broker,
-    connection: &Connection,
-    reply: &Accepted<'_>,
-) -> Result<(), String> {
+async fn push(producers: &Producers, host: SocketAddr, reply: &Accepted<'_>) -> Result<(), String> {
     let header = &reply.header;
     let sent = header.properties.as_deref().unwrap_or_default();
     let requester = property_value(sent, property::REPLY_TO_CLIENT).ok_or_else(|| {
         format!("reply message properties[{}] is null", property::REPLY_TO_CLIENT)
     })?;
-    let target = broker
-        .producers
+    let target = producers
         .find(requester)
         .ok_or_else(|| format!("push reply message fail, channel of <{requester}> not found."))?;
     let now = TimestampMs::now();
     let pushed_at = now.to_string();
-    let (born, store) = (connection.peer(), broker.store_host);
+    let (born, store) = (reply.producer, host);
     let pushed = ReplyMessageHeader {
         producer_group: GroupName::from(&*header.producer_group),
         topic: TopicName::from(&*header.topic),
@@ -140,14 +144,10 @@ async fn push(
 }
 
 /// Stores the reply without changes.
-async fn store(
-    broker: &Arc<Broker>,
-    connection: &Connection,
-    reply: &Accepted<'_>,
-) -> Result<Appended, NotPut> {
+async fn store(appender: &Appender, reply: &Accepted<'_>) -> Result<Appended, NotPut> {
     let header = &reply.header;
     let outcome = {
-        let mut puts = Puts::flushed(broker);
+        let mut puts = appender.flushed();
         puts.add(&Record {
             body_crc: body_crc(reply.body),
             queue_id: reply.queue_id,
@@ -156,9 +156,9 @@ async fn store(
             physical_offset: PhysicalOffset::default(),
             sys_flag: header.sys_flag,
             born_timestamp: header.born_timestamp,
-            born_host: connection.peer(),
+            born_host: reply.producer,
             store_timestamp: TimestampMs::default(),
-            store_host: broker.store_host,
+            store_host: appender.host,
             reconsume_times: header.reconsume_times.unwrap_or(0),
             prepared_transaction_offset: PhysicalOffset::default(),
             body: reply.body,

@@ -4,26 +4,29 @@
 
 use std::sync::Arc;
 
+use md5::Digest as _;
 use rand::RngExt;
 
-use super::put::{NotPut, Outcome, Puts};
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::{Permission, check_record};
-use crate::engine::broker::requests::blocking::{Class, run_blocking};
-use crate::engine::broker::send::checks::{
-    DEAD_LETTER_QUEUE, dead_letters, group_not_exist, most_retries,
+use crate::engine::broker::acl::Permission;
+use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::caller::Caller;
+use crate::engine::broker::operations::retry::put_again;
+use crate::engine::broker::operations::send::checks::{
+    DEAD_LETTER_QUEUE, group_not_exist, most_retries,
 };
-use crate::engine::broker::topics::SYS_FLAG_UNIT_SUB;
+use crate::engine::broker::parts::appends::{NotPut, Outcome};
+use crate::engine::broker::parts::catalog::SYS_FLAG_UNIT_SUB;
+use crate::engine::broker::parts::registration::announcer::Announcer;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
 use crate::engine::protocol::headers::messages::send_back::SendMessageBackHeader;
-use crate::engine::protocol::message::properties::{property, property_value, with_properties};
+use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueId, TopicName, retry_topic};
+use crate::engine::protocol::names::{GroupName, QueueId, TopicName, retry_topic};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::store::Kind;
 use crate::engine::util::generics::spawn;
 
 /// Delay level of the first retry, by default 10 s. Each further retry uses the next level.
@@ -79,10 +82,10 @@ fn send_back(
     if config.is_slave() {
         return Err(Reply::refuse(ResponseCode::SystemError, "SERVICE_NOT_AVAILABLE"));
     }
-    let retries = retries(broker, &group, header.unit_mode)?;
+    let retries = retries(broker.announcer(), &group, header.unit_mode)?;
     let bytes = broker.store.record_at(header.offset, None).ok().flatten();
     if let Some(bytes) = &bytes {
-        check_record(broker, connection, request, bytes, Permission::SUB)?;
+        Caller::of(&broker.acl, connection, request).check_record(bytes, Permission::SUB)?;
     }
     let record = bytes.as_ref().and_then(|bytes| Record::decode(bytes).ok());
     let Some(record) = record else {
@@ -91,7 +94,10 @@ fn send_back(
     };
     let most = most_retries(&group, request.version, header.max_reconsume_times);
     let (topic, queue_id, level) = if record.reconsume_times >= most || header.delay_level < 0 {
-        let topic = dead_letters(broker, &group).ok_or_else(|| cannot_create("%DLQ%", &group))?;
+        let topic = broker
+            .announcer()
+            .dead_letters(&group.group_name)
+            .ok_or_else(|| cannot_create("%DLQ%", &group))?;
         (topic, DEAD_LETTER_QUEUE, 0)
     } else {
         let queue = rand::rng().random_range(0..group.retry_queue_nums);
@@ -101,21 +107,22 @@ fn send_back(
         };
         (retries, QueueId(queue), level)
     };
-    let outcome = put(broker, &record, (&topic.topic_name, queue_id), level).map_err(not_put)?;
+    let outcome =
+        put_again(broker, &record, (&topic.topic_name, queue_id), level).map_err(not_put)?;
     let first = property_value(record.properties, property::RETRY_TOPIC).unwrap_or(record.topic);
     Ok((outcome, header.group, TopicName::from(first)))
 }
 
 /// The retry topic of the group, which is created if it does not exist.
 fn retries(
-    broker: &Broker,
+    announcer: Announcer<'_>,
     group: &SubscriptionGroupConfig,
     unit_mode: bool,
 ) -> Result<Arc<TopicConfig>, Reply> {
     let name = retry_topic(&group.group_name);
     let flag = if unit_mode { SYS_FLAG_UNIT_SUB } else { 0 };
     let queues = group.retry_queue_nums;
-    let topic = broker.registration.create_announced(broker, &name, queues, flag);
+    let topic = announcer.create(&name, queues, flag);
     let topic = topic.ok_or_else(|| cannot_create("%RETRY%", group))?;
     if topic.perm & PERM_WRITE == 0 {
         let remark = format!("the topic[{name}] sending message is forbidden");
@@ -134,52 +141,4 @@ fn not_put(error: NotPut) -> Reply {
     Reply::refuse(ResponseCode::SystemError, error.apache_name())
 }
 
-/// Stores `record` in the dead-letter topic of `group`. Blocks.
-pub fn bury(
-    broker: &Arc<Broker>,
-    group: &SubscriptionGroupConfig,
-    record: &[u8],
-) -> Result<(), NotPut> {
-    let topic = dead_letters(broker, group).ok_or(NotPut::Unknown)?;
-    // The record was read from the log.
-    let Ok(record) = Record::decode(record) else { return Ok(()) };
-    put(broker, &record, (&topic.topic_name, DEAD_LETTER_QUEUE), 0)?.first_blocking().map(drop)
-}
-
-/// Submits `record` again, to be delivered to `place` after the delay of `level`. Keeps its body,
-/// flags, born host and store host.
-fn put(
-    broker: &Arc<Broker>,
-    record: &Record<'_>,
-    place: (&str, QueueId),
-    level: i32,
-) -> Result<Outcome, NotPut> {
-    let known = |name| property_value(record.properties, name);
-    let origin_id = known(property::ORIGIN_MESSAGE_ID).map(str::to_owned);
-    let origin_id = origin_id.unwrap_or_else(|| record.offset_message_id());
-    let properties = with_properties(
-        record.properties,
-        &[
-            (property::RETRY_TOPIC, known(property::RETRY_TOPIC).or(Some(record.topic))),
-            (property::ORIGIN_MESSAGE_ID, Some(&*origin_id)),
-            (property::DELAY, Some(&*level.to_string())),
-            (property::WAIT, Some("false")),
-        ],
-    );
-    let is_queued = Kind::of_sys_flag(record.sys_flag).is_queued();
-    let detour = broker.delay.detour(level, place, &properties).filter(|_| is_queued);
-    let (topic, queue_id, properties) = match &detour {
-        Some(detour) => (detour.topic, detour.queue_id, &detour.properties),
-        None => (place.0, place.1, &properties),
-    };
-    let mut puts = Puts::flushed(broker).for_client(Class::Send.patience(&broker.config()));
-    puts.add(&Record {
-        topic,
-        queue_id,
-        properties,
-        reconsume_times: record.reconsume_times.saturating_add(1),
-        prepared_transaction_offset: PhysicalOffset::default(),
-        ..record.clone()
-    })?;
-    puts.submit()
-}
+pub use crate::engine::broker::operations::retry::bury;

@@ -16,16 +16,21 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use md5::Digest as _;
 use tokio::sync::watch;
 
-use super::hidden_messages::real_topic;
-use super::put::{NotPut, Puts};
-use super::transaction::{HALF_QUEUE, check_progress, finished_by, load_ledger, real_place};
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Permission;
-use crate::engine::broker::clients::members::Member;
-use crate::engine::broker::topics::system_topics::PERM_READ_WRITE;
-use crate::engine::broker::transactions::{Half, Ledger, Standing};
+use crate::engine::broker::acl::{Acl, Permission};
+use crate::engine::broker::operations::half_messages;
+use crate::engine::broker::operations::half_messages::{
+    HALF_QUEUE, check_progress, finished_by, real_place,
+};
+use crate::engine::broker::parts::appends::NotPut;
+use crate::engine::broker::parts::appends::hidden_messages::real_topic;
+use crate::engine::broker::parts::catalog::system_topics::PERM_READ_WRITE;
+use crate::engine::broker::parts::online::members::Member;
+use crate::engine::broker::parts::online::producers::Producers;
+use crate::engine::broker::parts::transactions::{Half, Ledger, Standing};
 use crate::engine::protocol::headers::messages::transaction::{
     CheckTransactionStateHeader, ResumeCheckHalfMessageHeader,
 };
@@ -39,11 +44,11 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::store::{ReadLimits, ReadStatus};
+use crate::engine::store::{ReadLimits, ReadStatus, Store};
 use crate::engine::util::generics::spawn_blocking;
 
 /// The group whose offsets are the progress of the checks.
-pub const CHECK_GROUP: &str = super::transaction::CHECK_GROUP;
+pub const CHECK_GROUP: &str = half_messages::CHECK_GROUP;
 /// Maximum duration of a round over one queue.
 const LONGEST_ROUND: Duration = Duration::from_secs(60);
 /// Number of notes read at once.
@@ -92,12 +97,12 @@ struct Notes {
 
 impl Notes {
     /// Reads all notes that were added since the last call. Blocks.
-    fn read_on(&mut self, broker: &Broker, queue: QueueId) {
+    fn read_on(&mut self, store: &Store, queue: QueueId) {
         loop {
             let limits = ReadLimits { max_messages: NOTES_AT_ONCE, ..ReadLimits::default() };
-            let mut read = broker.store.read(OP_HALF_TOPIC, queue, self.next, &limits, &|_| true);
+            let mut read = store.read(OP_HALF_TOPIC, queue, self.next, &limits, &|_| true);
             let found = read.records.len();
-            broker.store.check_cold(&mut read);
+            store.check_cold(&mut read);
             if read.next_offset <= self.next {
                 return;
             }
@@ -112,7 +117,7 @@ impl Notes {
                 }
             }
             for note in read.records.iter().filter_map(|bytes| Record::decode(bytes).ok()) {
-                match finished_by(&broker.store, &note) {
+                match finished_by(store, &note) {
                     Some(half) => {
                         self.passed.remove(&note.queue_offset);
                         self.done.insert(half, note.queue_offset);
@@ -162,8 +167,8 @@ enum Verdict {
 impl<'b> Round<'b> {
     fn start(broker: &'b Arc<Broker>, queue: QueueId) -> Self {
         let first_note = broker.store.min_offset(OP_HALF_TOPIC, queue);
-        let notes = check_progress(broker, OP_HALF_TOPIC).max(first_note);
-        let before = (check_progress(broker, HALF_TOPIC), notes);
+        let notes = check_progress(&broker.store, &broker.offsets, OP_HALF_TOPIC).max(first_note);
+        let before = (check_progress(&broker.store, &broker.offsets, HALF_TOPIC), notes);
         Self {
             broker,
             queue,
@@ -178,7 +183,7 @@ impl<'b> Round<'b> {
 
     fn run(&mut self, stop: &watch::Receiver<bool>) -> Result<(), NotPut> {
         while Instant::now() < self.deadline && !*stop.borrow() {
-            self.notes.read_on(self.broker, self.queue);
+            self.notes.read_on(&self.broker.store, self.queue);
             if self.notes.take(self.at) {
                 self.at = self.at.plus(1);
                 continue;
@@ -221,7 +226,7 @@ impl<'b> Round<'b> {
         let broker = self.broker;
         let (config, store) = (broker.config(), &broker.store);
         // Held until the copy is noted, so that no decision comes in between.
-        let mut ledger = broker.transactions.lock(|| load_ledger(broker));
+        let mut ledger = broker.ledger();
         match ledger.standing(&Half::of(half)) {
             Standing::Open => {}
             // The note about the decision is not readable yet.
@@ -303,7 +308,7 @@ impl<'b> Round<'b> {
         let properties = with_properties(&properties, &[(property::WAIT, Some("false"))]);
         let copy =
             Record { queue_offset, physical_offset, properties: &properties, ..half.clone() };
-        ask_producer(self.broker, &copy);
+        ask_producer(&self.broker.producers, self.broker.acl.as_deref(), &copy);
         Ok(())
     }
 
@@ -315,7 +320,7 @@ impl<'b> Round<'b> {
         properties: &str,
     ) -> Result<(QueueOffset, PhysicalOffset), NotPut> {
         // Under SYNC_FLUSH, the copy must be flushed before the progress passes the original.
-        let mut puts = Puts::flushed(self.broker);
+        let mut puts = self.broker.appender.flushed();
         // Like Apache, does not keep the user's flag and the number of retries.
         let original = Half::of(half);
         puts.add(&Record {
@@ -334,11 +339,11 @@ impl<'b> Round<'b> {
     fn discard(&self, half: &Record<'_>, times: Option<i32>) -> Result<(), NotPut> {
         tracing::warn!(at = %half.physical_offset, times,
             "a half message is given up and goes to {CHECK_MAX_TIME_TOPIC}");
-        self.broker.registration.create_announced(self.broker, CHECK_MAX_TIME_TOPIC, 1, 0);
+        self.broker.announcer().create(CHECK_MAX_TIME_TOPIC, 1, 0);
         let times = times.map(|times| times.to_string());
         let changes = [(property::TRANSACTION_CHECK_TIMES, times.as_deref())];
         let properties = with_properties(half.properties, &changes);
-        let mut puts = Puts::flushed(self.broker);
+        let mut puts = self.broker.appender.flushed();
         puts.add(&Record {
             topic: CHECK_MAX_TIME_TOPIC,
             queue_id: QueueId(0),
@@ -353,7 +358,7 @@ impl<'b> Round<'b> {
         let offsets = &self.broker.offsets;
         if self.at != self.before.0 {
             offsets.commit(CHECK_GROUP, HALF_TOPIC, self.queue, self.at);
-            self.broker.transactions.lock(|| load_ledger(self.broker)).pass(self.at);
+            self.broker.ledger().pass(self.at);
         }
         if self.saw_all {
             let start = self.before.0;
@@ -378,17 +383,17 @@ fn next_times(times: Option<i32>) -> Option<i32> {
 
 /// Sends CHECK_TRANSACTION_STATE (39) to a producer of the message's group, if one is online. The
 /// body is the message with its real topic and queue.
-fn ask_producer(broker: &Broker, half: &Record<'_>) {
+fn ask_producer(producers: &Producers, acl: Option<&Acl>, half: &Record<'_>) {
     let group = property_value(half.properties, property::PRODUCER_GROUP).unwrap_or_default();
     let Some((topic, queue_id)) = real_place(half) else { return };
     // The producer receives the message and decides about it, so it needs permission to publish it.
     let may_publish = |member: &Member| {
-        broker.acl.as_ref().is_none_or(|acl| {
+        acl.is_none_or(|acl| {
             let (access_key, peer) = (member.access_key.as_deref(), member.connection.peer().ip());
             acl.check_topic(access_key, peer, topic, Permission::PUB).is_ok()
         })
     };
-    let Some(producer) = broker.producers.next(group, may_publish) else {
+    let Some(producer) = producers.next(group, may_publish) else {
         tracing::debug!(group, at = %half.physical_offset, "no producer to ask about a transaction");
         return;
     };
@@ -431,7 +436,7 @@ pub fn resume(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Res
         prepared_transaction_offset: PhysicalOffset(0),
         ..record
     };
-    let mut puts = Puts::flushed(broker);
+    let mut puts = broker.appender.flushed();
     let put = puts.add(&half).map_err(NotPut::from).and_then(|()| puts.submit());
     put.and_then(|outcome| outcome.first_blocking()).map_err(|error| {
         tracing::warn!(%error, "a half message is not put back");

@@ -2,7 +2,7 @@
 //! groups may want a message (`store.md` 5.3, Apache's `BloomFilter`). The bits depend only on the
 //! name of the group, the name of the topic and two configuration keys.
 
-use super::super::config::BrokerConfig;
+use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::groups::consumer_filter::BloomFilterData;
 
 /// Size of the bit maps, and number of bits per group.
@@ -13,15 +13,9 @@ pub(super) struct Bloom {
 }
 
 impl Bloom {
-    /// Computes the sizes from `maxErrorRateOfBloomFilter` and `expectConsumerNumUseFilter`. Values
-    /// out of range are replaced by the nearest valid ones.
     pub(super) fn new(config: &BrokerConfig) -> Self {
-        let error_rate = f64::from(config.max_error_rate_of_bloom_filter.clamp(1, 99)) / 100.0;
-        let groups = f64::from(config.expect_consumer_num_use_filter.max(1));
-        let hashes = (error_rate.ln() / 0.5_f64.ln()).ceil() as i32;
-        let ln2 = std::f64::consts::LN_2;
-        let bits = (groups * ((1.0 / error_rate).ln() / ln2) * (1.0 / ln2)).ceil();
-        Self { bits: ((bits / 8.0).ceil() * 8.0) as i32, hashes: hashes.max(1) }
+        let (bits, hashes) = config.bloom_filter_size();
+        Self { bits, hashes }
     }
 
     /// The bits of `group` for `topic`.

@@ -14,11 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use md5::Digest as _;
 use parking_lot::{Mutex, RwLock};
 
-use super::super::config::BrokerConfig;
 use super::bloom::Bloom;
 use super::{Expression, SyntaxError};
+use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::consumer_filter::{
     ConsumerFilterData, ConsumerFilterFile,

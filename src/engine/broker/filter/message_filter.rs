@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::Expression;
 use super::filters::Filters;
-use crate::engine::broker::clients::consumers::Subscription;
+use super::subscription::Subscription;
 use crate::engine::protocol::bodies::groups::heartbeat::tags_of;
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::Record;

@@ -18,10 +18,12 @@ mod java_number;
 mod lexer;
 
 mod parser;
+pub(super) mod subscription;
 
 use self::expression::Node;
+use crate::engine::broker::config::BrokerConfig;
+
 pub use self::parser::SyntaxError;
-use super::config::BrokerConfig;
 
 /// Length of the filter bit maps, in bits. `bitMapLengthConsumeQueueExt` is always set to this
 /// value.

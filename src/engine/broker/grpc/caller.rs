@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::HeaderMap;
+use md5::Digest as _;
 
+use super::forward::origin::Origin;
 use super::session::{Introduction, Session};
 use super::sessions::{Identity, Sessions};
 use super::status::status;
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::{Acl, Permission};
+use crate::engine::broker::acl::Acl;
+use crate::engine::broker::operations::caller::Caller;
 use crate::engine::protocol::grpc::definition::{Code, Status};
 use crate::engine::protocol::version::{Language, version_number};
 use crate::engine::util::addresses::Ends;
@@ -24,24 +27,29 @@ pub struct Call {
     pub broker: Arc<Broker>,
     pub identity: Identity,
     pub session: Arc<Session>,
+    pub caller: Caller,
+    /// The connection of the client, and the brokers that the call has passed.
+    pub origin: Origin,
+    pub headers: HeaderMap,
     /// When the client gives up.
     pub deadline: Option<Instant>,
 }
 
 impl Call {
-    /// Checks that the caller has `right` for a topic, or for the group whose retry topic it is.
-    pub fn check_right(&self, topic: &str, right: Permission) -> Result<(), Status> {
-        let Some(acl) = &self.broker.acl else { return Ok(()) };
-        let (account, peer) = (self.session.access_key(), self.session.peer().ip().to_canonical());
-        acl.check_topic(account, peer, topic, right)
-            .map_err(|reason| status(Code::Forbidden, reason))
+    /// The headers with which this call is passed on to another broker.
+    pub fn headers_for_next(&self) -> HeaderMap {
+        let mut headers = self.headers.clone();
+        let account = self.broker.acl.as_ref().and_then(|acl| acl.own_credentials());
+        let origin = Origin { hops: self.origin.hops.saturating_add(1), ..self.origin };
+        origin.write(&mut headers, &self.session.client, account);
+        headers
     }
 }
 
 /// Finds the session of the client.
 pub fn identify(
     sessions: &Arc<Sessions>,
-    Ends { peer, local }: Ends,
+    connection: Ends,
     headers: &HeaderMap,
 ) -> Result<Call, Status> {
     let text = |name: &str| headers.get(name)?.to_str().ok();
@@ -55,6 +63,9 @@ pub fn identify(
         Some(acl) => verify(acl, headers)?,
         None => None,
     };
+    let origin = Origin::of(headers, client, broker.acl.as_deref());
+    let origin = origin.unwrap_or(Origin { ends: connection, hops: 0, is_placed: false });
+    let Ends { peer, local } = origin.ends;
     // Anybody can claim a client id, and white lists give rights to addresses.
     let identity: Identity = (client.into(), broker.acl.as_ref().map(|_| peer.ip().to_canonical()));
     let session = sessions.session(&identity, || {
@@ -63,7 +74,7 @@ pub fn identify(
         let version = version_number(text("x-mq-client-version").unwrap_or_default());
         let access_key = access_key.clone();
         let introduction = Introduction { peer, local, language, version, access_key };
-        Session::new(client, introduction, sessions.router.clone(), sessions.unclaimed.clone())
+        Session::new(client, introduction, sessions.unclaimed.clone())
     });
     let too_many = || status(Code::TooManyRequests, "too many clients are connected");
     let session = session.ok_or_else(too_many)?;
@@ -72,7 +83,10 @@ pub fn identify(
     }
     let deadline =
         text("grpc-timeout").and_then(timeout).and_then(|t| Instant::now().checked_add(t));
-    Ok(Call { sessions: sessions.clone(), broker, identity, session, deadline })
+    let (sessions, caller) = (sessions.clone(), Caller::new(&broker.acl, access_key, peer));
+    // The handler gets the headers when the request is decoded.
+    let headers = HeaderMap::new();
+    Ok(Call { sessions, broker, identity, session, caller, origin, headers, deadline })
 }
 
 /// Verifies the signature of a call. Returns the account; `None` without a signature.

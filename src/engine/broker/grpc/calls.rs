@@ -5,57 +5,21 @@ use std::sync::Arc;
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::{Request, Response};
+use hyper::header::CONTENT_TYPE;
+use hyper::{Request, Response, StatusCode};
+use md5::Digest as _;
 use prost::Message;
 use tonic::body::Body;
 use tonic::server::Grpc;
 use tonic_prost::ProstCodec;
 
 use super::caller::{Call, identify};
+use super::forward::link::{MAX_LEN, SERVICE};
 use super::sessions::Sessions;
-use super::{receive, routes, send, settings, telemetry, transaction};
+use super::status::Answer;
+use super::{acknowledge, receive, routes, send, settings, telemetry, transaction};
 use crate::engine::protocol::grpc::definition::Status;
-use crate::engine::protocol::grpc::service::{
-    AckMessageResponse, ChangeInvisibleDurationResponse, QueryAssignmentResponse,
-    QueryRouteResponse, RecallMessageResponse, ReceiveMessageResponse, Received,
-    SendMessageResponse, StatusResponse,
-};
 use crate::engine::util::addresses::Ends;
-
-/// Path of all calls, before the name of the call.
-const SERVICE: &str = "/apache.rocketmq.v2.MessagingService/";
-/// Longest request in bytes (Apache's limit).
-const MAX_REQUEST: usize = 130 << 20;
-
-/// An answer that can consist of a status only.
-pub trait Answer: Message + Default + 'static {
-    fn refused(status: Status) -> Self;
-}
-
-macro_rules! answers {
-    ($($answer:ident),*) => {$(
-        impl Answer for $answer {
-            fn refused(status: Status) -> Self {
-                Self { status: Some(status), ..Self::default() }
-            }
-        }
-    )*};
-}
-
-answers!(
-    QueryRouteResponse,
-    QueryAssignmentResponse,
-    SendMessageResponse,
-    AckMessageResponse,
-    ChangeInvisibleDurationResponse,
-    RecallMessageResponse
-);
-
-impl Answer for StatusResponse {
-    fn refused(status: Status) -> Self {
-        Self { status: Some(status) }
-    }
-}
 
 /// Answers one call that arrived on `connection`.
 pub async fn answer(
@@ -63,6 +27,15 @@ pub async fn answer(
     connection: Ends,
     request: Request<Incoming>,
 ) -> Response<Body> {
+    let kind = request.headers().get(CONTENT_TYPE).map(|kind| kind.as_bytes());
+    if !kind.is_some_and(|kind| kind.starts_with(b"application/grpc")) {
+        let mut refusal = Response::new(Body::empty());
+        *refusal.status_mut() = match request.uri().path().starts_with(SERVICE) {
+            true => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            false => StatusCode::NOT_FOUND,
+        };
+        return refusal;
+    }
     let caller = identify(&sessions, connection, request.headers());
     let path = request.uri().path().to_owned();
     match path.strip_prefix(SERVICE).unwrap_or_default() {
@@ -73,9 +46,9 @@ pub async fn answer(
         "SendMessage" => unary(caller, request, send::send).await,
         "RecallMessage" => unary(caller, request, send::recall).await,
         "EndTransaction" => unary(caller, request, transaction::end).await,
-        "AckMessage" => unary(caller, request, receive::acknowledge).await,
-        "ChangeInvisibleDuration" => unary(caller, request, receive::change_invisible).await,
-        "ForwardMessageToDeadLetterQueue" => unary(caller, request, receive::bury).await,
+        "AckMessage" => unary(caller, request, acknowledge::acknowledge).await,
+        "ChangeInvisibleDuration" => unary(caller, request, acknowledge::change_invisible).await,
+        "ForwardMessageToDeadLetterQueue" => unary(caller, request, acknowledge::bury).await,
         "ReceiveMessage" => receive_messages(caller, request).await,
         "Telemetry" => exchange_commands(caller, request).await,
         _ => tonic::Status::unimplemented(format!("{path} is not implemented")).into_http(),
@@ -87,7 +60,7 @@ where
     Q: Message + Default + 'static,
     A: Message + 'static,
 {
-    Grpc::new(ProstCodec::default()).max_decoding_message_size(MAX_REQUEST)
+    Grpc::new(ProstCodec::default()).max_decoding_message_size(MAX_LEN)
 }
 
 /// Answers a call with one request and one answer.
@@ -104,8 +77,11 @@ where
     let service = tower::service_fn(move |request: tonic::Request<Q>| {
         let caller = caller.clone();
         async move {
+            let (headers, _, request) = request.into_parts();
             let answer = match caller {
-                Ok(call) => handler(call, request.into_inner()).await,
+                Ok(call) => {
+                    handler(Call { headers: headers.into_headers(), ..call }, request).await
+                }
                 Err(refusal) => Err(refusal),
             };
             Ok::<_, tonic::Status>(tonic::Response::new(answer.unwrap_or_else(A::refused)))
@@ -122,13 +98,16 @@ async fn receive_messages(
     let service = tower::service_fn(move |request: tonic::Request<_>| {
         let caller = caller.clone();
         async move {
+            let (headers, _, request) = request.into_parts();
             let parts = match caller {
-                Ok(call) => receive::receive(call, request.into_inner()).await,
+                Ok(call) => {
+                    receive::receive(Call { headers: headers.into_headers(), ..call }, request)
+                        .await
+                }
                 Err(refusal) => Err(refusal),
             };
-            let parts = parts.unwrap_or_else(|refusal| vec![Received::Status(refusal)]);
-            let parts =
-                parts.into_iter().map(|part| Ok(ReceiveMessageResponse { content: Some(part) }));
+            let parts = parts.unwrap_or_else(|refusal| vec![Answer::refused(refusal)]);
+            let parts = parts.into_iter().map(Ok);
             Ok::<_, tonic::Status>(tonic::Response::new(stream::iter(parts)))
         }
     });
@@ -145,7 +124,9 @@ async fn exchange_commands(
         Err(refusal) => return tonic::Status::invalid_argument(refusal.message).into_http(),
     };
     let service = tower::service_fn(move |request: tonic::Request<tonic::Streaming<_>>| {
-        let mut commands = telemetry::open(call.clone(), request.into_inner());
+        let (headers, _, incoming) = request.into_parts();
+        let call = Call { headers: headers.into_headers(), ..call.clone() };
+        let mut commands = telemetry::open(call, incoming);
         async move {
             // Some clients send heartbeats as soon as they have the headers of the answer. So these
             // wait until the settings are accepted.

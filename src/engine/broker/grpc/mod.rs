@@ -1,11 +1,12 @@
 //! Serves the clients of RocketMQ 5, which speak gRPC (`apache.rocketmq.v2.MessagingService`).
 //!
-//! `session.rs` connects such a client inside this process, so that lists of clients and the members of
-//! a group with failover treat it like any other. Most calls are translated to requests of this
-//! connection; `receive.rs` calls the operation directly.
+//! A handler checks the rights of the caller, and then calls an operation of this broker, or passes the
+//! call on to the broker that owns its queue (`forward/`).
 
+mod acknowledge;
 mod caller;
 mod calls;
+mod forward;
 mod message;
 mod receive;
 mod routes;
@@ -19,15 +20,15 @@ mod transaction;
 
 use std::sync::Arc;
 
-pub use self::calls::answer;
 use self::session::Unclaimed;
-pub use self::sessions::{Sessions, expire};
-use super::Broker;
-use crate::engine::remoting::connection::Router;
+use crate::engine::broker::Broker;
 
-/// The clients of RocketMQ 5 that `broker` serves. `router` handles their requests.
-pub fn sessions(broker: &Arc<Broker>, router: Arc<dyn Router>) -> Arc<Sessions> {
+pub use self::calls::answer;
+pub use self::sessions::{Sessions, expire};
+
+/// The clients of RocketMQ 5 that `broker` serves.
+pub fn sessions(broker: &Arc<Broker>) -> Arc<Sessions> {
     let broker = Arc::downgrade(broker);
     let unclaimed = Unclaimed { broker, request: telemetry::ask };
-    Sessions::new(router, unclaimed)
+    Sessions::new(unclaimed)
 }

@@ -1,8 +1,10 @@
 //! Tells clients which brokers have the queues of a topic, and which queues they consume.
 
+use md5::Digest as _;
+
 use super::caller::Call;
 use super::status::{ok, status};
-use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::{
     PERM_READ, PERM_WRITE, TopicConfig, TopicType,
@@ -17,6 +19,10 @@ use crate::engine::protocol::grpc::service::{
 use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::version::Language;
+
+/// The SDKs that take a list of addresses, and use the first one that they can connect to.
+const TAKE_LISTS: [Language; 3] = [Language::Java, Language::Python, Language::Cpp];
 
 /// The name of a topic or group, with its namespace as clients of RocketMQ 4 write it.
 pub fn full_name(resource: Option<&Resource>) -> String {
@@ -76,22 +82,30 @@ impl Route {
         let name = full_name(topic.as_ref());
         check_topic(&name).map_err(|error| status(Code::IllegalTopic, error.to_string()))?;
         let own = call.broker.topics.get(&name);
-        let route = match call.broker.registration.route(&call.broker, &name).await {
+        let route = match call.broker.announcer().route_for(&name, Some(call.origin.ends)).await {
             Some(route) => route,
-            None => own.as_ref().map(|topic| own_route(&call.broker, topic)).ok_or_else(|| {
-                status(Code::TopicNotFound, format!("the topic {name} does not exist"))
-            })?,
+            None => own.as_ref().map(|topic| own_route(&call.broker.config(), topic)).ok_or_else(
+                || status(Code::TopicNotFound, format!("the topic {name} does not exist")),
+            )?,
         };
-        let masters = route.broker_datas.iter().filter(|broker| broker.master_addr().is_some());
-        let is_alone = masters.count() == 1;
+        let (config, is_alone) = (call.broker.config(), route.broker_datas.len() == 1);
+        let takes_lists = TAKE_LISTS.contains(&call.session.member().language);
         let queues = route.queue_datas.iter().filter_map(|data| {
             let broker = route.broker(&data.broker_name)?;
-            let is_own = *broker.broker_name == *call.broker.config().broker_name;
+            let is_own = *broker.broker_name == *config.broker_name;
+            let is_stable = is_own && config.group_address.is_some();
+            let has_failover = !is_own || config.enable_dleger_commit_log;
+            let members = members(broker, takes_lists && has_failover && !is_stable);
             // Clients reach a single broker at the address that they know already, also behind a
-            // gateway.
-            let known =
-                asked.clone().filter(|known| is_alone && is_own && !known.addresses.is_empty());
-            let endpoints = known.or_else(|| endpoints(broker.master_addr()?));
+            // gateway. Those that know a part of its members get all of them.
+            let are_members = |known: &Endpoints| {
+                let all = members.iter().flat_map(|members| &members.addresses);
+                all.clone().count() > 1 && all.into_iter().any(|one| known.addresses.contains(one))
+            };
+            let known = asked.clone().filter(|known| {
+                is_alone && is_own && !known.addresses.is_empty() && !are_members(known)
+            });
+            let endpoints = known.or(members);
             let name = broker.broker_name.to_string();
             Some((data.clone(), BrokerPlace { name, id: 0, endpoints }))
         });
@@ -119,8 +133,7 @@ impl Route {
 }
 
 /// The route of a topic that no name server knows, because the broker has none.
-fn own_route(broker: &Broker, topic: &TopicConfig) -> TopicRouteData {
-    let config = broker.config();
+fn own_route(config: &BrokerConfig, topic: &TopicConfig) -> TopicRouteData {
     let broker_name = BrokerName::from(config.broker_name.as_str());
     let queues = QueueData {
         broker_name: broker_name.clone(),
@@ -150,6 +163,19 @@ fn accepted_types(topic: Option<TopicType>) -> Vec<i32> {
         Some(TopicType::Transaction) => &all[3..],
     };
     accepted.iter().map(|kind| (*kind).into()).collect()
+}
+
+/// The address of the master of `broker`, or of another member if it has no master now. With `all`, the
+/// other members follow, unless it has a host name: clients take only one of these.
+fn members(broker: &BrokerData, all: bool) -> Option<Endpoints> {
+    let mut members = broker.broker_addrs.values().filter_map(|address| endpoints(address));
+    let mut first = members.next()?;
+    let scheme = first.scheme;
+    if all && scheme != i32::from(AddressScheme::DomainName) {
+        let others = members.filter(|other| other.scheme == scheme);
+        first.addresses.extend(others.flat_map(|other| other.addresses));
+    }
+    Some(first)
 }
 
 /// Parses an address such as `10.0.0.1:10911`.

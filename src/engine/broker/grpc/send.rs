@@ -4,15 +4,26 @@ use std::io::Read;
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
-use md5::Md5;
+use md5::{Digest as _, Md5};
 use sha1::Sha1;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::caller::Call;
+use super::forward;
+use super::forward::Passed;
+use super::forward::origin::Origin;
+use super::forward::placement::broker_for;
 use super::message::{is_reserved, milliseconds, type_of};
 use super::routes::full_name;
-use super::status::{of, ok, overall, status};
+use super::status::{of_code, ok, overall, refused, status};
 use super::transaction::transaction_id;
-use crate::engine::broker::delivery::timer;
+use crate::engine::broker::acl::Permission;
+use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::operations::recall;
+use crate::engine::broker::operations::send::Sends;
+use crate::engine::broker::operations::send::checks::{NotAccepted, Outgoing};
+use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
+use crate::engine::broker::parts::delayed::timers;
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
 use crate::engine::protocol::grpc::definition::{
     Code, DigestType, Encoding, Message, MessageType, Status, SystemProperties,
@@ -21,18 +32,16 @@ use crate::engine::protocol::grpc::service::{
     RecallMessageRequest, RecallMessageResponse, SendMessageRequest, SendMessageResponse,
     SendResultEntry,
 };
-use crate::engine::protocol::headers::messages::recall::{RecallMessageHeader, RecallMessageReply};
-use crate::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use crate::engine::protocol::headers::messages::send::SendMessageHeader;
 use crate::engine::protocol::message::properties::{
     NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR, property, push_property,
 };
 use crate::engine::protocol::message::recall_handle::RecallHandle;
-use crate::engine::protocol::message::record::{parse_offset_message_id, upper_hex};
+use crate::engine::protocol::message::record::upper_hex;
 use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::QueueId;
+use crate::engine::protocol::names::{QueueId, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
-use crate::engine::remoting::frame::{Frame, Request};
+use crate::engine::store::Appended;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::java_hash::string_hash;
 
@@ -44,58 +53,121 @@ const MAX_GROUP_LEN: usize = 64;
 
 /// SendMessage.
 pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessageResponse, Status> {
-    let topic = request.messages.first().and_then(|message| message.topic.clone());
-    if request.messages.iter().any(|message| message.topic != topic) {
+    let Some(first) = request.messages.first() else {
+        return Err(status(Code::BadRequest, "the request has no message"));
+    };
+    if request.messages.iter().any(|message| message.topic != first.topic) {
         return Err(status(Code::BadRequest, "the messages have different topics"));
     }
-    let name = full_name(topic.as_ref());
-    let settings = call.broker.topics.get(&name);
-    let settings = settings
-        .ok_or_else(|| status(Code::TopicNotFound, format!("the topic {name} does not exist")))?;
-    let max_body = usize::try_from(call.broker.config().max_message_size).unwrap_or(0);
-    let prepared =
-        request.messages.into_iter().map(|message| Prepared::of(message, &settings, max_body));
-    let prepared: Vec<Prepared> = prepared.collect::<Result<_, _>>()?;
-    if prepared.is_empty() {
-        return Err(status(Code::BadRequest, "the request has no message"));
+    let topic = &full_name(first.topic.as_ref());
+    let is_retry = topic.starts_with(RETRY_TOPIC_PREFIX);
+    call.caller
+        .check(topic, if is_retry { Permission::SUB } else { Permission::PUB })
+        .map_err(refused)?;
+    let passed = |broker| Passed { name: "SendMessage", request: &request, topic, broker };
+    let here = || async {
+        let message_group = first.system_properties.as_ref().and_then(message_group);
+        let Some(other) = broker_for(&call, topic, message_group).await else {
+            return store(&call, topic, &request.messages).await;
+        };
+        let call = Call { origin: Origin { is_placed: true, ..call.origin }, ..call.clone() };
+        let passed = Passed { broker: &other, ..passed("") };
+        Box::pin(forward::serve_unary(&call, passed, || store(&call, topic, &request.messages)))
+            .await
+    };
+    forward::serve_unary(&call, passed(""), here).await
+}
+
+fn message_group(system: &SystemProperties) -> Option<&str> {
+    system.message_group.as_deref().filter(|group| !group.is_empty())
+}
+
+/// Receives the result of each message with its number: where the message is stored, or the refusal.
+#[derive(Clone)]
+struct Collector(UnboundedSender<(usize, Result<Appended, Status>)>);
+
+impl Producer for Collector {
+    type Request = usize;
+
+    fn answer(&self, _: When, all: impl FnOnce(Answer<'_, usize>)) {
+        all(&mut |number, result| {
+            let result = match result {
+                Ok(Stored { code: ResponseCode::Success, messages: [message], .. }) => Ok(*message),
+                Ok(Stored { code, .. }) => Err(of_code(code, String::new())),
+                Err(refusal) => Err(refused(refusal.clone())),
+            };
+            // The client may have cancelled its call.
+            drop(self.0.send((*number, result)));
+        });
     }
-    let requests = prepared.iter().map(|message| message.request.clone()).collect();
-    let answers = call.session.call_all(requests).await;
-    let broker_name = call.broker.config().broker_name.clone();
-    let entries = prepared.iter().zip(answers).map(|(message, answer)| match answer {
-        Ok(answer) => message.entry(&answer, &name, &broker_name),
-        Err(refusal) => SendResultEntry { status: Some(refusal), ..SendResultEntry::default() },
-    });
-    let entries: Vec<SendResultEntry> = entries.collect();
+}
+
+/// Stores messages on this broker.
+async fn store(
+    call: &Call,
+    topic: &str,
+    messages: &[Message],
+) -> Result<SendMessageResponse, Status> {
+    let missing = || status(Code::TopicNotFound, format!("the topic {topic} does not exist"));
+    let settings = call.broker.topics.get(topic).ok_or_else(missing)?;
+    let max_body = usize::try_from(call.broker.config().max_message_size).unwrap_or(0);
+    let prepared = messages.iter().map(|message| Prepared::of(message, &settings, max_body));
+    let prepared: Vec<Prepared<'_>> = prepared.collect::<Result<_, _>>()?;
+    let (collector, mut results) = unbounded_channel();
+    let size = prepared.iter().map(|message| message.body.len()).sum();
+    let mut sends = Sends::new(&call.broker, (prepared.len(), size));
+    for (number, Prepared { header, body, .. }) in prepared.iter().enumerate() {
+        let (header, producer) = (header.clone(), call.caller.peer);
+        let send = Outgoing { header, body, is_batch: false, retrying_version: None, producer };
+        let refusal = match sends.add(send, number, true) {
+            Ok(()) => continue,
+            Err(NotAccepted::Refused(refusal)) => refused(refusal),
+            Err(NotAccepted::Unprepared) => missing(),
+        };
+        drop(collector.send((number, Err(refusal))));
+    }
+    sends.submit(move || Collector(collector));
+    let mut entries = vec![None; prepared.len()];
+    for _ in &prepared {
+        let Some((number, result)) = results.recv().await else { break };
+        entries[number] = Some(match result {
+            Ok(stored) => prepared[number].entry(&stored, &call.broker.config().broker_name),
+            Err(refusal) => SendResultEntry { status: Some(refusal), ..SendResultEntry::default() },
+        });
+    }
+    let unknown = || status(Code::InternalServerError, "the store has not answered");
+    let entries: Vec<SendResultEntry> =
+        entries.into_iter().collect::<Option<_>>().ok_or_else(unknown)?;
     let status = Some(overall(entries.iter().map(|entry| &entry.status)));
     Ok(SendMessageResponse { status, entries })
 }
 
 /// A checked message.
-struct Prepared {
-    request: Request,
-    id: String,
+struct Prepared<'m> {
+    header: SendMessageHeader<'m>,
+    body: Bytes,
+    id: &'m str,
     kind: MessageType,
     /// When a delayed message is due.
     due: Option<TimestampMs>,
 }
 
-impl Prepared {
-    fn of(message: Message, topic: &TopicConfig, max_body: usize) -> Result<Self, Status> {
-        let system = message.system_properties.unwrap_or_default();
-        if system.message_id.trim().is_empty() {
+impl<'m> Prepared<'m> {
+    fn of(message: &'m Message, topic: &'m TopicConfig, max_body: usize) -> Result<Self, Status> {
+        let system = message.system_properties.as_ref();
+        let Some(system) = system.filter(|system| !system.message_id.trim().is_empty()) else {
             return Err(status(Code::IllegalMessageId, "the message has no id"));
-        }
-        let body = body(message.body, &system, max_body)?;
+        };
+        let body = body(message.body.clone(), system, max_body)?;
         let mut properties = user_properties(&message.user_properties)?;
-        push_system_properties(&mut properties, &system, &topic.topic_name)?;
+        push_system_properties(&mut properties, system, &topic.topic_name)?;
         let due = match system.delivery_timestamp {
             Some(_) => due(&properties)?,
             None => None,
         };
         let kind = type_of(&properties);
         check_type(topic, kind)?;
-        let group = system.message_group.as_deref().filter(|group| !group.is_empty());
+        let group = message_group(system);
         let queues = topic.write_queue_nums.max(1).unsigned_abs();
         // Messages of one message group must be in one queue.
         let queue = group.map_or(-1, |group| (string_hash(group).unsigned_abs() % queues) as i32);
@@ -109,26 +181,20 @@ impl Prepared {
             properties: Some(properties.into()),
             ..SendMessageHeader::default()
         };
-        let request = Request::short(RequestCode::SendMessageV2, &header).with_body(body);
-        Ok(Self { request, id: system.message_id, kind, due })
+        Ok(Self { header, body, id: &system.message_id, kind, due })
     }
 
     /// The result for the client.
-    fn entry(&self, answer: &Frame, topic: &str, broker_name: &str) -> SendResultEntry {
-        if answer.response_code() != ResponseCode::Success {
-            return SendResultEntry { status: Some(of(answer)), ..SendResultEntry::default() };
-        }
-        let header: SendMessageReply = answer.header().unwrap_or_default();
-        let handle = |due| RecallHandle::new(topic, broker_name, due, &self.id).to_string();
-        let half = parse_offset_message_id(&header.msg_id)
-            .filter(|_| self.kind == MessageType::Transaction);
+    fn entry(&self, stored: &Appended, broker: &str) -> SendResultEntry {
+        let handle = |due| RecallHandle::new(&self.header.topic, broker, due, self.id).to_string();
+        let place = (stored.queue_offset, stored.physical_offset);
         let transaction =
-            half.map(|(_, physical)| transaction_id(&self.id, header.queue_offset, physical));
+            (self.kind == MessageType::Transaction).then(|| transaction_id(self.id, place, broker));
         SendResultEntry {
             status: Some(ok()),
-            message_id: self.id.clone(),
+            message_id: self.id.to_owned(),
             transaction_id: transaction.unwrap_or_default(),
-            offset: header.queue_offset.0,
+            offset: stored.queue_offset.0,
             recall_handle: self.due.map(handle).unwrap_or_default(),
         }
     }
@@ -137,7 +203,7 @@ impl Prepared {
 /// When a message with these properties is due, if that is not over.
 fn due(properties: &str) -> Result<Option<TimestampMs>, Status> {
     let now = TimestampMs::now();
-    let due = timer::due(properties, now)
+    let due = timers::due(properties, now)
         .map_err(|error| status(Code::IllegalDeliveryTime, error.to_string()))?;
     Ok(due.filter(|due| *due > now))
 }
@@ -220,7 +286,7 @@ fn push_system_properties(
         }
         push_property(text, property::KEYS, &system.keys.join(" "));
     }
-    if let Some(group) = system.message_group.as_deref().filter(|group| !group.is_empty()) {
+    if let Some(group) = message_group(system) {
         if is_illegal(group) || group.len() >= MAX_GROUP_LEN {
             let reason = "a message group has less than 64 bytes and no control characters";
             return Err(status(Code::IllegalMessageGroup, reason));
@@ -265,15 +331,18 @@ pub async fn recall(
     request: RecallMessageRequest,
 ) -> Result<RecallMessageResponse, Status> {
     let topic = full_name(request.topic.as_ref());
-    let header = RecallMessageHeader {
-        producer_group: topic.as_str().into(),
-        topic: topic.as_str().into(),
-        recall_handle: request.recall_handle,
+    call.caller.check(&topic, Permission::PUB).map_err(refused)?;
+    let handle = RecallHandle::parse(&request.recall_handle);
+    let broker = handle.as_ref().map_or("", |handle| &handle.broker_name);
+    let here = || async {
+        let (topic, handle) = (topic.clone(), request.recall_handle.clone());
+        let recalling =
+            blocking(&call.broker, move |broker| recall::recall(broker, &topic, &handle));
+        Ok(RecallMessageResponse {
+            status: Some(ok()),
+            message_id: recalling.await.map_err(refused)?,
+        })
     };
-    let answer = call.session.call(Request::new(RequestCode::RecallMessage, &header)).await?;
-    if answer.response_code() != ResponseCode::Success {
-        return Err(of(&answer));
-    }
-    let reply: RecallMessageReply = answer.header().unwrap_or_default();
-    Ok(RecallMessageResponse { status: Some(ok()), message_id: reply.msg_id })
+    let passed = Passed { name: "RecallMessage", request: &request, topic: &topic, broker };
+    forward::serve_unary(&call, passed, here).await
 }

@@ -1,28 +1,28 @@
-//! Connects a gRPC client to the request handlers of the broker, as an ordinary client inside this
-//! process.
+//! What the broker remembers about a gRPC client.
 //!
 //! The client is identified by its client id, whatever connections it uses, and with access control
-//! also by its IP address. Its session lasts until it says goodbye or is silent for too long.
+//! also by its IP address. Its session lasts until it says goodbye or is silent for too long. In the
+//! lists of online clients it has a connection inside this process, on which the broker asks it questions.
 
-use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use md5::Digest as _;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
-use super::status::status;
+use super::forward::link::{Links, Telemetry};
 use crate::engine::broker::Broker;
-use crate::engine::protocol::grpc::definition::{Code, Settings, Status};
+use crate::engine::broker::operations::presence;
+use crate::engine::broker::parts::online::consumers::{Consumers, Presence};
+use crate::engine::broker::parts::online::members::Member;
+use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
 use crate::engine::protocol::grpc::service::TelemetryCommand;
-use crate::engine::protocol::names::ClientId;
-use crate::engine::protocol::request::signature::ACCESS_KEY;
+use crate::engine::protocol::names::{ClientId, GroupName};
 use crate::engine::protocol::version::Language;
-use crate::engine::remoting::connection::{Connection, Router};
-use crate::engine::remoting::frame::{Frame, HeaderForm, Request};
+use crate::engine::remoting::connection::{Connection, NoRequests};
+use crate::engine::remoting::frame::Frame;
 
 /// Most commands that wait for a client to read them.
 const MAX_COMMANDS: usize = 64;
@@ -32,9 +32,6 @@ const SILENCE: Duration = Duration::from_secs(120);
 /// The same for a client without a telemetry stream: its process has probably ended, and others wait for
 /// the messages that it has received. Clients make a call every 10 s.
 const SILENCE_ALONE: Duration = Duration::from_secs(30);
-
-/// The sending end of a telemetry stream.
-pub type Telemetry = mpsc::Sender<Result<TelemetryCommand, tonic::Status>>;
 
 /// What a client says about itself in every call.
 pub struct Introduction {
@@ -47,7 +44,7 @@ pub struct Introduction {
     pub access_key: Option<String>,
 }
 
-/// Handles what the broker sends although no call waits for it. Must not block.
+/// Handles the questions of the broker. Must not block.
 #[derive(Clone)]
 pub struct Unclaimed {
     pub broker: Weak<Broker>,
@@ -60,24 +57,19 @@ pub struct Session {
     pub client: ClientId,
     introduction: Introduction,
     connection: Arc<Connection>,
-    router: Arc<dyn Router>,
     unclaimed: Unclaimed,
-    next_opaque: AtomicI32,
-    waiting: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
-    /// The settings that the client has sent, with those of the server.
-    pub settings: Mutex<Option<Arc<Settings>>>,
+    /// The groups that the client has named in its settings.
+    pub groups: Mutex<Option<Arc<HeartbeatData>>>,
+    /// Keeps the messages of a push consumer invisible, even if it has sent no settings.
+    presence: Mutex<Option<(GroupName, Presence)>>,
+    /// Connections to the brokers to which its calls are passed on.
+    pub links: Links,
     telemetry: Mutex<Option<Telemetry>>,
     seen: Mutex<Instant>,
 }
 
 impl Session {
-    /// Connects `client` to `router`.
-    pub fn new(
-        client: ClientId,
-        introduction: Introduction,
-        router: Arc<dyn Router>,
-        unclaimed: Unclaimed,
-    ) -> Arc<Self> {
+    pub fn new(client: ClientId, introduction: Introduction, unclaimed: Unclaimed) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| {
             let this = this.clone();
             let receiver = move |frame| {
@@ -90,11 +82,10 @@ impl Session {
                 client,
                 connection: Connection::in_process(peer, local, Box::new(receiver)),
                 introduction,
-                router,
                 unclaimed,
-                next_opaque: AtomicI32::new(1),
-                waiting: Mutex::default(),
-                settings: Mutex::default(),
+                groups: Mutex::default(),
+                presence: Mutex::default(),
+                links: Links::default(),
                 telemetry: Mutex::default(),
                 seen: Mutex::new(Instant::now()),
             }
@@ -119,42 +110,35 @@ impl Session {
 
     /// Removes the client from its groups.
     pub fn end(&self) {
-        self.connection.end(&*self.router);
+        self.connection.end(&NoRequests);
+        if let Some(broker) = self.unclaimed.broker.upgrade() {
+            presence::leave(&broker, &self.connection);
+        }
+        *self.presence.lock() = None;
         *self.telemetry.lock() = None;
+        self.links.mirror(None);
     }
 
-    /// Sends `request` to the broker, and waits for the answer.
-    pub async fn call(&self, request: Request) -> Result<Frame, Status> {
-        let mut answers = self.call_all(vec![request]).await;
-        answers.pop().unwrap_or_else(|| Err(broken()))
-    }
-
-    /// Sends `requests` together, and waits for all answers.
-    pub async fn call_all(&self, requests: Vec<Request>) -> Vec<Result<Frame, Status>> {
-        let (mut frames, mut answers) = (Vec::new(), Vec::new());
-        for mut request in requests {
-            if let Some(access_key) = &self.introduction.access_key {
-                request.fields.set(ACCESS_KEY, access_key.as_str());
-            }
-            let opaque = self.next_opaque.fetch_add(1, Ordering::Relaxed);
-            let (answer, answered) = oneshot::channel();
-            if let Some(frame) = self.frame(&request, opaque) {
-                frames.push(frame);
-                self.waiting.lock().insert(opaque, answer);
-            }
-            answers.push(answered);
+    /// The client as a member of its groups.
+    pub fn member(&self) -> Member {
+        let Introduction { language, version, ref access_key, .. } = self.introduction;
+        Member {
+            connection: self.connection.clone(),
+            client_id: self.client.clone(),
+            access_key: access_key.clone(),
+            language,
+            version,
+            last_seen: Instant::now(),
         }
-        self.router.handle(&self.connection, &mut frames);
-        let mut results = Vec::with_capacity(answers.len());
-        for answered in answers {
-            results.push(answered.await.map_err(|_| broken()));
-        }
-        results
     }
 
-    /// The address from which the client has made its first call.
-    pub fn peer(&self) -> SocketAddr {
-        self.introduction.peer
+    /// Lets the client count as an online consumer of `group` until its session ends.
+    pub fn consume_in(&self, consumers: &Consumers, group: &str) {
+        let mut presence = self.presence.lock();
+        if presence.as_ref().is_none_or(|(known, _)| known.as_str() != group) {
+            let group = GroupName::from(group);
+            *presence = Some((group.clone(), consumers.presence(group, self.client.clone())));
+        }
     }
 
     /// The account that signs the calls of the client.
@@ -162,26 +146,10 @@ impl Session {
         self.introduction.access_key.as_deref()
     }
 
-    fn frame(&self, request: &Request, opaque: i32) -> Option<Frame> {
-        // The binary form is shorter, but it has only 16 bits for the code.
-        let is_short = i16::try_from(request.code.code()).is_ok();
-        let form = if is_short { HeaderForm::Binary } else { HeaderForm::Json };
-        let encoded = request.encode_as(form, opaque, false);
-        let mut frame = Frame::decode(Bytes::from(encoded).slice(4..)).ok()?;
-        frame.language = self.introduction.language;
-        frame.version = self.introduction.version;
-        Some(frame)
-    }
-
-    /// Handles a frame from the broker. Must not block.
-    fn receive(&self, frame: Frame) {
-        if !frame.is_response() {
-            let broker = self.unclaimed.broker.upgrade();
-            return broker.iter().for_each(|b| (self.unclaimed.request)(b, self, &frame));
-        }
-        if let Some(answer) = self.waiting.lock().remove(&frame.opaque) {
-            // The client may have cancelled its call.
-            drop(answer.send(frame));
+    /// Handles a question of the broker. Must not block.
+    fn receive(&self, question: Frame) {
+        if let Some(broker) = self.unclaimed.broker.upgrade() {
+            (self.unclaimed.request)(&broker, self, &question);
         }
     }
 
@@ -205,6 +173,7 @@ impl Session {
         let mut open = self.telemetry.lock();
         if open.as_ref().is_some_and(|open| open.same_channel(telemetry)) {
             *open = None;
+            self.links.mirror(None);
         }
     }
 
@@ -223,20 +192,15 @@ pub fn telemetry() -> (Telemetry, mpsc::Receiver<Result<TelemetryCommand, tonic:
     mpsc::channel(MAX_COMMANDS)
 }
 
-fn broken() -> Status {
-    status(Code::InternalServerError, "the broker has not answered")
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
-    use std::sync::{Arc, Weak};
+    use std::sync::Weak;
     use std::time::{Duration, Instant};
 
     use super::{Introduction, Session, Unclaimed, telemetry};
     use crate::engine::protocol::names::ClientId;
     use crate::engine::protocol::version::Language;
-    use crate::engine::remoting::connection::NoRequests;
 
     #[test]
     fn a_client_without_telemetry_is_gone_earlier() {
@@ -249,8 +213,7 @@ mod tests {
             access_key: None,
         };
         let unclaimed = Unclaimed { broker: Weak::new(), request: |_, _, _| {} };
-        let router = Arc::new(NoRequests);
-        let session = Session::new(ClientId::from("c"), introduction, router, unclaimed);
+        let session = Session::new(ClientId::from("c"), introduction, unclaimed);
         let (open, _commands) = telemetry();
         let is_silent = |s| session.is_silent(Instant::now() + Duration::from_secs(s));
         assert_eq!([is_silent(25), is_silent(35)], [false, true]);

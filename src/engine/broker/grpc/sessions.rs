@@ -5,11 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use md5::Digest as _;
 use parking_lot::Mutex;
 
+use super::forward::directory::Directory;
 use super::session::{Session, Unclaimed};
 use crate::engine::protocol::names::ClientId;
-use crate::engine::remoting::connection::Router;
 
 /// Time between two checks for clients that are gone.
 const EXPIRY: Duration = Duration::from_secs(10);
@@ -21,16 +22,15 @@ pub type Identity = (ClientId, Option<IpAddr>);
 
 /// The gRPC clients of a broker.
 pub struct Sessions {
-    /// Handles the requests to which calls are translated.
-    pub router: Arc<dyn Router>,
+    pub directory: Directory,
     pub unclaimed: Unclaimed,
     known: Mutex<HashMap<Identity, Arc<Session>>>,
 }
 
 impl Sessions {
-    /// No clients yet. `router` handles their requests.
-    pub fn new(router: Arc<dyn Router>, unclaimed: Unclaimed) -> Arc<Self> {
-        Arc::new(Self { router, unclaimed, known: Mutex::default() })
+    /// No clients yet.
+    pub fn new(unclaimed: Unclaimed) -> Arc<Self> {
+        Arc::new(Self { directory: Directory::default(), unclaimed, known: Mutex::default() })
     }
 
     /// The session of `client`, which is created if necessary. `None` if there are too many.
@@ -65,6 +65,7 @@ impl Sessions {
         };
         let gone: Vec<_> = self.known.lock().extract_if(is_gone).collect();
         gone.iter().for_each(|(_, session)| session.end());
+        self.directory.expire(now);
     }
 }
 

@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
+use md5::Digest as _;
 use prost_types::Duration;
 
 use super::caller::Call;
+use super::forward;
 use super::routes::full_name;
-use super::session::Session;
-use super::status::{ok, status};
-use crate::engine::protocol::bodies::Body;
+use super::status::{ok, refused, status};
+use crate::engine::broker::acl::Permission;
+use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::operations::presence::join;
 use crate::engine::protocol::bodies::groups::heartbeat::{
     ConsumeType, ConsumerData, EXPRESSION_SQL92, HeartbeatData, ProducerData, SubscriptionData,
 };
@@ -20,10 +23,8 @@ use crate::engine::protocol::grpc::definition::{
 use crate::engine::protocol::grpc::service::{
     HeartbeatRequest, NotifyClientTerminationRequest, StatusResponse,
 };
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
-use crate::engine::remoting::frame::Request;
+use crate::engine::protocol::names::{ClientId, GroupName, TopicName, check_len, retry_topic};
+use crate::engine::remoting::frame::Reply;
 use crate::engine::util::clock::TimestampMs;
 
 /// Attempts of a producer to send a message.
@@ -36,7 +37,8 @@ const POLLING: Duration = Duration { seconds: 20, nanos: 0 };
 /// Completes the settings of a client, and registers it.
 pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Status> {
     let broker = &call.broker;
-    register(&call.session, &settings).await?;
+    let groups = Arc::new(groups_of(&call.session.client, &settings)?);
+    register(call, groups.clone()).await?;
     match &mut settings.pub_sub {
         Some(Role::Publishing(publishing)) => {
             publishing.max_body_size = broker.config().max_message_size;
@@ -65,7 +67,7 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
         None => return Err(status(Code::UnrecognizedClientType, "neither producer nor consumer")),
     }
     settings.metric.get_or_insert(Metric::default());
-    *call.session.settings.lock() = Some(Arc::new(settings.clone()));
+    *call.session.groups.lock() = Some(groups);
     Ok(settings)
 }
 
@@ -79,9 +81,24 @@ fn pauses() -> CustomizedBackoff {
     CustomizedBackoff { next: levels.iter().map(pause).collect() }
 }
 
-/// Registers the client in its groups, like a heartbeat of RocketMQ 4.
-async fn register(session: &Session, settings: &Settings) -> Result<(), Status> {
-    let mut data = HeartbeatData { client_id: session.client.clone(), ..HeartbeatData::default() };
+/// Registers the client in its groups.
+async fn register(call: &Call, groups: Arc<HeartbeatData>) -> Result<(), Status> {
+    call.caller.check_known().map_err(refused)?;
+    for group in &groups.consumer_data_set {
+        call.caller.check(&retry_topic(&group.group_name), Permission::SUB).map_err(refused)?;
+        let mut topics = group.subscription_data_set.iter().map(|wanted| &wanted.topic);
+        topics.try_for_each(|topic| call.caller.check(topic, Permission::SUB)).map_err(refused)?;
+    }
+    let member = call.session.member();
+    let joining = blocking(&call.broker, move |broker| {
+        join(broker, &member, groups.consumer_data_set.clone(), &groups.producer_data_set)
+    });
+    joining.await.map_err(refused)
+}
+
+/// The groups in the settings of a client, as in a heartbeat of RocketMQ 4.
+fn groups_of(client: &ClientId, settings: &Settings) -> Result<HeartbeatData, Status> {
+    let mut data = HeartbeatData { client_id: client.clone(), ..HeartbeatData::default() };
     match &settings.pub_sub {
         // A producer has no group. Transactions use the name of the topic.
         Some(Role::Publishing(publishing)) => {
@@ -94,16 +111,12 @@ async fn register(session: &Session, settings: &Settings) -> Result<(), Status> 
         }
         None => {}
     }
-    let request = Request::bare(RequestCode::HeartBeat).with_body(data.encode());
-    let answer = session.call(request).await?;
-    match answer.response_code() {
-        ResponseCode::Success => Ok(()),
-        _ => Err(super::status::of(&answer)),
-    }
+    data.check_names().map_err(|error| refused(Reply::from(error)))?;
+    Ok(data)
 }
 
 /// The settings of a consumer, as in a heartbeat of RocketMQ 4. `None` for a producer.
-pub fn consumer_of(settings: &Settings) -> Option<Result<ConsumerData, Status>> {
+fn consumer_of(settings: &Settings) -> Option<Result<ConsumerData, Status>> {
     let Some(Role::Subscription(subscription)) = &settings.pub_sub else { return None };
     let version = TimestampMs::now().0;
     let subscriptions = subscription.subscriptions.iter().map(|entry| subscribed(entry, version));
@@ -134,18 +147,28 @@ fn subscribed(entry: &SubscriptionEntry, version: i64) -> Result<SubscriptionDat
 }
 
 /// Heartbeat.
-pub async fn heartbeat(call: Call, _: HeartbeatRequest) -> Result<StatusResponse, Status> {
-    let settings = call.session.settings.lock().clone();
+pub async fn heartbeat(call: Call, request: HeartbeatRequest) -> Result<StatusResponse, Status> {
+    call.caller.check_known().map_err(refused)?;
+    let group = full_name(request.group.as_ref());
+    if request.client_type == i32::from(ClientType::PushConsumer)
+        && check_len(&group).is_ok()
+        && call.caller.check(&retry_topic(&group), Permission::SUB).is_ok()
+    {
+        call.session.consume_in(&call.broker.consumers, &group);
+    }
+    forward::repeat(call.clone(), "Heartbeat", request);
+    let groups = call.session.groups.lock().clone();
     let missing = || status(Code::UnrecognizedClientType, "the client has sent no settings");
-    register(&call.session, &*settings.ok_or_else(missing)?).await?;
+    register(&call, groups.ok_or_else(missing)?).await?;
     Ok(StatusResponse { status: Some(ok()) })
 }
 
 /// NotifyClientTermination.
 pub async fn terminate(
     call: Call,
-    _: NotifyClientTerminationRequest,
+    request: NotifyClientTerminationRequest,
 ) -> Result<StatusResponse, Status> {
     call.sessions.forget(&call.identity);
+    forward::repeat(call, "NotifyClientTermination", request);
     Ok(StatusResponse { status: Some(ok()) })
 }

@@ -1,8 +1,15 @@
 //! Translates response codes of the broker to the codes that clients of RocketMQ 5 expect.
 
+use crate::engine::broker::operations::acknowledge::NotAcknowledged;
+use crate::engine::broker::operations::caller::Refusal;
 use crate::engine::protocol::grpc::definition::{Code, Status};
+use crate::engine::protocol::grpc::service::{
+    AckMessageResponse, ChangeInvisibleDurationResponse, QueryAssignmentResponse,
+    QueryRouteResponse, RecallMessageResponse, ReceiveMessageResponse, Received,
+    SendMessageResponse, StatusResponse,
+};
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::remoting::frame::Reply;
 
 /// A status with a code and an explanation.
 pub fn status(code: Code, message: impl Into<String>) -> Status {
@@ -23,17 +30,70 @@ pub fn overall<'s>(mut results: impl Iterator<Item = &'s Option<Status>>) -> Sta
     }
 }
 
-/// The status for the code of `answer`.
-pub fn of(answer: &Frame) -> Status {
-    translated(answer.response_code(), answer.remark.clone().unwrap_or_default())
+/// An answer that can consist of a status only.
+pub trait Answer: prost::Message + Default + 'static {
+    fn refused(status: Status) -> Self;
+
+    /// The status, if this part of an answer has one.
+    fn status(&self) -> Option<&Status>;
+}
+
+macro_rules! answers {
+    ($($answer:ident),*) => {$(
+        impl Answer for $answer {
+            fn refused(status: Status) -> Self {
+                let mut answer = Self::default();
+                answer.status.replace(status);
+                answer
+            }
+
+            fn status(&self) -> Option<&Status> {
+                self.status.as_ref()
+            }
+        }
+    )*};
+}
+
+answers!(
+    QueryRouteResponse,
+    QueryAssignmentResponse,
+    SendMessageResponse,
+    AckMessageResponse,
+    ChangeInvisibleDurationResponse,
+    RecallMessageResponse,
+    StatusResponse
+);
+
+impl Answer for ReceiveMessageResponse {
+    fn refused(status: Status) -> Self {
+        Self { content: Some(Received::Status(status)) }
+    }
+
+    fn status(&self) -> Option<&Status> {
+        match &self.content {
+            Some(Received::Status(status)) => Some(status),
+            _ => None,
+        }
+    }
 }
 
 /// The status for the refusal of an operation.
-pub fn of_reply(refusal: &Reply) -> Status {
-    translated(refusal.code, refusal.remark.as_deref().unwrap_or_default().to_owned())
+pub fn refused(refusal: impl Into<Refusal>) -> Status {
+    match refusal.into() {
+        Refusal::Forbidden(reason) => status(Code::Forbidden, reason),
+        Refusal::Rejected(reply) => of_code(reply.code, reply.remark.unwrap_or_default().into()),
+    }
 }
 
-fn translated(code: ResponseCode, remark: String) -> Status {
+/// The status for a receipt handle that had no effect.
+pub fn not_acknowledged(error: NotAcknowledged) -> Status {
+    let is_invalid = !matches!(error, NotAcknowledged::NotServing);
+    let status = refused(Reply::from(error));
+    if is_invalid { Status { code: Code::InvalidReceiptHandle.into(), ..status } } else { status }
+}
+
+/// The status for a response code.
+pub fn of_code(code: ResponseCode, remark: String) -> Status {
     let code = match code {
         ResponseCode::Success => return ok(),
         ResponseCode::SystemBusy | ResponseCode::FlowControl => Code::TooManyRequests,
@@ -45,18 +105,7 @@ fn translated(code: ResponseCode, remark: String) -> Status {
         ResponseCode::TopicNotExist => Code::TopicNotFound,
         ResponseCode::SubscriptionGroupNotExist => Code::ConsumerGroupNotFound,
         ResponseCode::SubscriptionParseFailed => Code::IllegalFilterExpression,
-        ResponseCode::SystemError if remark.contains("AclException") => Code::Forbidden,
         _ => Code::InternalServerError,
     };
     status(code, remark)
-}
-
-/// The status for the answer to a request with a receipt handle.
-pub fn of_receipt(answer: &Frame) -> Status {
-    match answer.response_code() {
-        ResponseCode::MessageIllegal => {
-            status(Code::InvalidReceiptHandle, answer.remark.clone().unwrap_or_default())
-        }
-        _ => of(answer),
-    }
 }

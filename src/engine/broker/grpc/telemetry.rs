@@ -3,21 +3,23 @@
 //! message (309).
 
 use bytes::Bytes;
+use md5::Digest as _;
 use tokio::sync::mpsc::Receiver;
 
 use super::caller::Call;
+use super::forward::link::Mirrored;
 use super::message::translate;
-use super::session::{self, Session};
-use super::settings::{accept, consumer_of};
+use super::session::Session;
+use super::settings::accept;
 use super::status::ok;
-use super::transaction;
+use super::{forward, session, transaction};
 use crate::engine::broker::Broker;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::running_info::{
     ConsumerRunningInfo, DirectConsumeOutcome, DirectConsumeResult, ProcessQueueInfo, property,
 };
 use crate::engine::protocol::bodies::json::queue_map::QueueMap;
-use crate::engine::protocol::grpc::definition::{Code, Resource, Status};
+use crate::engine::protocol::grpc::definition::{Code, Resource};
 use crate::engine::protocol::grpc::service::{
     Command, PrintThreadStackTraceCommand, TelemetryCommand, VerifyMessageCommand,
 };
@@ -41,14 +43,22 @@ pub fn open(
             call.session.touch();
             let settings = match command {
                 Some(Command::Settings(settings)) => settings,
-                Some(answer) => {
-                    take_answer(&call, answer, status);
+                command => {
+                    let answer =
+                        call.session.links.pass_answer(TelemetryCommand { status, command });
+                    answer.into_iter().for_each(|answer| take_answer(&call, answer));
                     continue;
                 }
-                None => continue,
             };
-            let answer = match accept(&call, settings).await {
-                Ok(settings) => Ok(command_of(Command::Settings(settings))),
+            let answer = match accept(&call, settings.clone()).await {
+                Ok(completed) => {
+                    let (mut headers, commands) = (call.headers_for_next(), telemetry.clone());
+                    headers.remove("grpc-timeout");
+                    call.session.links.mirror(Some(Mirrored { settings, headers, commands }));
+                    let call = call.clone();
+                    spawn(async move { forward::link_to_master(&call).await });
+                    Ok(command_of(Command::Settings(completed)))
+                }
                 Err(refusal) => Err(tonic::Status::invalid_argument(refusal.message)),
             };
             // Without a reader, the loop ends too.
@@ -69,7 +79,9 @@ fn command_of(command: Command) -> TelemetryCommand {
 pub fn ask(broker: &Broker, session: &Session, question: &Frame) {
     let nonce = question.opaque.to_string();
     match question.request_code() {
-        RequestCode::CheckTransactionState => transaction::ask(session, question),
+        RequestCode::CheckTransactionState => {
+            transaction::ask(&broker.config().broker_name, session, question)
+        }
         RequestCode::GetConsumerRunningInfo => {
             let header = question.header::<ConsumerRunningInfoHeader>();
             if header.is_ok_and(|header| header.jstack_enable) {
@@ -92,14 +104,14 @@ pub fn ask(broker: &Broker, session: &Session, question: &Frame) {
 }
 
 /// Handles the answer of the client to a question.
-fn take_answer(call: &Call, command: Command, status: Option<Status>) {
+fn take_answer(call: &Call, TelemetryCommand { status, command }: TelemetryCommand) {
     let (broker, session) = (&call.broker, &call.session);
     match command {
-        Command::ThreadStackTrace(trace) => {
+        Some(Command::ThreadStackTrace(trace)) => {
             let info = running_info(broker, session, trace.thread_stack_trace);
             answer(session, &trace.nonce, &info);
         }
-        Command::VerifyMessageResult(verified) => {
+        Some(Command::VerifyMessageResult(verified)) => {
             let status = status.unwrap_or_default();
             let is_consumed = status.code == i32::from(Code::Ok);
             let outcome = match is_consumed {
@@ -129,8 +141,8 @@ fn answer(session: &Session, nonce: &str, body: &impl Body) {
 
 /// What the broker knows about a consumer. All members of its group share all queues.
 fn running_info(broker: &Broker, session: &Session, jstack: Option<String>) -> ConsumerRunningInfo {
-    let settings = session.settings.lock().clone();
-    let consumer = settings.as_ref().and_then(|settings| consumer_of(settings)?.ok());
+    let groups = session.groups.lock().clone();
+    let consumer = groups.and_then(|groups| groups.consumer_data_set.first().cloned());
     let consumer = consumer.unwrap_or_default();
     let properties = [
         (property::CLIENT_VERSION, version_name(session.version())),

@@ -1,34 +1,41 @@
 //! Ends transactions of gRPC producers, and asks these producers about open ones.
 
+use tokio::runtime::Handle;
+
 use super::caller::Call;
+use super::forward;
+use super::forward::Passed;
 use super::message::translate;
 use super::routes::full_name;
 use super::session::Session;
-use super::status::{of, ok, status};
-use crate::engine::broker::Broker;
-use crate::engine::broker::delivery::hidden_messages::find_by_id;
+use super::status::{ok, refused, status};
+use crate::engine::broker::acl::Permission;
+use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::operations::transaction::decide;
+use crate::engine::broker::parts::appends::hidden_messages::records_with_id;
+use crate::engine::broker::parts::transactions::Decision;
 use crate::engine::protocol::grpc::definition::{Code, Resource, Status};
 use crate::engine::protocol::grpc::service::{
     Command, EndTransactionRequest, RecoverOrphanedTransactionCommand, StatusResponse,
-    TelemetryCommand, TransactionResolution, TransactionSource,
+    TelemetryCommand, TransactionResolution,
 };
 use crate::engine::protocol::headers::messages::transaction::EndTransactionHeader;
 use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::name_rules::HALF_TOPIC;
 use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
-use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::util::generics::spawn_blocking;
+use crate::engine::remoting::frame::Frame;
+use crate::engine::store::Store;
+
+/// Precedes the name of the broker in the id of a transaction.
+const AT_BROKER: &str = "@@";
 
 /// EndTransaction.
 pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusResponse, Status> {
     let decision = match TransactionResolution::try_from(request.resolution) {
-        Ok(TransactionResolution::Commit) => sys_flag::TRANSACTION_COMMIT,
-        Ok(TransactionResolution::Rollback) => sys_flag::TRANSACTION_ROLLBACK,
+        Ok(TransactionResolution::Commit) => Decision::Commit,
+        Ok(TransactionResolution::Rollback) => Decision::Rollback,
         _ => {
             return Err(status(
                 Code::BadRequest,
@@ -36,34 +43,47 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
             ));
         }
     };
-    let (broker, id) = (call.broker.clone(), request.transaction_id);
-    let topic = full_name(request.topic.as_ref());
-    let found = spawn_blocking(move || find_half(&broker, &topic, &id)).await.ok().flatten();
-    let unknown = || status(Code::InvalidTransactionId, "there is no such transaction");
-    let header = EndTransactionHeader {
-        commit_or_rollback: decision,
-        from_transaction_check: request.source == i32::from(TransactionSource::ServerCheck),
-        ..found.ok_or_else(unknown)?
+    let topic = &full_name(request.topic.as_ref());
+    call.caller.check(topic, Permission::PUB).map_err(refused)?;
+    let named = request.transaction_id.rsplit_once(AT_BROKER);
+    let (id, broker) = named.unwrap_or((&request.transaction_id, ""));
+    // Earlier releases only understand the id without the broker.
+    let request = &EndTransactionRequest { transaction_id: id.to_owned(), ..request.clone() };
+    let here = || async {
+        let (caller, topic, id) = (call.caller.clone(), topic.clone(), id.to_owned());
+        // The blocking thread also waits for the result, because the client may cancel its call.
+        let deciding = blocking(&call.broker, move |broker| {
+            let Some(header) = find_half(&broker.store, &topic, &id) else { return Ok(None) };
+            let submitted = decide(broker, &caller, &header, decision)?;
+            let stored = submitted.map(|submitted| Handle::current().block_on(submitted.stored()));
+            stored.unwrap_or(Ok(())).map(Some)
+        });
+        let unknown = || status(Code::InvalidTransactionId, "there is no such transaction");
+        deciding.await.map_err(refused)?.ok_or_else(unknown)?;
+        Ok(StatusResponse { status: Some(ok()) })
     };
-    let answer = call.session.call(Request::new(RequestCode::EndTransaction, &header)).await?;
-    let is_done = answer.response_code() == ResponseCode::Success;
-    Ok(StatusResponse { status: Some(if is_done { ok() } else { of(&answer) }) })
+    forward::serve_unary(&call, Passed { name: "EndTransaction", request, topic, broker }, here)
+        .await
 }
 
 /// The id of a transaction: the id of its message, and where its half message is stored.
-pub fn transaction_id(message: &str, offset: QueueOffset, physical: PhysicalOffset) -> String {
-    format!("{message}@{offset}@{physical}")
+pub fn transaction_id(
+    message: &str,
+    (offset, physical): (QueueOffset, PhysicalOffset),
+    broker: &str,
+) -> String {
+    format!("{message}@{offset}@{physical}{AT_BROKER}{broker}")
 }
 
 /// Finds the half message of the transaction `id` in `topic`. An id without offsets is looked up in
 /// the index. Blocks.
-fn find_half(broker: &Broker, topic: &str, id: &str) -> Option<EndTransactionHeader> {
+fn find_half(store: &Store, topic: &str, id: &str) -> Option<EndTransactionHeader> {
     let mut parts = id.rsplitn(3, '@');
     let (physical, offset) =
         (parts.next()?.parse().ok(), parts.next().and_then(|n| n.parse().ok()));
     let (message_id, bytes) = match (parts.next(), offset, physical) {
         (Some(message_id), Some(offset), Some(physical)) => {
-            let Some(bytes) = broker.store.record_at(PhysicalOffset(physical), None).ok()? else {
+            let Some(bytes) = store.record_at(PhysicalOffset(physical), None).ok()? else {
                 // Cleaning has deleted this copy. Producers have the group that is named like the topic.
                 return Some(header(
                     topic,
@@ -74,7 +94,7 @@ fn find_half(broker: &Broker, topic: &str, id: &str) -> Option<EndTransactionHea
             };
             (message_id, bytes)
         }
-        _ => (id, find_by_id(broker, HALF_TOPIC, id).pop()?),
+        _ => (id, records_with_id(store, HALF_TOPIC, id).pop()?),
     };
     let half = Record::decode(&bytes).ok()?;
     let [group, own_id] =
@@ -105,11 +125,11 @@ fn header(
 }
 
 /// Asks the producer about the half message in `request`.
-pub fn ask(session: &Session, request: &Frame) {
+pub fn ask(broker: &str, session: &Session, request: &Frame) {
     let Ok(half) = ReceivedMessage::decode(&request.body_bytes()) else { return };
     let topic = Resource { name: half.topic.to_string(), ..Resource::default() };
     let transaction_id =
-        transaction_id(&half.message_id(), half.queue_offset, half.physical_offset);
+        transaction_id(&half.message_id(), (half.queue_offset, half.physical_offset), broker);
     let message = Some(translate(&half, Some(topic)));
     let question = RecoverOrphanedTransactionCommand { message, transaction_id };
     let command = Some(Command::RecoverOrphanedTransaction(question));

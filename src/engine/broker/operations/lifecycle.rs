@@ -4,9 +4,12 @@
 
 use std::time::Duration;
 
+use md5::Digest as _;
+
 use super::save_progress;
 use crate::engine::broker::Broker;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::remoting::frame::Reply;
 
 /// Longest wait until the whole log is in the consume queues.
 const DISPATCH: Duration = Duration::from_secs(3);
@@ -23,29 +26,47 @@ pub fn become_master(broker: &Broker) {
     let lowered = broker.offsets.limit_to(&end);
     if lowered > 0 {
         tracing::warn!(lowered, "committed offsets were beyond the ends of their queues");
-        save_offsets(broker);
+        broker.offsets.save_behind(&broker.store);
     }
 }
 
-/// Saves the committed offsets after flushing the log, so that they do not pass messages whose
-/// retry, dead letter or copy a power cut would remove.
-pub fn save_offsets(broker: &Broker) {
-    broker.offsets.save_after(&|| broker.store.flush_log());
+/// Saves the move of `group` in `topics`. In a group with failover, waits until a majority has it.
+pub fn confirm_moves(
+    broker: &Broker,
+    group: &GroupName,
+    topics: &[TopicName],
+) -> Result<(), Reply> {
+    save_moves(broker);
+    let Some(place) = broker.group.get().filter(|_| !broker.config().is_slave()) else {
+        return Ok(());
+    };
+    let moved = topics.iter().map(|topic| (topic.clone(), group.clone()));
+    place.changes.note_progress(|changed| changed.offsets.extend(moved));
+    place.changes.confirm()
 }
 
-/// Makes `group` receive every message of a queue from `offset` on, and no earlier one. Does not
-/// block; [`save_moves`] makes the move durable.
-pub fn move_group(broker: &Broker, group: &str, topic: &str, queue: QueueId, offset: QueueOffset) {
-    match broker.pops.get(topic, group) {
-        Some(progress) => progress.move_to(&broker.offsets, queue, offset),
-        None => broker.offsets.commit(group, topic, queue, offset),
+/// Stops delivering, and appends the progress of cursors and timers, so that the next leader repeats
+/// nothing. If this broker stays the master, setting [`Pops::is_ready`] ends the pause.
+///
+/// [`Pops::is_ready`]: crate::engine::broker::parts::progress::Pops::is_ready
+pub fn pause_for_next_leader(broker: &Broker) {
+    broker.pops.is_ready.send_replace(false);
+    for progress in broker.pops.all() {
+        // Waits for a consumer that is taking messages.
+        drop(progress.turn.blocking_lock());
+    }
+    save_progress::save(broker, None);
+    if let Some(state) = broker.timers.state.lock().as_mut()
+        && let Err(error) = state.save(&broker.appender, &broker.delay)
+    {
+        tracing::warn!(%error, "the latest timer messages will be delivered again");
     }
 }
 
 /// Saves offsets and cursors after an operator has changed them.
-pub fn save_moves(broker: &Broker) {
+fn save_moves(broker: &Broker) {
     save_progress::save(broker, None);
-    save_offsets(broker);
+    broker.offsets.save_behind(&broker.store);
 }
 
 /// Forgets the progress of all groups in `topic`. Call it before the queues are deleted, so that a

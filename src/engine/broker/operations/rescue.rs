@@ -9,20 +9,24 @@
 //! that of the transaction checks past deleted messages.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use md5::Digest as _;
 
+use super::half_messages::{HALF_QUEUE, check_progress, load_ledger};
 use crate::engine::broker::Broker;
-use crate::engine::broker::delivery::copies::store_each;
-use crate::engine::broker::delivery::delay::queue_of;
-use crate::engine::broker::delivery::hidden_messages::{real_topic, units_from};
-use crate::engine::broker::delivery::put::{NotPut, Puts};
-use crate::engine::broker::delivery::timer::deliver::{
+use crate::engine::broker::parts::appends::copies::store_each;
+use crate::engine::broker::parts::appends::hidden_messages::{real_topic, units_from};
+use crate::engine::broker::parts::appends::{Appender, NotPut, Puts};
+use crate::engine::broker::parts::catalog::offsets::Offsets;
+use crate::engine::broker::parts::delayed::levels::{Delay, queue_of};
+use crate::engine::broker::parts::delayed::timer_state::{
     BATCH_BYTES, NotDelivered, State, entry_of, entry_of_record, load_delivered,
 };
-use crate::engine::broker::delivery::transaction::{HALF_QUEUE, check_progress, load_ledger};
-use crate::engine::broker::schedule::Delivered;
-use crate::engine::broker::transactions::{Half, Ledger, Standing};
+use crate::engine::broker::parts::delayed::timers::Timers;
+use crate::engine::broker::parts::schedule::Delivered;
+use crate::engine::broker::parts::transactions::{Half, Ledger, Standing, Transactions};
 use crate::engine::protocol::message::properties::{property, with_properties};
 use crate::engine::protocol::message::record::{Record, set_physical_offset};
 use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
@@ -75,13 +79,14 @@ impl Census<'_> {
     /// The records before `end` in the log that still wait, in the order of the log.
     fn waiting_before(
         &self,
-        broker: &Broker,
+        delay: &Delay,
+        offsets: &Offsets,
         end: PhysicalOffset,
     ) -> Result<Vec<Unit>, StoreError> {
-        let levels = broker.delay.levels().iter().map(|(level, _)| queue_of(level));
+        let levels = delay.levels().iter().map(|(level, _)| queue_of(level));
         let queues = levels.map(|queue| (SCHEDULE_TOPIC, queue, self.next_in(queue))).chain([
             (TIMER_TOPIC, QueueId(0), QueueOffset(0)),
-            (HALF_TOPIC, HALF_QUEUE, check_progress(broker, HALF_TOPIC)),
+            (HALF_TOPIC, HALF_QUEUE, check_progress(self.store, offsets, HALF_TOPIC)),
         ]);
         let mut waiting = Vec::new();
         for (topic, queue, from) in queues {
@@ -113,58 +118,138 @@ fn stamped_record(store: &Store, unit: &Unit) -> Option<Bytes> {
     Some(record.into())
 }
 
-/// Rescues the waiting messages before `end` in the log. Returns whether the log may be deleted up to
-/// there. `delivery` is the state of a master; no message may be delivered meanwhile. Blocks.
-pub fn before_deletion(
-    broker: &Broker,
-    delivery: Option<&State>,
-    end: PhysicalOffset,
-) -> Result<bool, StoreError> {
-    let (store, rescued) = (&*broker.store, broker.store.rescued());
-    if !hides_any(broker) && rescued.is_empty() {
-        return Ok(true);
-    }
-    let delivered =
-        delivery.map_or_else(|| load_delivered(broker), |state| state.delivered().clone());
-    let (levels, ledger) = (broker.delay.to_table().offset_table, load_ledger(broker));
-    let census = Census { store, delivered: &delivered, levels, ledger: &ledger };
-    // The deliveries and notes that the census relies on must outlive the messages.
-    if !store.flush_log() {
-        return Ok(false);
-    }
-    // The notes that finish rescued messages may be in the file that is about to be deleted.
-    for name in rescued.names() {
-        match census.waiting_in(name)? {
-            (records, _) if records.is_empty() => rescued.remove(name)?,
-            (records, false) => rescued.write(name, &records)?,
-            (_, true) => {}
-        }
-    }
-    let waiting = census.waiting_before(broker, end)?;
-    if delivery.zip(waiting.first()).is_some_and(|(state, first)| !gains_space(store, state, first))
-    {
-        return Ok(false);
-    }
-    let mut rest = waiting.iter().peekable();
-    while let Some(name) = rest.peek().map(|first| first.physical_offset) {
-        let (mut records, mut len) = (Vec::new(), 0);
-        while let Some(unit) = rest.next_if(|_| len < BATCH_BYTES) {
-            records.extend(stamped_record(store, unit));
-            len += unit.size.unsigned_abs() as usize;
-        }
-        rescued.write(name, &records)?;
-    }
-    if !waiting.is_empty() {
-        tracing::info!(messages = waiting.len(), %end, "waiting messages are rescued");
-    }
-    Ok(true)
+/// The parts that know which hidden messages still wait.
+pub struct Rescue<'a> {
+    appender: &'a Appender,
+    delay: &'a Delay,
+    offsets: &'a Offsets,
+    transactions: &'a Transactions,
 }
 
-/// Whether the store has ever had a timer, delayed or half message.
-pub fn hides_any(broker: &Broker) -> bool {
-    let levels = broker.delay.levels().iter().map(|(level, _)| (SCHEDULE_TOPIC, queue_of(level)));
-    let mut queues = levels.chain([(TIMER_TOPIC, QueueId(0)), (HALF_TOPIC, HALF_QUEUE)]);
-    queues.any(|(topic, queue)| broker.store.find_queue(topic, queue).is_some())
+impl Broker {
+    pub(in crate::engine::broker) fn rescue(&self) -> Rescue<'_> {
+        let Self { appender, delay, offsets, transactions, .. } = self;
+        Rescue { appender, delay, offsets, transactions }
+    }
+
+    /// Loads the progress of timer messages. Blocks.
+    pub(in crate::engine::broker) fn load_timers(&self) -> State {
+        State::load(&self.store, &self.delay, self.config().root())
+    }
+}
+
+impl Timers {
+    /// Names the broker whose messages [`Timers::keep_before`] rescues.
+    pub fn belong_to(&self, broker: &Arc<Broker>) {
+        let broker = Arc::downgrade(broker);
+        let rescue = move |end| {
+            let Some(broker) = broker.upgrade() else { return false };
+            // The log may have the only record of where a new group has started.
+            broker.offsets.save_behind(&broker.store);
+            let state = broker.timers.state.lock();
+            broker.rescue().before_deletion(state.as_ref(), end).unwrap_or_else(|error| {
+                tracing::warn!(%error, "a log file stays, because waiting messages cannot be rescued");
+                false
+            })
+        };
+        drop(self.rescue.set(Box::new(rescue)));
+    }
+}
+
+impl Rescue<'_> {
+    /// Rescues the waiting messages before `end` in the log. Returns whether the log may be deleted up to
+    /// there. `delivery` is the state of a master; no message may be delivered meanwhile. Blocks.
+    pub fn before_deletion(
+        &self,
+        delivery: Option<&State>,
+        end: PhysicalOffset,
+    ) -> Result<bool, StoreError> {
+        let (store, rescued) = (&*self.appender.store, self.appender.store.rescued());
+        if !self.hides_any() && rescued.is_empty() {
+            return Ok(true);
+        }
+        let delivered = delivery
+            .map_or_else(|| load_delivered(store, self.delay), |state| state.delivered().clone());
+        let (levels, ledger) =
+            (self.delay.to_table().offset_table, load_ledger(store, self.offsets));
+        let census = Census { store, delivered: &delivered, levels, ledger: &ledger };
+        // The deliveries and notes that the census relies on must outlive the messages.
+        if !store.flush_log() {
+            return Ok(false);
+        }
+        // The notes that finish rescued messages may be in the file that is about to be deleted.
+        for name in rescued.names() {
+            match census.waiting_in(name)? {
+                (records, _) if records.is_empty() => rescued.remove(name)?,
+                (records, false) => rescued.write(name, &records)?,
+                (_, true) => {}
+            }
+        }
+        let waiting = census.waiting_before(self.delay, self.offsets, end)?;
+        if delivery
+            .zip(waiting.first())
+            .is_some_and(|(state, first)| !gains_space(store, state, first))
+        {
+            return Ok(false);
+        }
+        let mut rest = waiting.iter().peekable();
+        while let Some(name) = rest.peek().map(|first| first.physical_offset) {
+            let (mut records, mut len) = (Vec::new(), 0);
+            while let Some(unit) = rest.next_if(|_| len < BATCH_BYTES) {
+                records.extend(stamped_record(store, unit));
+                len += unit.size.unsigned_abs() as usize;
+            }
+            rescued.write(name, &records)?;
+        }
+        if !waiting.is_empty() {
+            tracing::info!(messages = waiting.len(), %end, "waiting messages are rescued");
+        }
+        Ok(true)
+    }
+
+    /// Whether the store has ever had a timer, delayed or half message.
+    pub fn hides_any(&self) -> bool {
+        let levels = self.delay.levels().iter().map(|(level, _)| (SCHEDULE_TOPIC, queue_of(level)));
+        let mut queues = levels.chain([(TIMER_TOPIC, QueueId(0)), (HALF_TOPIC, HALF_QUEUE)]);
+        queues.any(|(topic, queue)| self.appender.store.find_queue(topic, queue).is_some())
+    }
+
+    /// Appends the rescued messages to the log, and deletes their files. Only for a master. Blocks.
+    pub fn restore(&self, state: &mut State) -> Result<(), NotDelivered> {
+        let store = &*self.appender.store;
+        for name in store.rescued().names() {
+            let mut ledger = self.transactions.lock(|| load_ledger(store, self.offsets));
+            let (delivered, levels) = (state.delivered(), self.delay.to_table().offset_table);
+            let (waiting, _) =
+                Census { store, delivered, levels, ledger: &ledger }.waiting_in(name)?;
+            let decoded = waiting.iter().filter_map(|bytes| Record::decode(bytes).ok());
+            let (mut puts, mut records) = (self.appender.reserved(), Vec::new());
+            for record in decoded {
+                match add_copy(store, &record, &mut puts) {
+                    Ok(()) => records.push(record),
+                    Err(error) => tracing::error!(%error, "a rescued message is left out"),
+                }
+            }
+            for (record, result) in records.iter().zip(store_each(puts)?) {
+                match (result?, record.topic) {
+                    (Some(copy), HALF_TOPIC) => {
+                        let (offset, physical) = (copy.queue_offset, copy.physical_offset);
+                        ledger.copied(Half { offset, physical, ..Half::of(record) });
+                    }
+                    (Some(_), TIMER_TOPIC) => state.copy_stored(&entry_of_record(store, record)),
+                    _ => {}
+                }
+                state.keep_before(record.physical_offset.plus(1));
+            }
+            drop(ledger);
+            state.save(self.appender, self.delay)?;
+            if !store.flush_log() {
+                return Err(NotPut::Unknown.into());
+            }
+            store.rescued().remove(name)?;
+        }
+        Ok(())
+    }
 }
 
 /// Whether it is worth copying the waiting messages, of which `first` is the oldest.
@@ -175,42 +260,6 @@ fn gains_space(store: &Store, state: &State, first: &Unit) -> bool {
         .and_then(|bytes| Record::decode(&bytes).ok().map(|record| record.store_timestamp));
     log_len.saturating_sub(waiting) >= waiting / LEAST_GAIN
         || stored.is_none_or(|stored| store.now().since(stored).abs() >= ALWAYS_COPIED_MS)
-}
-
-/// Appends the rescued messages to the log, and deletes their files. Only for a master. Blocks.
-pub fn restore(broker: &Broker, state: &mut State) -> Result<(), NotDelivered> {
-    let store = &*broker.store;
-    for name in store.rescued().names() {
-        let mut ledger = broker.transactions.lock(|| load_ledger(broker));
-        let (delivered, levels) = (state.delivered(), broker.delay.to_table().offset_table);
-        let (waiting, _) = Census { store, delivered, levels, ledger: &ledger }.waiting_in(name)?;
-        let decoded = waiting.iter().filter_map(|bytes| Record::decode(bytes).ok());
-        let (mut puts, mut records) = (Puts::of(broker).in_reserve(), Vec::new());
-        for record in decoded {
-            match add_copy(store, &record, &mut puts) {
-                Ok(()) => records.push(record),
-                Err(error) => tracing::error!(%error, "a rescued message is left out"),
-            }
-        }
-        for (record, result) in records.iter().zip(store_each(puts)?) {
-            match (result?, record.topic) {
-                (Some(copy), HALF_TOPIC) => {
-                    let (offset, physical) = (copy.queue_offset, copy.physical_offset);
-                    ledger.copied(Half { offset, physical, ..Half::of(record) });
-                }
-                (Some(_), TIMER_TOPIC) => state.copy_stored(&entry_of_record(store, record)),
-                _ => {}
-            }
-            state.keep_before(record.physical_offset.plus(1));
-        }
-        drop(ledger);
-        state.save(broker)?;
-        if !store.flush_log() {
-            return Err(NotPut::Unknown.into());
-        }
-        store.rescued().remove(name)?;
-    }
-    Ok(())
 }
 
 /// Adds a copy of a rescued record to `puts`. A message with a delay level becomes a timer message,

@@ -8,17 +8,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use md5::Digest as _;
 use tokio::sync::watch;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::delivery::put::{NotPut, store_note};
-use crate::engine::broker::progress::Progress;
-use crate::engine::broker::progress::journal::{CursorKey, Note, Replay, Replayed, Update};
+use crate::engine::broker::parts::appends::{Appender, NotPut};
+use crate::engine::broker::parts::progress::Progress;
+use crate::engine::broker::parts::progress::journal::{
+    CursorKey, Note, Replay, Replayed, Update, Written,
+};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::POP_PROGRESS_TOPIC as TOPIC;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use crate::engine::store::Store;
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::spawn_blocking;
 
 const QUEUE: QueueId = QueueId(0);
@@ -30,21 +33,6 @@ const NOTE_LEN: u64 = 256 << 10;
 const GROWTH: usize = 4;
 /// Most time that a rewrite of all cursors waits until the earlier notes are dispatched.
 const DISPATCH: Duration = Duration::from_secs(1);
-
-/// The state of the topic. Its lock is held during a save, and only by blocking threads.
-#[derive(Default)]
-pub struct Journal(Mutex<Option<Written>>);
-
-#[derive(Default)]
-struct Written {
-    /// Offset in the topic from which on the notes describe all cursors.
-    read_from: QueueOffset,
-    /// Bytes of the last rewrite of all cursors, and of the changes since.
-    whole_len: usize,
-    changes_len: usize,
-    /// Whether the notes lack a change, so that all cursors must be written.
-    is_incomplete: bool,
-}
 
 /// Saves changes until `stop` is true. Only for a master.
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
@@ -65,11 +53,11 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     drop(closing.await);
 }
 
-/// Saves the changes of all cursors, or of those in `only`. A failure is logged, and the next call
-/// tries again. Blocks.
-pub fn save(broker: &Broker, only: Option<&Progress>) {
+/// Saves the changes of all cursors, or of those in `only`. Returns whether the log has them. A
+/// failure is logged, and the next call tries again. Blocks.
+pub fn save(broker: &Broker, only: Option<&Progress>) -> bool {
     let mut journal = broker.journal.0.lock();
-    let Some(written) = journal.as_mut() else { return };
+    let Some(written) = journal.as_mut() else { return false };
     let is_whole = written.is_incomplete
         || written.changes_len > GROWTH * written.whole_len + (1 << 20)
         || broker.store.min_offset(TOPIC, QUEUE) > written.read_from;
@@ -81,24 +69,25 @@ pub fn save(broker: &Broker, only: Option<&Progress>) {
         None => broker.pops.all().iter().for_each(|progress| take(progress)),
     }
     if updates.is_empty() && !is_whole {
-        return;
+        return true;
     }
-    let result = append(broker, written, updates, is_whole);
+    let result = append(&broker.appender, written, updates, is_whole);
     match &result {
         Ok(()) => broker.offsets.set_agrees_with_cursors(true),
         Err(_) if written.is_incomplete => {}
         Err(error) => tracing::warn!(%error, "the progress of groups is not saved, trying again"),
     }
     written.is_incomplete = result.is_err();
+    result.is_ok()
 }
 
 fn append(
-    broker: &Broker,
+    appender: &Appender,
     written: &mut Written,
     updates: Vec<Update>,
     is_whole: bool,
 ) -> Result<(), NotPut> {
-    let store = &broker.store;
+    let store = &appender.store;
     let mut read_from = written.read_from;
     if is_whole {
         store.wait_for_dispatch(DISPATCH);
@@ -110,7 +99,7 @@ fn append(
     for (mut note, number) in notes.into_iter().zip(1..) {
         note.read_from = if number == count { read_from } else { written.read_from };
         let body = note.encode();
-        store_note(broker, TOPIC, &body)?;
+        appender.store_note(TOPIC, &body)?;
         len += body.len();
     }
     written.changes_len += len;
@@ -123,7 +112,7 @@ fn append(
 /// Loads the cursors and checks them against the log. Afterwards, consumers are served. Blocks.
 pub fn load(broker: &Broker) {
     let (store, offsets) = (&broker.store, &broker.offsets);
-    let (read_from, replay) = replay(broker);
+    let (read_from, replay) = replay(store, broker.pops.now());
     let notes_are_newer = offsets.agrees_with_cursors();
     for (key, replayed) in replay.0 {
         let CursorKey { topic, group, queue } = &key;
@@ -148,15 +137,14 @@ pub fn load(broker: &Broker) {
 }
 
 /// Replays the notes. Also returns the offset of the first one that counts.
-fn replay(broker: &Broker) -> (QueueOffset, Replay) {
-    let store = &broker.store;
+fn replay(store: &Store, now: TimestampMs) -> (QueueOffset, Replay) {
     let (first, end) = (store.min_offset(TOPIC, QUEUE), store.max_offset(TOPIC, QUEUE));
     let mut replay = Replay::default();
     let Some((newest, _)) = note_at(store, end.plus(-1)) else { return (end, replay) };
     let read_from = newest.read_from.max(first);
     for offset in (read_from.0..end.0).map(QueueOffset) {
         match note_at(store, offset) {
-            Some((note, noted_at)) => replay.apply(note, noted_at, broker.pops.now()),
+            Some((note, noted_at)) => replay.apply(note, noted_at, now),
             None => replay.gap(),
         }
     }

@@ -3,8 +3,15 @@
 
 mod drain;
 pub mod group;
-pub mod name_server_list;
-pub mod new_topics;
-pub mod register;
+pub(super) mod queue_ends;
 pub mod replicate;
+pub(super) mod role_tasks;
 pub mod slave_sync;
+
+pub use super::parts::catalog::new_topics;
+pub use super::parts::registration::name_server_list;
+
+/// The registration with the name servers.
+pub mod register {
+    pub use crate::engine::broker::parts::registration::{Registration, Wake};
+}

@@ -4,16 +4,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use md5::Digest as _;
 use tokio::sync::watch;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::acl::Acl;
 use crate::engine::broker::config::BrokerConfig;
-use crate::engine::broker::start::error::{
+use crate::engine::broker::config::start_error::{
     REPLICATION_PORT, StartError, listen_address, not_bound,
 };
 use crate::engine::replication::admission::Admission;
 use crate::engine::replication::master::{Master, MasterSettings};
-use crate::engine::replication::slave::{self, SlaveSettings};
+use crate::engine::replication::slave;
+use crate::engine::replication::slave::SlaveSettings;
 
 /// Listens for slaves. Returns `None` if this broker is a slave itself, or
 /// belongs to a group.
@@ -29,17 +32,15 @@ pub fn listen(broker: &Arc<Broker>, config: &BrokerConfig) -> Result<Option<Mast
     let (store, acknowledged) = (broker.store.clone(), broker.acknowledged.clone());
     let admission = {
         let broker = broker.clone();
-        move |peer| admission(&broker, peer)
+        move |peer| admission(&broker.config(), broker.acl.clone(), peer)
     };
     let bound = Master::bind(address, store, acknowledged, settings, admission);
     bound.map(Some).map_err(|source| not_bound(REPLICATION_PORT, address, source))
 }
 
 /// Whether a slave at the address `peer` may copy the log, and whether it must sign.
-fn admission(broker: &Broker, peer: IpAddr) -> Admission {
-    let config = broker.config();
-    let (list, acl) = (&config.slave_allow_list, broker.acl.clone());
-    let is_listed = match (list, &acl) {
+fn admission(config: &BrokerConfig, acl: Option<Arc<Acl>>, peer: IpAddr) -> Admission {
+    let is_listed = match (&config.slave_allow_list, &acl) {
         (Some(list), _) => list.contains(peer),
         (None, Some(acl)) => acl.is_white_listed(peer),
         (None, None) => true,

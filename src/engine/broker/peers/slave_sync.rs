@@ -19,12 +19,15 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
+use md5::Digest as _;
 use tokio::sync::watch;
 
+use super::queue_ends;
+use super::queue_ends::Page;
 use crate::engine::broker::Broker;
 use crate::engine::broker::delivery::transaction_check::CHECK_GROUP;
-use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::topics::offsets::MarkedTable;
+use crate::engine::broker::parts::catalog::offsets::MarkedTable;
+use crate::engine::broker::parts::membership::GroupPlace;
 use crate::engine::protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, DelayOffsetTable, TOPIC_GROUP_SEPARATOR,
 };
@@ -37,6 +40,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, NoRequests};
 use crate::engine::remoting::frame::Request;
+use crate::engine::store::Store;
 use crate::engine::util::generics::{CollectSorted, spawn_blocking};
 
 /// Pause between two rounds.
@@ -72,22 +76,42 @@ struct DelayProgress {
     log_end: PhysicalOffset,
 }
 
+/// What a slave remembers from one round to the next.
+#[derive(Default)]
+struct Copied {
+    delay_progress: Option<DelayProgress>,
+    /// The keys in the table of offsets.
+    offset_keys: BTreeSet<String>,
+    queue_ends: QueueEnds,
+}
+
+/// How far a slave is with the ends of the master's queues, which it needs once.
+#[derive(Default)]
+enum QueueEnds {
+    #[default]
+    Missing,
+    /// They wait until the log has reached their point.
+    Copied(Page),
+    Adopted,
+}
+
 /// Copies the master's tables until `stop` is true.
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let mut master = broker.registration.master();
     let mut told = None;
-    let (mut delay_progress, mut offset_keys) = (None, BTreeSet::new());
+    let mut copied = Copied::default();
     loop {
-        let address = master.borrow_and_update().clone();
-        let mut pause = PERIOD;
+        let registered = master.borrow_and_update().clone();
+        let leader = |group: &GroupPlace| group.master.borrow().address().map(str::to_owned);
+        let address = broker.group.get().and_then(leader).or(registered);
+        let is_member = broker.config().enable_dleger_commit_log;
+        let mut pause = if is_member { GROUP_PERIOD } else { PERIOD };
         if let Some(address) = address {
             let round = tokio::select! {
-                round = copy_all(&broker, &address, &mut delay_progress, &mut offset_keys) => round,
+                round = copy_all(&broker, &address, &mut copied) => round,
                 _ = stop.wait_for(|stop| *stop) => return,
             };
-            if broker.config().enable_dleger_commit_log {
-                pause = GROUP_PERIOD;
-            } else if round.is_err() {
+            if !is_member && (round.is_err() || !matches!(copied.queue_ends, QueueEnds::Adopted)) {
                 pause = RETRY;
             }
             let words = round.err().map(|error| error.to_string());
@@ -109,13 +133,13 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
 async fn copy_all(
     broker: &Arc<Broker>,
     master: &str,
-    delay_progress: &mut Option<DelayProgress>,
-    offset_keys: &mut BTreeSet<String>,
+    Copied { delay_progress, offset_keys, queue_ends }: &mut Copied,
 ) -> Result<(), NotCopied> {
     // Read in every round, because the accounts may have changed.
     let credentials = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
     let tls = broker.registration.tls();
     let client = Client::secured(Arc::new(NoRequests), credentials, tls);
+    let moves = broker.group.get().map(|group| *group.changes.adopted_moves.lock());
     let mut offsets =
         request::<MarkedTable>(&client, master, RequestCode::GetAllConsumerOffset).await;
     let checks = offsets.as_mut().map(take_checks).unwrap_or_default();
@@ -123,6 +147,7 @@ async fn copy_all(
     let mut results = vec![copy_delay_progress(&client, master, checks, delay_progress).await];
     if !broker.config().enable_dleger_commit_log {
         results.extend(copy_settings(broker, &client, master).await);
+        results.push(copy_queue_ends(&broker.store, (&client, master), queue_ends).await);
     }
     client.close().await;
     let log_end = broker.store.max_physical_offset();
@@ -133,7 +158,7 @@ async fn copy_all(
     let (broker, offsets) = (broker.clone(), offsets?);
     let earlier = mem::replace(offset_keys, offsets.offset_table.keys().cloned().collect_sorted());
     // A panic is already reported, and the next round tries again.
-    drop(spawn_blocking(move || adopt_offsets(&broker, offsets, &earlier)).await);
+    drop(spawn_blocking(move || adopt_offsets(&broker, offsets, &earlier, moves)).await);
     results.into_iter().collect()
 }
 
@@ -149,8 +174,19 @@ fn offset_key(topic: &str, group: &str) -> String {
 }
 
 /// Adopts the offsets of the master, and drops those of topics and groups that it has deleted. Keeps
-/// those that it did not list in the previous round (`earlier`): the group consumes here only. Blocks.
-fn adopt_offsets(broker: &Broker, table: MarkedTable, earlier: &BTreeSet<String>) {
+/// those that it did not list in the previous round (`earlier`): the group consumes here only. In
+/// a group, `moves` is the number of adopted moves before the table was requested. Blocks.
+fn adopt_offsets(
+    broker: &Broker,
+    table: MarkedTable,
+    earlier: &BTreeSet<String>,
+    moves: Option<u64>,
+) {
+    let adopted = broker.group.get().map(|group| group.changes.adopted_moves.lock());
+    if adopted.as_deref() != moves.as_ref() {
+        // The table may be older than a move that the group has confirmed.
+        return;
+    }
     let MarkedTable { offset_table, agrees_with_cursors } = table;
     broker.offsets.retain(&|topic, group| {
         let key = offset_key(topic, group);
@@ -159,7 +195,8 @@ fn adopt_offsets(broker: &Broker, table: MarkedTable, earlier: &BTreeSet<String>
     });
     broker.offsets.adopt(ConsumerOffsetTable { offset_table });
     broker.offsets.set_agrees_with_cursors(agrees_with_cursors);
-    lifecycle::save_offsets(broker);
+    drop(adopted);
+    broker.offsets.save_behind(&broker.store);
 }
 
 /// Copies topics and consumer groups.
@@ -203,6 +240,39 @@ async fn copy_delay_progress(
     Ok(())
 }
 
+/// Copies the ends of the queues, and adopts them when the log has caught up.
+async fn copy_queue_ends(
+    store: &Arc<Store>,
+    (client, master): (&Client, &str),
+    ends: &mut QueueEnds,
+) -> Result<(), NotCopied> {
+    if matches!(ends, QueueEnds::Missing) {
+        let mut all = Page { has_more: true, ..Page::default() };
+        while all.has_more {
+            let mut asked = Request::bare(RequestCode::GetAllConsumerOffset);
+            asked.fields.set(queue_ends::FIELD, all.queue_ends.len().to_string());
+            let page: Page = call(client, master, &asked).await?;
+            (all.log_end, all.has_more) =
+                (page.log_end, page.has_more && !page.queue_ends.is_empty());
+            all.queue_ends.extend(page.queue_ends);
+        }
+        *ends = QueueEnds::Copied(all);
+    }
+    if let QueueEnds::Copied(all) = ends
+        && all.log_end <= store.max_physical_offset()
+    {
+        let (store, all) = (store.clone(), mem::take(&mut all.queue_ends));
+        *ends = match spawn_blocking(move || store.continue_queues(&all)).await {
+            Ok(Ok(())) => QueueEnds::Adopted,
+            failed => {
+                tracing::warn!(?failed, "the ends of the master's queues are not adopted");
+                QueueEnds::Missing
+            }
+        };
+    }
+    Ok(())
+}
+
 /// Requests one table from `master`, and passes it to `use_table` on a blocking thread.
 async fn copy<T: Body + Send + 'static>(
     broker: &Arc<Broker>,
@@ -223,7 +293,11 @@ async fn request<T: Body>(
     master: &str,
     code: RequestCode,
 ) -> Result<T, NotCopied> {
-    let answer = client.call(master, &Request::bare(code), TIMEOUT).await?;
+    call(client, master, &Request::bare(code)).await
+}
+
+async fn call<T: Body>(client: &Client, master: &str, request: &Request) -> Result<T, NotCopied> {
+    let answer = client.call(master, request, TIMEOUT).await?;
     if answer.response_code() != ResponseCode::Success {
         let (code, remark) = (answer.response_code(), answer.remark.clone().unwrap_or_default());
         return Err(NotCopied::Refused { code, remark });

@@ -1,8 +1,6 @@
 //! Handles PULL_MESSAGE (11): returns messages, or holds the request until a message arrives
 //! (`broker.md` 5.5).
 
-pub mod checks;
-pub mod long_poll;
 pub mod offset_moved;
 pub mod pop;
 pub mod query;
@@ -10,35 +8,30 @@ pub mod query;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use md5::Digest as _;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
-use self::checks::{NotServed, check, create_group};
-use self::long_poll::{HeldPull, refuse_all};
-use super::Broker;
-use super::config::BrokerConfig;
-use super::filter::message_filter::MessageFilter;
-use super::requests::blocking::run_blocking;
-use super::requests::busy::{OVERLOAD, busy};
-use super::stats::counter::Count;
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::read_checks::{NotServed, check, create_group, read_limits};
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::broker::parts::waiting::long_poll::{HeldPull, refuse, refuse_all};
+use crate::engine::broker::stats::counter::Count;
 use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::QueueOffset;
-use crate::engine::protocol::request::ext::{FieldList, FieldSink, Header, Spelling};
+use crate::engine::protocol::request::ext::{FieldSink, Header, Spelling};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Head, HeaderForm, MAX_FRAME_LEN, Reply};
-use crate::engine::store::{ReadLimits, ReadResult, ReadStatus};
+use crate::engine::remoting::frame::{Frame, Head, HeaderForm, Reply};
+use crate::engine::store::{ReadResult, ReadStatus, Store};
 
 /// Interval at which held pulls are checked for timeouts.
 const TICK: Duration = Duration::from_millis(100);
-/// Maximum number of messages that a pull can request. Also limits how many queue units are
-/// searched for messages that match its filter.
-const MAX_MESSAGES: usize = 32_768;
-/// Maximum size in bytes of the messages in an answer: a frame, minus 64 KiB for the header.
-const MAX_ANSWER_LEN: usize = MAX_FRAME_LEN - 64 * 1024;
-
 /// Maximum time that a pull is held, even if it asks for more. Clients ask for 20 s or less, and
 /// pull again if there was no message.
 const LONGEST_WAIT: Duration = Duration::from_secs(120);
@@ -87,10 +80,6 @@ fn serve_on(
     }
 }
 
-fn refuse(connection: &Connection, frame: &Frame, refusal: Reply) {
-    connection.reply(frame, &refusal.and_fields(FieldList::default()));
-}
-
 fn create_group_and_serve(
     broker: &Arc<Broker>,
     connection: &Arc<Connection>,
@@ -98,10 +87,10 @@ fn create_group_and_serve(
     attempt: Attempt,
 ) {
     run_blocking(broker, connection, frame, move |broker, connection, frame| {
-        let created = frame
-            .header::<PullMessageHeader<'_>>()
-            .map_err(Reply::from)
-            .and_then(|header| create_group(broker, &broker.config(), &header.consumer_group));
+        let created =
+            frame.header::<PullMessageHeader<'_>>().map_err(Reply::from).and_then(|header| {
+                create_group(&broker.groups, &broker.config(), &header.consumer_group)
+            });
         match created {
             Ok(()) => serve_on(broker, connection, frame, attempt, Thread::OfConnection),
             Err(refusal) => refuse(connection, &frame, refusal),
@@ -129,6 +118,7 @@ fn run(
     thread: Thread,
 ) -> Result<Outcome, NotServed> {
     let header: PullMessageHeader<'_> = frame.header()?;
+    broker.long_polls.check_open()?;
     let config = broker.config();
     let (group, filter) = check(broker, &config, &header, connection.peer())?;
     let (topic, queue, group_name) = (&*header.topic, header.queue_id, &*header.consumer_group);
@@ -167,7 +157,7 @@ fn run(
         tracing::info!(group = group_name, topic, %queue, asked = %header.queue_offset,
             next = %read.next_offset, status = ?read.status, "a pull asked for an offset out of range");
         let moved = (header.queue_offset, read.next_offset);
-        offset_moved::tell(broker, &config, group_name, (topic, queue), moved);
+        offset_moved::tell(&broker.appender, &config, group_name, (topic, queue), moved);
     }
     let suggest_which_broker_id = match (config.slave_read_enable, read.slow_consumer) {
         (false, _) => 0,
@@ -200,18 +190,6 @@ fn keep_offset(read: &mut ReadResult, code: ResponseCode, asked: QueueOffset) ->
     }
 }
 
-pub(super) fn read_limits(config: &BrokerConfig, asked: i32) -> ReadLimits {
-    let size = |value: i32| usize::try_from(value).unwrap_or(0);
-    let bytes = |value: i32| size(value).min(MAX_ANSWER_LEN);
-    ReadLimits {
-        max_messages: size(asked).min(MAX_MESSAGES),
-        memory_bytes: bytes(config.max_transfer_bytes_on_message_in_memory),
-        memory_count: size(config.max_transfer_count_on_message_in_memory),
-        disk_bytes: bytes(config.max_transfer_bytes_on_message_in_disk),
-        disk_count: size(config.max_transfer_count_on_message_in_disk),
-    }
-}
-
 fn send(
     broker: &Arc<Broker>,
     connection: &Arc<Connection>,
@@ -227,15 +205,15 @@ fn send(
         return write(connection, frame, answer);
     }
     if thread == Thread::Blocking || broker.store.is_loaded(&answer.read) {
-        return check_and_write(broker, connection, frame, answer);
+        return check_and_write(&broker.store, connection, frame, answer);
     }
     run_blocking(broker, connection, frame.clone(), move |broker, connection, frame| {
-        check_and_write(broker, connection, &frame, answer);
+        check_and_write(&broker.store, connection, &frame, answer);
     });
 }
 
-fn check_and_write(broker: &Broker, connection: &Connection, frame: &Frame, mut answer: Answer) {
-    broker.store.check_cold(&mut answer.read);
+fn check_and_write(store: &Store, connection: &Connection, frame: &Frame, mut answer: Answer) {
+    store.check_cold(&mut answer.read);
     if answer.read.records.is_empty() {
         // All messages were damaged. The client pulls again, starting after them.
         answer.code = ResponseCode::PullRetryImmediately;

@@ -1,11 +1,8 @@
 //! Stores an event in topic `OFFSET_MOVED_EVENT` for each pull whose offset was out of range
 //! (`broker.md` 5.5, Apache's `PullMessageProcessor.generateOffsetMovedEvent`).
 
-use std::sync::Arc;
-
-use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
-use crate::engine::broker::delivery::put::{Puts, own_record};
+use crate::engine::broker::parts::appends::Appender;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::OffsetMovedEvent;
 use crate::engine::protocol::message::properties::{property, push_property};
@@ -17,7 +14,7 @@ use crate::engine::protocol::names::{
 /// Submits the event of a pull that requested offset `asked` and was redirected to `new`. Does not
 /// wait until the event is stored.
 pub fn tell(
-    broker: &Arc<Broker>,
+    appender: &Appender,
     config: &BrokerConfig,
     group: &str,
     (topic, queue_id): (&str, QueueId),
@@ -36,8 +33,8 @@ pub fn tell(
     push_property(&mut properties, property::DELAY, "0");
     push_property(&mut properties, property::TAGS, group);
     let place = (OFFSET_MOVED_TOPIC, QueueId(0));
-    let record = own_record(broker, place, &body, &properties);
-    let mut puts = Puts::new(broker);
+    let record = appender.record(place, &body, &properties);
+    let mut puts = appender.puts();
     let submitted = puts.add(&record).map_err(Into::into).and_then(|()| puts.submit());
     if let Err(error) = submitted {
         tracing::warn!(%error, "the event of a moved offset is not stored");

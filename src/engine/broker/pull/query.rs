@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use md5::Digest as _;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::{Permission, check_record};
+use crate::engine::broker::acl::Permission;
+use crate::engine::broker::operations::caller::Caller;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
 use crate::engine::protocol::headers::messages::query::{
@@ -21,7 +23,7 @@ use crate::engine::protocol::request::ext::Header;
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
-use crate::engine::store::Unit;
+use crate::engine::store::{Store, Unit};
 use crate::engine::util::clock::TimestampMs;
 
 /// Maximum time that an answer waits for dispatch, which usually takes a few milliseconds.
@@ -90,7 +92,7 @@ pub fn by_id(
             return Err(Reply::refuse(ResponseCode::SystemError, remark));
         }
     };
-    check_record(broker, connection, request, &record, Permission::SUB)?;
+    Caller::of(&broker.acl, connection, request).check_record(&record, Permission::SUB)?;
     Ok(Reply::with_body(record).in_json())
 }
 
@@ -149,8 +151,8 @@ pub fn search_offset(
 
 /// Blocks until the queues contain all messages that were acknowledged before this call, but at
 /// most for `DISPATCH_PATIENCE`.
-pub fn await_dispatch(broker: &Broker) {
-    broker.store.wait_for_dispatch(DISPATCH_PATIENCE);
+pub fn await_dispatch(store: &Store) {
+    store.wait_for_dispatch(DISPATCH_PATIENCE);
 }
 
 /// GET_MAX_OFFSET (30). Unlike Apache's, the result includes every message that was acknowledged
@@ -158,7 +160,7 @@ pub fn await_dispatch(broker: &Broker) {
 /// applies to messages whose producer waits for the flush.
 pub fn max_offset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: TopicQueueHeader = request.header()?;
-    await_dispatch(broker);
+    await_dispatch(&broker.store);
     Ok(offset_reply(broker.store.max_offset(&header.topic, header.queue_id)))
 }
 

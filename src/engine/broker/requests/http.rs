@@ -5,8 +5,8 @@ use std::sync::Arc;
 use hyper::Request;
 use hyper::body::Incoming;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::grpc::{self, Sessions};
+use crate::engine::broker::grpc::Sessions;
+use crate::engine::broker::{Broker, grpc};
 use crate::engine::remoting::http::{Answering, Arrival, HttpService, boxed};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::monitor::Monitor;

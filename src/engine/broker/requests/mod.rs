@@ -1,9 +1,18 @@
 //! Passes received requests to their handlers, selects the threads on which the handlers run, and
 //! limits the load.
 
-pub mod blocking;
-pub mod busy;
 pub mod flow_control;
 pub mod http;
-pub mod room;
+mod metrics;
+mod relay;
 pub mod router;
+pub(super) mod stable;
+
+pub use super::parts::room;
+pub use super::parts::waiting::busy;
+
+/// The threads for requests that may access files.
+pub mod blocking {
+    pub use crate::engine::broker::operations::blocking::{run_blocking, run_blocking_group};
+    pub use crate::engine::broker::parts::waiting::lanes::{BlockingLanes, Class};
+}

@@ -7,17 +7,23 @@
 
 use std::sync::Arc;
 
-use super::blocking::run_blocking;
+use md5::Digest as _;
+
 use crate::engine::broker::clients::{order_lock, relay, reset_offsets};
 use crate::engine::broker::delivery::timer::recall;
 use crate::engine::broker::delivery::{
     delay, reply_message, send_back, transaction, transaction_check,
 };
-use crate::engine::broker::peers::group::requests as members;
-use crate::engine::broker::pull::{self, pop, query};
-use crate::engine::broker::send::{self, SendGroup};
+use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::caller::Refusal;
+use crate::engine::broker::operations::presence;
+use crate::engine::broker::parts::membership::GroupPlace;
+use crate::engine::broker::peers::group::master::{BEGIN_RELAY, END_RELAY};
+use crate::engine::broker::peers::group::{master, requests as members};
+use crate::engine::broker::pull::{pop, query};
+use crate::engine::broker::send::SendGroup;
 use crate::engine::broker::topics::offsets;
-use crate::engine::broker::{Broker, acl, admin, clients};
+use crate::engine::broker::{Broker, admin, clients, pull, send};
 use crate::engine::protocol::request::table::{Execution, RequestCode};
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply};
@@ -34,7 +40,7 @@ pub enum Port {
     /// The port of `dLegerPeers`: serves requests that another member of the group has checked and
     /// passed on.
     Group,
-    /// No port: requests of gRPC clients, whose signatures were verified before.
+    /// No port: requests whose signatures were verified before.
     Gateway,
 }
 
@@ -119,6 +125,11 @@ impl BrokerRouter {
         sends: &mut SendGroup<'b>,
     ) {
         let broker = &self.broker;
+        if let Some(group) = broker.group.get()
+            && self.is_for_group(group, connection, &request)
+        {
+            return;
+        }
         if let Some(acl) = &broker.acl {
             let peer = connection.peer().ip();
             let allowed = match self.port {
@@ -127,7 +138,8 @@ impl BrokerRouter {
                 Port::Main | Port::Vip => acl.check(&request, peer),
             };
             if let Err(reason) = allowed {
-                return connection.reply(&request, &acl::refusal(&request, connection, &reason));
+                tracing::debug!(code = request.code, %peer, reason, "not allowed");
+                return connection.reply(&request, &Refusal::Forbidden(reason).into());
             }
         }
         if self.port == Port::Vip && request.request_code() == RequestCode::PullMessage {
@@ -144,6 +156,36 @@ impl BrokerRouter {
             });
         }
         self.serve(connection, request, sends);
+    }
+
+    /// Handles `request` if members of a group send it to each other, and returns whether they do. Notes
+    /// the clients that use the own address of this member.
+    fn is_for_group(&self, group: &GroupPlace, connection: &Connection, request: &Frame) -> bool {
+        let broker = &self.broker;
+        let reply = match (self.port, request.code) {
+            (Port::Group, _) => master::answer(group, &broker.config(), request),
+            (Port::Main, BEGIN_RELAY) => {
+                Some(master::begin_relay(group, connection, request).into())
+            }
+            (Port::Main, END_RELAY) if connection.is_relayed() => {
+                presence::leave(broker, connection);
+                Some(Reply::success())
+            }
+            _ => {
+                let code = request.request_code();
+                let is_use = matches!(code.execution(), Execution::Send | Execution::Pull)
+                    || code == RequestCode::PopMessage;
+                let is_own = || {
+                    !connection.is_relayed()
+                        && i32::from(connection.local().port()) != broker.config().group_listen_port
+                };
+                if is_use && connection.mark() && is_own() {
+                    group.history.lock().users.insert(connection.id());
+                }
+                None
+            }
+        };
+        reply.inspect(|reply| connection.reply(request, reply)).is_some()
     }
 
     /// Handles a request that is allowed, or passes it on to the leader of the group.
@@ -183,5 +225,8 @@ impl Router for BrokerRouter {
 
     fn closed(&self, connection: &Arc<Connection>) {
         clients::closed(&self.broker, connection);
+        if let Some(group) = self.broker.group.get() {
+            group.history.lock().users.remove(&connection.id());
+        }
     }
 }

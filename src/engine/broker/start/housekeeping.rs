@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
-use crate::engine::broker::operations::{lifecycle, rescue};
+use crate::engine::broker::peers::group::shared;
 use crate::engine::broker::{Broker, clients};
 use crate::engine::util::generics::spawn_blocking;
 
@@ -35,8 +35,8 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
         broker.stats.tick(now);
         if seconds.is_multiple_of(EXPIRY_PERIOD_S) {
             clients::expire(&broker, now);
-            broker.order_locks.expire(now);
         }
+        shared::note_clients(&broker, now, seconds.is_multiple_of(EXPIRY_PERIOD_S));
         let date = jiff::Zoned::now().date();
         // Setting the clock back to the previous day does not count as midnight.
         if std::mem::replace(&mut today, date) < date {
@@ -49,17 +49,17 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
             let saver = broker.clone();
             // A panic while saving is already reported. The next round tries again.
             let saving = spawn_blocking(move || {
-                lifecycle::save_offsets(&saver);
-                save_tables(&saver);
+                saver.offsets.save_behind(&saver.store);
+                saver.save_tables();
             });
             drop(saving.await);
         } else if broker.topics.has_recent() || broker.groups.has_recent() {
             // After a kill, an Apache broker would read the tables without new entries.
             let saver = broker.clone();
-            drop(spawn_blocking(move || save_tables(&saver)).await);
+            drop(spawn_blocking(move || saver.save_tables()).await);
         }
         let store = broker.store.clone();
-        if !store.rescued().has_reserve() && rescue::hides_any(&broker) {
+        if !store.rescued().has_reserve() && broker.rescue().hides_any() {
             // Without the reserve, cleaning still works unless the disk is full to the last byte.
             drop(spawn_blocking(move || store.rescued().keep_reserve(store.log_file_size())).await);
         }
@@ -68,9 +68,4 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
             drop(spawn_blocking(move || saver.save_filters()).await);
         }
     }
-}
-
-fn save_tables(broker: &Broker) {
-    broker.topics.save_if_behind();
-    broker.groups.save_if_behind();
 }

@@ -6,64 +6,64 @@
 //! more clients to it. The tables are saved and the store is closed last, so that everything the
 //! broker has accepted is saved.
 
-pub mod error;
 mod housekeeping;
-pub mod roles;
 
-use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
+use md5::Digest as _;
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use self::error::{
-    CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, StartError, check_port, listen_address,
-    not_bound,
+use crate::engine::broker::config::live::LiveConfig;
+use crate::engine::broker::config::start_error::{
+    CLIENT_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, listen_address, not_bound,
 };
-use self::roles::RoleTasks;
-use super::acl::{self, Acl};
-use super::clients::consumers::Consumers;
-use super::clients::order_lock::OrderLocks;
-use super::clients::producers::Producers;
-use super::config::live::LiveConfig;
-use super::config::{BrokerConfig, BrokerRole};
-use super::delivery::delay::{self, Delay};
-use super::delivery::timer::Timers;
-use super::filter::filters::Filters;
-use super::grpc;
-use super::operations::lifecycle;
-use super::operations::save_progress::Journal;
-use super::peers::group::{self, Membership};
-use super::peers::new_topics::NewTopics;
-use super::peers::register::{Registration, Wake};
-use super::peers::replicate;
-use super::progress::Pops;
-use super::pull::long_poll::{HeldPull, LongPolls, Wakeups};
-use super::requests::blocking::BlockingLanes;
-use super::requests::flow_control;
-use super::requests::http::BrokerHttp;
-use super::requests::room::Room;
-use super::requests::router::{BrokerRouter, Port};
-use super::send::helpers::AppendHelpers;
-use super::stats::Stats;
-use super::topics::Topics;
-use super::topics::groups::Groups;
-use super::topics::offsets::Offsets;
-use super::transactions::Transactions;
-use super::{Broker, pull};
+use crate::engine::broker::config::startable::{access_control, advertised};
+use crate::engine::broker::config::{BrokerConfig, BrokerRole};
+use crate::engine::broker::delivery::delay;
+use crate::engine::broker::filter::filters::Filters;
+use crate::engine::broker::grpc::Sessions;
+use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::parts::appends::Appender;
+use crate::engine::broker::parts::catalog::Topics;
+use crate::engine::broker::parts::catalog::groups::Groups;
+use crate::engine::broker::parts::catalog::new_topics::NewTopics;
+use crate::engine::broker::parts::catalog::offsets::Offsets;
+use crate::engine::broker::parts::catalog::wake::Wake;
+use crate::engine::broker::parts::delayed::levels::Delay;
+use crate::engine::broker::parts::delayed::timers::Timers;
+use crate::engine::broker::parts::online::consumers::Consumers;
+use crate::engine::broker::parts::online::order_locks::OrderLocks;
+use crate::engine::broker::parts::online::producers::Producers;
+use crate::engine::broker::parts::progress::Pops;
+use crate::engine::broker::parts::progress::journal::Journal;
+use crate::engine::broker::parts::registration::Registration;
+use crate::engine::broker::parts::registration::announcer::Announcer;
+use crate::engine::broker::parts::room::Room;
+use crate::engine::broker::parts::transactions::Transactions;
+use crate::engine::broker::parts::waiting::lanes::BlockingLanes;
+use crate::engine::broker::parts::waiting::long_poll::{HeldPull, LongPolls, Wakeups};
+use crate::engine::broker::peers::group::Membership;
+use crate::engine::broker::peers::role_tasks::RoleTasks;
+use crate::engine::broker::peers::{group, replicate};
+use crate::engine::broker::requests::flow_control;
+use crate::engine::broker::requests::http::BrokerHttp;
+use crate::engine::broker::requests::router::{BrokerRouter, Port};
+use crate::engine::broker::requests::stable::StableRouter;
+use crate::engine::broker::stats::Stats;
+use crate::engine::broker::{Broker, Phase, acl, grpc, pull};
 use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::remoting::connection::Router;
-use crate::engine::remoting::server::Server;
+use crate::engine::remoting::server::{Ending, Server};
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::replication::master::Master;
 use crate::engine::store::inspect::unconverted_log;
@@ -71,8 +71,24 @@ use crate::engine::store::{Arrival, ArrivalListener, Arrivals, Disk, OsDisk, Sto
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::boxed;
 
+pub use super::config::startable::check;
+
+/// The errors at the start of a broker.
+pub mod error {
+    pub use crate::engine::broker::config::start_error::*;
+}
+
+/// The tasks that depend on the role of a broker.
+pub mod roles {
+    pub use crate::engine::broker::peers::role_tasks::RoleTasks;
+}
+
 /// Maximum memory of requests that wait for the answer of another client, in bytes.
 const MAX_RELAYED: usize = 128 * 1024 * 1024;
+
+/// Time for which a stopping broker refuses pulls before it resets its connections. A busy consumer
+/// always has a pull on its way, and pauses only after a refusal.
+const LAST_ANSWERS: Duration = Duration::from_millis(40);
 
 /// Notified by the store when messages become readable.
 struct Listener {
@@ -122,6 +138,8 @@ pub type SharePort<'s> = &'s (dyn Fn(Arc<dyn Router>) -> Arc<dyn Router> + Send 
 /// The ports and tasks of a running broker.
 pub struct Serving {
     servers: Vec<Server>,
+    /// The port behind `groupAddress`.
+    stable: Option<(Server, Arc<StableRouter>)>,
     /// The port for slaves; `None` on a slave.
     replication_port: Option<Master>,
     /// Tasks that can be aborted at any point.
@@ -198,6 +216,8 @@ impl Broker {
         }
         let broker = Self::open(disk, live_config, wakeups, long_polls)?;
         if let Err(error) = broker.serve(woken, tls, share).await {
+            // Without the port behind `groupAddress`, everything else has started.
+            broker.stop().await;
             broker.close_store();
             return Err(error);
         }
@@ -248,12 +268,12 @@ impl Broker {
             journal: Journal::default(),
             transactions: Transactions::default(),
             new_topics,
-            consumers: Consumers::default(),
+            consumers: Consumers::new(config.group_address.is_some()),
             filters: Arc::new(filters),
             acl,
             producers: Producers::default(),
             order_locks: OrderLocks::default(),
-            append_helpers: AppendHelpers::new(store.clone(), Handle::current()),
+            appender: Appender::new(store.clone(), stats.clone(), store_host),
             store,
             stats,
             registration: Registration::new(&config, wake, tls),
@@ -262,10 +282,10 @@ impl Broker {
             long_polls,
             relayed: Room::new(MAX_RELAYED),
             blocking: BlockingLanes::new(),
-            store_host,
             message_ids: OffsetMessageIds::of(store_host),
             group: OnceLock::new(),
-            serving: Mutex::new(None),
+            phase: watch::Sender::new(Phase::Serving),
+            stopping: Mutex::new(None),
         });
         if !config.is_slave() {
             lifecycle::become_master(&broker);
@@ -286,7 +306,7 @@ impl Broker {
         let idle = Duration::from_secs(
             config.server_channel_max_idle_time_seconds.max(1).unsigned_abs().into(),
         );
-        let sessions = grpc::sessions(self, BrokerRouter::new(self.clone(), Port::Gateway));
+        let sessions = grpc::sessions(self);
         let http = BrokerHttp::new(self, sessions.clone());
         let main: Arc<dyn Router> = BrokerRouter::with_http(self.clone(), Arc::new(http));
         let main = match share {
@@ -294,10 +314,10 @@ impl Broker {
             None => main,
         };
         let port = config.listen_port;
-        let mut servers = vec![listen(&config, CLIENT_PORT, port, main, idle, &tls).await?];
+        let mut servers = vec![listen(&config, CLIENT_PORT, port, main.clone(), idle, &tls)?];
         let others = match share {
             Some(_) => Ok(None),
-            None => self.open_other_ports(&config, idle, &tls, &mut servers).await,
+            None => self.open_other_ports(&config, idle, &tls, &mut servers),
         };
         let replication_port = match others {
             Ok(replication_port) => replication_port,
@@ -309,17 +329,7 @@ impl Broker {
             }
         };
         let stop = watch::Sender::new(false);
-        let mut tasks = JoinSet::new();
-        tasks.spawn(boxed(housekeeping::run(self.clone(), stop.subscribe())));
-        tasks.spawn(boxed(flow_control::run(self.clone(), stop.subscribe())));
-        tasks.spawn(boxed(grpc::expire(sessions)));
-        if let Some(acl) = &self.acl {
-            tasks.spawn(boxed(acl::run(acl.clone(), stop.subscribe())));
-        }
-        tasks.spawn(boxed(delay::keep_saved(self.clone())));
-        Registration::spawn(self, &mut tasks);
-        let mut finishing = JoinSet::new();
-        finishing.spawn(boxed(pull::answer_held(self.clone(), woken, stop.subscribe())));
+        let (tasks, finishing) = self.start_tasks(sessions, woken, &stop);
         let role = match config.group_member().ok().flatten() {
             None => {
                 group::forget(&config).map_err(StartError::FormerGroup)?;
@@ -331,13 +341,43 @@ impl Broker {
                 Role::OfGroup(Box::new(member))
             }
         };
-        let serving = Serving { servers, replication_port, tasks, finishing, role, stop };
-        *self.serving.lock() = Some(serving);
-        Ok(())
+        let stable = self.group.get().filter(|_| config.group_address.is_some()).map(|group| {
+            let router = StableRouter::new(self.clone(), group.clone(), main);
+            let port = config.group_listen_port;
+            Ok((listen(&config, STABLE_PORT, port, router.clone(), idle, &tls)?, router))
+        });
+        let (stable, opened) = match stable.transpose() {
+            Ok(stable) => (stable, Ok(())),
+            Err(error) => (None, Err(error)),
+        };
+        let serving = Serving { servers, stable, replication_port, tasks, finishing, role, stop };
+        *self.stopping.lock() = Some(Box::pin(self.clone().stop_serving(serving)));
+        opened
+    }
+
+    /// Starts the tasks that every role has: those that can be aborted, and those that end by `stop`.
+    fn start_tasks(
+        self: &Arc<Self>,
+        sessions: Arc<Sessions>,
+        woken: UnboundedReceiver<Vec<HeldPull>>,
+        stop: &watch::Sender<bool>,
+    ) -> (JoinSet<()>, JoinSet<()>) {
+        let mut tasks = JoinSet::new();
+        tasks.spawn(boxed(housekeeping::run(self.clone(), stop.subscribe())));
+        tasks.spawn(boxed(flow_control::run(self.clone(), stop.subscribe())));
+        tasks.spawn(boxed(grpc::expire(sessions)));
+        if let Some(acl) = &self.acl {
+            tasks.spawn(boxed(acl::run(acl.clone(), stop.subscribe())));
+        }
+        tasks.spawn(boxed(delay::keep_saved(self.clone())));
+        tasks.spawn(boxed(Announcer::run(self.clone(), Self::announcer)));
+        let mut finishing = JoinSet::new();
+        finishing.spawn(boxed(pull::answer_held(self.clone(), woken, stop.subscribe())));
+        (tasks, finishing)
     }
 
     /// Opens the second port for clients, which is added to `servers`, and the port for slaves.
-    async fn open_other_ports(
+    fn open_other_ports(
         self: &Arc<Self>,
         config: &BrokerConfig,
         idle: Duration,
@@ -346,31 +386,52 @@ impl Broker {
     ) -> Result<Option<Master>, StartError> {
         let vip = BrokerRouter::new(self.clone(), Port::Vip);
         let port = config.vip_port();
-        servers.push(listen(config, SECOND_CLIENT_PORT, port, vip, idle, tls).await?);
+        servers.push(listen(config, SECOND_CLIENT_PORT, port, vip, idle, tls)?);
         replicate::listen(self, config)
     }
 
     /// Unregisters from the name servers, stops serving, and saves everything to disk. A second
     /// call does nothing.
     pub async fn stop(&self) {
-        let Some(serving) = self.serving.lock().take() else { return };
-        let Serving { servers, replication_port, mut tasks, mut finishing, role, stop } = serving;
+        let stopping = self.stopping.lock().take();
+        if let Some(stopping) = stopping {
+            stopping.await;
+        }
+    }
+
+    async fn stop_serving(self: Arc<Self>, serving: Serving) {
+        let Serving { servers, stable, replication_port, mut tasks, mut finishing, role, stop } =
+            serving;
+        self.phase.send_replace(Phase::Leaving);
+        if let Some(group) = self.group.get() {
+            group.hand_over().await;
+        }
+        if let Some((server, router)) = stable {
+            server.stop_after(Box::pin(router.leave())).await;
+        }
         stop.send_replace(true);
         tasks.abort_all();
         while tasks.join_next().await.is_some() {}
         while finishing.join_next().await.is_some() {}
         let member = role.stop().await;
         self.registration.leave(&self.config()).await;
-        for server in servers {
-            server.stop().await;
-        }
+        let has_clients = servers.iter().any(|server| server.connections() > 0);
+        let last_answers = || async {
+            if has_clients {
+                // gRPC clients are asked to leave first, so that they send their next call elsewhere.
+                tokio::time::sleep(LAST_ANSWERS / 4).await;
+                self.phase.send_replace(Phase::Closing);
+                tokio::time::sleep(LAST_ANSWERS).await;
+            }
+        };
+        join_all(servers.into_iter().map(|server| server.stop_after(Box::pin(last_answers()))))
+            .await;
         if let Some(replication) = replication_port {
             replication.stop().await;
         }
-        lifecycle::save_offsets(self);
+        self.offsets.save_behind(&self.store);
         self.save_filters();
-        self.topics.save_if_behind();
-        self.groups.save_if_behind();
+        self.save_tables();
         if self.close_store() {
             self.delay.save_all();
             if let Some(member) = member {
@@ -385,6 +446,12 @@ impl Broker {
         self.filters.save(Duration::from_millis(keep), TimestampMs::now());
     }
 
+    /// Writes the files of topics and groups if they lack changes.
+    fn save_tables(&self) {
+        self.topics.save_if_behind();
+        self.groups.save_if_behind();
+    }
+
     /// Closes the store. Returns whether all of its data is on disk.
     fn close_store(&self) -> bool {
         let closed = self.store.close();
@@ -393,26 +460,6 @@ impl Broker {
         }
         closed.is_ok()
     }
-}
-
-/// Checks whether a broker could start with `config`, except for the store and the tables. Blocks.
-pub fn check(config: &BrokerConfig) -> Result<(), StartError> {
-    advertised(config)?;
-    access_control(config)?;
-    if config.use_tls {
-        ClientTls::open(&config.tls)?;
-    }
-    ports(config).into_iter().try_for_each(|(what, port)| check_port(config, what, port))
-}
-
-/// The ports that a broker opens, with their names. Slaves have no replication port.
-fn ports(config: &BrokerConfig) -> Vec<(&'static str, i32)> {
-    let mut ports =
-        vec![(CLIENT_PORT, config.listen_port), (SECOND_CLIENT_PORT, config.vip_port())];
-    if !config.is_slave() {
-        ports.push((REPLICATION_PORT, config.ha_listen_port));
-    }
-    ports
 }
 
 fn open_store(
@@ -428,27 +475,7 @@ fn open_store(
         .map_err(|source| StartError::Store { path: config.root().to_owned(), source })
 }
 
-fn access_control(config: &BrokerConfig) -> Result<Option<Arc<Acl>>, StartError> {
-    if !config.acl_enable {
-        return Ok(None);
-    }
-    let home = config.rocketmq_home.as_deref().ok_or(StartError::NoHome)?;
-    Ok(Some(Arc::new(Acl::open(Path::new(home))?)))
-}
-
-/// The address that clients use.
-fn advertised(config: &BrokerConfig) -> Result<SocketAddr, StartError> {
-    let address = config.broker_address();
-    let (host, port) = address.rsplit_once(':').unwrap_or((&address, ""));
-    let found = host.trim_matches(['[', ']']).to_owned();
-    let port = port.parse::<u16>().unwrap_or_default();
-    let resolved = (found.as_str(), port).to_socket_addrs().and_then(|mut addresses| {
-        addresses.next().ok_or_else(|| io::Error::other("the name has no address"))
-    });
-    resolved.map_err(|source| StartError::AdvertisedAddress { found, source })
-}
-
-async fn listen(
+fn listen(
     config: &BrokerConfig,
     what: &'static str,
     port: i32,
@@ -457,20 +484,6 @@ async fn listen(
     tls: &Arc<ServerTls>,
 ) -> Result<Server, StartError> {
     let address = listen_address(config, port)?;
-    let bound = Server::bind_with(address, router, idle, tls.clone()).await;
+    let bound = Server::bind_ending(address, router, idle, tls.clone(), Ending::Reset);
     bound.map_err(|source| not_bound(what, address, source))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{BrokerConfig, CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, ports};
-
-    #[test]
-    fn only_masters_have_a_replication_port() {
-        let mut config = BrokerConfig::default();
-        let clients = [(CLIENT_PORT, 10911), (SECOND_CLIENT_PORT, 10909)];
-        assert_eq!(ports(&config), [&clients[..], &[(REPLICATION_PORT, 10912)]].concat());
-        assert_eq!(config.set("brokerRole", "SLAVE"), Ok(()));
-        assert_eq!(ports(&config), clients);
-    }
 }

@@ -9,11 +9,11 @@ pub mod broker_rates;
 pub mod by_topic;
 pub mod counter;
 pub mod latency;
-mod metrics;
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use md5::Digest as _;
 use parking_lot::Mutex;
 
 use self::broker_rates::{Rates, Sample};
@@ -55,7 +55,7 @@ pub struct Stats {
     days: Mutex<(Day, Day)>,
     ticks: AtomicU64,
     /// Counters by topic, queue and group.
-    by_topic: TopicCounters,
+    pub(in crate::engine::broker) by_topic: TopicCounters,
 }
 
 /// Totals since the start.

@@ -1,367 +1,22 @@
-//! Keeps the committed offsets of consumer groups, and handles the requests that read and change
-//! these offsets (request codes 14 and 15).
-//!
-//! A committed offset is the offset of the next message to consume. Clients may move it back. The
-//! table of committed offsets is saved to `config/consumerOffset.json` at shutdown and, if it has
-//! changed, every `flushConsumerOffsetInterval` (default 5 s). Java brokers can read this file. A
-//! crash loses the offsets that were committed after the last save, so the groups receive some
-//! messages again.
+//! Handles the requests that read and change committed offsets (request codes 14 and 15).
 
-use std::collections::{BTreeMap, HashMap};
-use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-
-use parking_lot::{Mutex, RwLock};
-use serde::{Deserialize, Serialize};
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::offsets::{
-    ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR,
-};
-use crate::engine::protocol::bodies::json::fastjson::Form;
+use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::headers::offsets::{
     OffsetReply, QueryConsumerOffsetHeader, UpdateConsumerOffsetHeader,
 };
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName, check_len};
+use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text_file;
+use crate::engine::remoting::frame::{Frame, Reply};
 
-/// Once the saved table would have this size in bytes, it accepts no new offsets of groups and
-/// queues that this broker does not know. Clients may commit offsets for groups that were never
-/// registered, and nothing else limits their number.
-const ROOM_FOR_UNKNOWN: usize = 8 * 1024 * 1024;
-/// Maximum size in bytes of the answer to GET_ALL_CONSUMER_OFFSET (43): a frame, minus 64 KiB for
-/// the header.
-const MAX_ANSWER_LEN: usize = MAX_FRAME_LEN - 64 * 1024;
-/// Approximate size in bytes of one queue's offset in the saved table.
-const OFFSET_LEN: usize = 24;
-
-/// Committed offsets of one group in one topic.
-type Queues = Arc<Mutex<BTreeMap<QueueId, QueueOffset>>>;
-type Table = HashMap<TopicName, HashMap<GroupName, Queues>>;
-
-/// The table as rmq saves it and sends it to slaves.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(in crate::engine::broker) struct MarkedTable {
-    pub offset_table: BTreeMap<String, BTreeMap<QueueId, QueueOffset>>,
-    /// See [`Offsets::agrees_with_cursors`]. Apache drops this key when it writes the file.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub agrees_with_cursors: bool,
-}
-
-impl Body for MarkedTable {}
-
-/// The committed offsets of all consumer groups.
-pub struct Offsets {
-    path: PathBuf,
-    table: RwLock<Table>,
-    /// Approximate size of the saved table in bytes.
-    len: AtomicUsize,
-    /// Whether the table has changed since the last save.
-    changed: AtomicBool,
-    agrees_with_cursors: AtomicBool,
-    /// Held during a save, so that saves do not overlap.
-    saving: Mutex<()>,
-}
-
-impl Offsets {
-    /// Loads the table from `consumerOffset.json`.
-    pub fn open(config: &BrokerConfig) -> io::Result<Self> {
-        let path = config.config_file("consumerOffset.json");
-        let file = text_file::load(&path, |text| MarkedTable::decode(text.as_bytes()))?;
-        let MarkedTable { offset_table, agrees_with_cursors } = file.unwrap_or_default();
-        let offsets = Self {
-            path,
-            table: RwLock::default(),
-            len: AtomicUsize::new(0),
-            changed: AtomicBool::new(false),
-            agrees_with_cursors: AtomicBool::new(agrees_with_cursors),
-            saving: Mutex::default(),
-        };
-        let dropped = offsets.adopt(ConsumerOffsetTable { offset_table });
-        // Dropped entries are removed from the file by the next save.
-        offsets.changed.store(dropped > 0, Ordering::Release);
-        Ok(offsets)
-    }
-
-    /// Replaces the offsets of each group and topic that `other` contains, and keeps all others.
-    /// Drops entries whose names are too long, and returns their number.
-    pub fn adopt(&self, other: ConsumerOffsetTable) -> usize {
-        let mut table = self.table.write();
-        let mut dropped = 0;
-        for (key, queues) in other.offset_table {
-            let (topic, group) = key.split_once(TOPIC_GROUP_SEPARATOR).unwrap_or((&key, ""));
-            if check_len(topic).is_err() || check_len(group).is_err() {
-                dropped += 1;
-                continue;
-            }
-            let groups = table.entry(TopicName::from(topic)).or_default();
-            let known = groups.entry(GroupName::from(group)).or_default();
-            let mut known = known.lock();
-            if *known != queues {
-                *known = queues;
-                self.changed.store(true, Ordering::Release);
-            }
-        }
-        self.len.store(len_of(&table), Ordering::Release);
-        if dropped > 0 {
-            tracing::warn!(dropped, "offsets whose topic or group has a too long name are dropped");
-        }
-        dropped
-    }
-
-    /// Whether the table is full, so that it only accepts new offsets of known groups and queues.
-    fn is_full(&self) -> bool {
-        self.len.load(Ordering::Acquire) >= ROOM_FOR_UNKNOWN
-    }
-
-    /// The offset that `group` has committed, if any.
-    pub fn get(&self, group: &str, topic: &str, queue: QueueId) -> Option<QueueOffset> {
-        self.queues(group, topic)?.lock().get(&queue).copied()
-    }
-
-    /// Commits an offset for `group`, even if it is lower than the current one.
-    pub fn commit(&self, group: &str, topic: &str, queue: QueueId, offset: QueueOffset) {
-        let queues = self.queues_or_new(group, topic);
-        let before = queues.lock().insert(queue, offset);
-        if before.is_none() {
-            self.len.fetch_add(OFFSET_LEN, Ordering::AcqRel);
-        }
-        if before != Some(offset) {
-            self.changed.store(true, Ordering::Release);
-        }
-        if before.is_some_and(|before| before > offset) {
-            tracing::debug!(topic, group, %queue, ?before, %offset, "an offset goes back");
-        }
-    }
-
-    /// Commits the offset that a pull request contains, unless it is lower than the current one.
-    ///
-    /// The offset can be outdated: a pull may be processed after a newer commit of the same
-    /// consumer.
-    pub fn advance(&self, group: &str, topic: &str, queue: QueueId, offset: QueueOffset) {
-        let queues = self.queues_or_new(group, topic);
-        let mut queues = queues.lock();
-        if queues.get(&queue).is_none_or(|stored| *stored < offset) {
-            if queues.insert(queue, offset).is_none() {
-                self.len.fetch_add(OFFSET_LEN, Ordering::AcqRel);
-            }
-            self.changed.store(true, Ordering::Release);
-        }
-    }
-
-    /// Commits `new` if the committed offset is still `old`. Returns whether it was.
-    pub(in crate::engine::broker) fn exchange(
-        &self,
-        group: &str,
-        topic: &str,
-        queue: QueueId,
-        (old, new): (QueueOffset, QueueOffset),
-    ) -> bool {
-        let Some(queues) = self.queues(group, topic) else { return false };
-        let mut queues = queues.lock();
-        let Some(stored) = queues.get_mut(&queue).filter(|stored| **stored == old) else {
-            return false;
-        };
-        *stored = new;
-        self.changed.store(true, Ordering::Release);
-        true
-    }
-
-    /// Whether every move of a group that has cursors is also in the commit log. The cursors there
-    /// are then at least as new as this table.
-    pub(in crate::engine::broker) fn agrees_with_cursors(&self) -> bool {
-        self.agrees_with_cursors.load(Ordering::Acquire)
-    }
-
-    pub(in crate::engine::broker) fn set_agrees_with_cursors(&self, agrees: bool) {
-        if self.agrees_with_cursors.swap(agrees, Ordering::AcqRel) != agrees {
-            self.changed.store(true, Ordering::Release);
-        }
-    }
-
-    /// Lowers each offset to the `end` of its queue. Returns the number of changed offsets.
-    pub(in crate::engine::broker) fn limit_to(
-        &self,
-        end: &dyn Fn(&str, QueueId) -> QueueOffset,
-    ) -> usize {
-        let mut lowered = 0;
-        for (topic, groups) in self.table.read().iter() {
-            for queues in groups.values() {
-                for (queue, offset) in queues.lock().iter_mut() {
-                    let end = end(topic, *queue);
-                    lowered += usize::from(*offset > end);
-                    *offset = end.min(*offset);
-                }
-            }
-        }
-        self.changed.fetch_or(lowered > 0, Ordering::AcqRel);
-        lowered
-    }
-
-    /// Moves all groups to the start of a queue whose offsets begin at 0 again.
-    pub(in crate::engine::broker) fn restart_queue(&self, topic: &str, queue: QueueId) {
-        for group in self.groups_of(topic) {
-            if self.get(&group, topic, queue).is_some() {
-                self.commit(&group, topic, queue, QueueOffset(0));
-            }
-        }
-    }
-
-    /// Removes the offsets of all groups in `topic`.
-    pub(in crate::engine::broker) fn remove_topic(&self, topic: &str) {
-        if self.table.read().contains_key(topic) {
-            self.retain(&|own, _| own != topic);
-        }
-    }
-
-    /// Keeps only the offsets whose topic and group `is_kept` accepts.
-    pub(in crate::engine::broker) fn retain(&self, is_kept: &dyn Fn(&str, &str) -> bool) {
-        let mut table = self.table.write();
-        table.retain(|topic, groups| {
-            let before = groups.len();
-            groups.retain(|group, _| is_kept(topic, group));
-            self.changed.fetch_or(groups.len() < before, Ordering::AcqRel);
-            !groups.is_empty()
-        });
-        self.len.store(len_of(&table), Ordering::Release);
-    }
-
-    fn queues_or_new(&self, group: &str, topic: &str) -> Queues {
-        self.queues(group, topic).unwrap_or_else(|| {
-            let mut table = self.table.write();
-            let groups = table.entry(TopicName::from(topic)).or_default();
-            let queues = groups.entry(GroupName::from(group)).or_insert_with(|| {
-                self.len.fetch_add(topic.len() + group.len(), Ordering::AcqRel);
-                Queues::default()
-            });
-            queues.clone()
-        })
-    }
-
-    fn queues(&self, group: &str, topic: &str) -> Option<Queues> {
-        self.table.read().get(topic)?.get(group).cloned()
-    }
-
-    /// Committed offsets of `group` in all queues of `topic`.
-    pub fn of_group(&self, group: &str, topic: &str) -> BTreeMap<QueueId, QueueOffset> {
-        self.queues(group, topic).map(|queues| queues.lock().clone()).unwrap_or_default()
-    }
-
-    /// Topics in which `group` has committed offsets, sorted by name.
-    pub fn topics_of(&self, group: &str) -> Vec<TopicName> {
-        let table = self.table.read();
-        let mut topics: Vec<TopicName> =
-            table.iter().filter(|(_, g)| g.contains_key(group)).map(|(t, _)| t.clone()).collect();
-        topics.order();
-        topics
-    }
-
-    /// Groups that have committed offsets in `topic`.
-    pub fn groups_of(&self, topic: &str) -> Vec<GroupName> {
-        let table = self.table.read();
-        table.get(topic).map(|groups| groups.keys().cloned().collect()).unwrap_or_default()
-    }
-
-    /// Topics and groups that have committed offsets there.
-    pub fn pairs(&self) -> Vec<(TopicName, GroupName)> {
-        let table = self.table.read();
-        let groups =
-            table.iter().flat_map(|(topic, groups)| groups.keys().map(move |g| (topic, g)));
-        groups.map(|(topic, group)| (topic.clone(), group.clone())).collect()
-    }
-
-    /// Removes all offsets of `group`.
-    pub fn remove_group(&self, group: &str) {
-        self.retain(&|_, own| own != group);
-    }
-
-    /// The answer to GET_ALL_CONSUMER_OFFSET (43), with which slaves copy the table.
-    ///
-    /// Slaves request it every 10 s and keep offsets that it does not contain. If the table is too
-    /// large for one frame, the answer contains only a part of it, which starts at a random entry.
-    /// Over time, slaves receive all parts.
-    pub fn to_answer(&self) -> Vec<u8> {
-        let table = self.marked();
-        let body = table.encode();
-        if body.len() <= MAX_ANSWER_LEN {
-            return body;
-        }
-        let mut entries: Vec<_> = table.offset_table.into_iter().collect();
-        let start = rand::random_range(0..entries.len());
-        entries.rotate_left(start);
-        let mut room = MAX_ANSWER_LEN;
-        let mut part = MarkedTable { offset_table: BTreeMap::new(), ..table };
-        for entry in entries {
-            let alone = ConsumerOffsetTable { offset_table: BTreeMap::from([entry]) };
-            let Some(left) = room.checked_sub(alone.encode().len()) else { continue };
-            room = left;
-            part.offset_table.extend(alone.offset_table);
-        }
-        tracing::warn!(bytes = body.len(), "the table of offsets is too large for one answer");
-        part.encode()
-    }
-
-    /// The whole table, for the file and for GET_ALL_CONSUMER_OFFSET (43).
-    pub fn to_table(&self) -> ConsumerOffsetTable {
-        let table = self.table.read();
-        let mut file = ConsumerOffsetTable::default();
-        for (topic, groups) in table.iter() {
-            for (group, queues) in groups {
-                let key = format!("{topic}{TOPIC_GROUP_SEPARATOR}{group}");
-                file.offset_table.insert(key, queues.lock().clone());
-            }
-        }
-        file
-    }
-
-    /// Saves the table if it has changed since the last save. A failure is logged, and the next
-    /// call tries again.
-    pub fn save(&self) {
-        self.save_after(&|| true);
-    }
-
-    fn marked(&self) -> MarkedTable {
-        let agrees_with_cursors = self.agrees_with_cursors();
-        MarkedTable { offset_table: self.to_table().offset_table, agrees_with_cursors }
-    }
-
-    /// Like [`Offsets::save`]. Copies the table, calls `prepare`, and writes the copy if that succeeds.
-    pub(in crate::engine::broker) fn save_after(&self, prepare: &dyn Fn() -> bool) {
-        let _saving = self.saving.lock();
-        if !self.changed.swap(false, Ordering::AcqRel) {
-            return;
-        }
-        let text = self.marked().encode_as(Form::Pretty);
-        if !prepare() {
-            return self.changed.store(true, Ordering::Release);
-        }
-        if let Err(error) = text_file::replace(&self.path, &String::from_utf8_lossy(&text)) {
-            self.changed.store(true, Ordering::Release);
-            tracing::error!(path = %self.path.display(), %error, "offsets are not saved");
-        }
-    }
-}
-
-/// Approximate size in bytes of `table` when it is saved.
-fn len_of(table: &Table) -> usize {
-    let entries = table.iter().flat_map(|(topic, groups)| {
-        groups
-            .iter()
-            .map(|(group, queues)| topic.len() + group.len() + OFFSET_LEN * queues.lock().len())
-    });
-    entries.sum()
-}
+pub use crate::engine::broker::parts::catalog::offsets::Offsets;
 
 /// Commits an offset that a client or an operator has sent. Refuses it if the table is full, has no
 /// offset for this group and queue yet, and the broker does not know the group or the queue.
@@ -406,6 +61,31 @@ pub fn query(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     Err(Reply::refuse(ResponseCode::QueryNotFound, remark).and_fields(FieldList::default()))
 }
 
+/// Whether the sender of a commit is a member of the consumer group.
+fn is_member(consumers: &Consumers, group: &str, connection: &Connection) -> bool {
+    consumers.members(group).iter().any(|member| member.connection.id() == connection.id())
+}
+
+/// Serves UPDATE_CONSUMER_OFFSET (15). In a group, the commit of an operator is answered when a majority
+/// has it.
+pub(crate) fn serve_update(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
+    let is_shared =
+        broker.group.get().is_some() && !request.is_oneway() && !broker.config().is_slave();
+    let header = is_shared.then(|| request.header::<UpdateConsumerOffsetHeader>().ok()).flatten();
+    match header.filter(|header| !is_member(&broker.consumers, &header.consumer_group, connection))
+    {
+        None => connection.reply(&request, &update(broker, connection, &request).into()),
+        Some(UpdateConsumerOffsetHeader { consumer_group, topic, .. }) => {
+            run_blocking(broker, connection, request, move |broker, connection, request| {
+                let reply = update(broker, connection, &request).and_then(|reply| {
+                    lifecycle::confirm_moves(broker, &consumer_group, &[topic]).map(|()| reply)
+                });
+                connection.reply(&request, &reply.into());
+            });
+        }
+    }
+}
+
 /// UPDATE_CONSUMER_OFFSET (15).
 pub fn update(
     broker: &Broker,
@@ -419,11 +99,7 @@ pub fn update(
     // acknowledged messages after that offset again.
     if committed.is_ok()
         && let Some(progress) = broker.pops.get(&topic, &consumer_group)
-        && !broker
-            .consumers
-            .members(&consumer_group)
-            .iter()
-            .any(|member| member.connection.id() == connection.id())
+        && !is_member(&broker.consumers, &consumer_group, connection)
     {
         progress.move_to(&broker.offsets, queue_id, commit_offset.max(QueueOffset(0)));
     }

@@ -80,3 +80,6 @@ header! {
         add_topic_count: i32 = "addTopicCount",
     }
 }
+
+/// Field of a registration (rmq only): its address leads to any member of a group with failover.
+pub(crate) const IS_GROUP_ADDRESS: &str = "isGroupAddress";

@@ -30,3 +30,7 @@ header! {
         cluster: ClusterName = "cluster",
     }
 }
+
+/// Field of a request for a route (rmq only): the remote and the local address of the client on whose
+/// behalf a broker asks, separated by a space.
+pub(crate) const FOR_CLIENT: &str = "forClient";

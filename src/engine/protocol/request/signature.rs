@@ -34,6 +34,10 @@ impl Credentials {
         Self { access_key: access_key.into(), secret_key: secret_key.into() }
     }
 
+    pub(crate) fn secret(&self) -> &str {
+        &self.secret_key
+    }
+
     /// Signs a request, in Base64. The fields must already include [`ACCESS_KEY`].
     pub fn sign<'f>(
         &self,

@@ -33,7 +33,7 @@ macro_rules! for_each_request {
             11 PullMessage "PULL_MESSAGE" pull namesrv [-] broker [pull::serve] client [-];
             12 QueryMessage "QUERY_MESSAGE" query namesrv [-] broker [query::by_key] client [-];
             14 QueryConsumerOffset "QUERY_CONSUMER_OFFSET" now namesrv [-] broker [offsets::query] client [-];
-            15 UpdateConsumerOffset "UPDATE_CONSUMER_OFFSET" now namesrv [-] broker [offsets::update] client [-];
+            15 UpdateConsumerOffset "UPDATE_CONSUMER_OFFSET" later namesrv [-] broker [offsets::serve_update] client [-];
             17 UpdateAndCreateTopic "UPDATE_AND_CREATE_TOPIC" admin namesrv [-] broker [admin::topics::update] client [-];
             21 GetAllTopicConfig "GET_ALL_TOPIC_CONFIG" admin namesrv [-] broker [admin::topics::all] client [-];
             25 UpdateBrokerConfig "UPDATE_BROKER_CONFIG" admin namesrv [-] broker [admin::config::update] client [-];
@@ -51,8 +51,8 @@ macro_rules! for_each_request {
             38 GetConsumerListByGroup "GET_CONSUMER_LIST_BY_GROUP" now namesrv [-] broker [clients::consumer_list] client [-];
             39 CheckTransactionState "CHECK_TRANSACTION_STATE" now namesrv [-] broker [-] client [pushed::check_transaction];
             40 NotifyConsumerIdsChanged "NOTIFY_CONSUMER_IDS_CHANGED" now namesrv [-] broker [-] client [pushed::ids_changed];
-            41 LockBatchMq "LOCK_BATCH_MQ" now namesrv [-] broker [order_lock::lock] client [-];
-            42 UnlockBatchMq "UNLOCK_BATCH_MQ" now namesrv [-] broker [order_lock::unlock] client [-];
+            41 LockBatchMq "LOCK_BATCH_MQ" later namesrv [-] broker [order_lock::serve] client [-];
+            42 UnlockBatchMq "UNLOCK_BATCH_MQ" later namesrv [-] broker [order_lock::serve] client [-];
             43 GetAllConsumerOffset "GET_ALL_CONSUMER_OFFSET" admin namesrv [-] broker [admin::progress::all_offsets] client [-];
             45 GetAllDelayOffset "GET_ALL_DELAY_OFFSET" now namesrv [-] broker [delay::all] client [-];
             46 CheckClientConfig "CHECK_CLIENT_CONFIG" now namesrv [-] broker [clients::check_config] client [-];
@@ -116,9 +116,9 @@ macro_rules! for_each_request {
             351 GetTopicConfig "GET_TOPIC_CONFIG" now namesrv [-] broker [admin::topics::get] client [-];
             352 GetGroupConfig "GET_SUBSCRIPTIONGROUP_CONFIG" admin namesrv [-] broker [admin::groups::get] client [-];
             370 RecallMessage "RECALL_MESSAGE" query namesrv [-] broker [recall::serve] client [-];
-            400 QueryAssignment "QUERY_ASSIGNMENT" later namesrv [-] broker [pop::mode::query] client [-];
-            401 SetReceiveMode "SET_MESSAGE_REQUEST_MODE" admin namesrv [-] broker [pop::mode::set] client [-];
-            402 GetAllReceiveModes "GET_ALL_MESSAGE_REQUEST_MODE" now namesrv [-] broker [pop::mode::all] client [-];
+            400 QueryAssignment "QUERY_ASSIGNMENT" later namesrv [-] broker [admin::receive_mode::query] client [-];
+            401 SetReceiveMode "SET_MESSAGE_REQUEST_MODE" admin namesrv [-] broker [admin::receive_mode::set] client [-];
+            402 GetAllReceiveModes "GET_ALL_MESSAGE_REQUEST_MODE" now namesrv [-] broker [admin::receive_mode::all] client [-];
             200050 PopMessage "POP_MESSAGE" later namesrv [-] broker [pop::serve] client [-];
             200051 AckMessage "ACK_MESSAGE" now namesrv [-] broker [pop::acknowledge::ack] client [-];
             200052 PeekMessage "PEEK_MESSAGE" later namesrv [-] broker [pop::serve] client [-];

@@ -1,63 +1,16 @@
-//! Handles RECALL_MESSAGE (370): takes back a timer message that is not due yet.
-//!
-//! The broker stores a note in the timer topic, which is due at the same time as the message. When the
-//! time comes, the message is dropped.
+//! Handles RECALL_MESSAGE (370).
 
 use std::sync::Arc;
 
-use super::QUEUE;
-use super::deliver::recall_key;
 use crate::engine::broker::Broker;
-use crate::engine::broker::delivery::hidden_messages::{INDEXING, find_by_id};
-use crate::engine::broker::delivery::put::{NotPut, Puts, own_record};
+use crate::engine::broker::operations::recall::recall;
 use crate::engine::protocol::headers::messages::recall::{RecallMessageHeader, RecallMessageReply};
-use crate::engine::protocol::message::properties::{property, property_value, push_property};
-use crate::engine::protocol::message::recall_handle::RecallHandle;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::TIMER_TOPIC;
-use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 
 /// RECALL_MESSAGE (370).
 pub fn serve(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: RecallMessageHeader<'_> = request.header()?;
-    let refuse = |remark: &'static str| Reply::refuse(ResponseCode::SystemError, remark);
-    if broker.config().is_slave() {
-        let remark = "messages are recalled on the master, this is a slave";
-        return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
-    }
-    let handle =
-        RecallHandle::parse(&header.recall_handle).filter(|handle| handle.topic == header.topic);
-    let handle = handle.ok_or_else(|| refuse("this is no recall handle of the topic"))?;
-    if handle.due <= broker.store.now() {
-        return Err(refuse("the message is delivered already"));
-    }
-    // Without the index, a note for an unknown message is stored and has no effect.
-    if broker.config().message_index_enable && !is_there(broker, &handle) {
-        return Err(refuse("there is no such message"));
-    }
-    let due = handle.due.to_string();
-    let mut properties = String::new();
-    push_property(&mut properties, property::TIMER_OUT_MS, &due);
-    let key = recall_key(&handle.topic, &handle.message_id);
-    push_property(&mut properties, property::TIMER_DELETED_KEY, &key);
-    push_property(&mut properties, property::REAL_TOPIC, &handle.topic);
-    let mut puts = Puts::flushed(broker);
-    let note = own_record(broker, (TIMER_TOPIC, QUEUE), b"", &properties);
-    let added = puts.add(&note).map_err(NotPut::from).and_then(|()| puts.submit());
-    let stored = added.and_then(|outcome| outcome.first_blocking());
-    stored.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
-    // A round of deliveries reads the clock first, and then the notes that are dispatched.
-    if !broker.store.wait_for_dispatch(INDEXING) || handle.due <= broker.store.now() {
-        return Err(refuse("the message was delivered in this moment"));
-    }
-    Ok(Reply::with_header(&RecallMessageReply { msg_id: handle.message_id }))
-}
-
-/// Whether the message waits for its time.
-fn is_there(broker: &Broker, handle: &RecallHandle) -> bool {
-    let found = find_by_id(broker, TIMER_TOPIC, &handle.message_id);
-    let mut found = found.iter().filter_map(|bytes| Record::decode(bytes).ok());
-    found.any(|r| property_value(r.properties, property::REAL_TOPIC) == Some(&*handle.topic))
+    let msg_id = recall(broker, &header.topic, &header.recall_handle)?;
+    Ok(Reply::with_header(&RecallMessageReply { msg_id }))
 }

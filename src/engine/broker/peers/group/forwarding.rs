@@ -11,15 +11,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::runtime::Handle;
+use md5::Digest as _;
 
-use super::GroupPlace;
 use crate::engine::broker::Broker;
 use crate::engine::broker::clients::relay::verbatim;
-use crate::engine::broker::requests::busy::{OVERLOAD, busy};
-use crate::engine::consensus::transport::CLIENT_REQUEST;
+use crate::engine::broker::parts::membership::GroupPlace;
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::consensus::transport::{CLIENT_ADDRESS, CLIENT_REQUEST};
 use crate::engine::protocol::headers::members::ChangeMembersHeader;
+use crate::engine::protocol::headers::messages::pop::PopMessageHeader;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
@@ -28,38 +28,19 @@ use crate::engine::util::generics::{boxed, spawn};
 
 /// Timeout for the answer of the leader, as the send timeout of clients.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// Longest time for which a broker holds a request for messages.
+const LONGEST_POLLING: Duration = Duration::from_secs(120);
 /// Pause between checks whether the next leader serves.
 const TRANSFER_CHECK: Duration = Duration::from_millis(2);
 
-/// Requests that wait for the next leader.
-pub struct HeldRequests {
-    /// Functions that handle the requests, oldest first.
-    waiting: Mutex<Vec<Box<dyn FnOnce() + Send>>>,
-    /// Not the thread of the group, which may wait for the disk.
-    runtime: Handle,
-}
-
-impl HeldRequests {
-    /// The requests will be handled on `runtime`.
-    pub fn new(runtime: Handle) -> Self {
-        Self { waiting: Mutex::default(), runtime }
-    }
-}
+pub use crate::engine::broker::parts::membership::HeldRequests;
 
 impl GroupPlace {
     /// Whether `request` has to wait for the next leader, or behind requests that do.
     pub fn must_hold(&self, broker: &Broker, request: &Frame) -> bool {
         is_for_leader(request)
-            && (self.is_leader_changing(broker) || !self.held.waiting.lock().is_empty())
-    }
-
-    fn is_leader_changing(&self, broker: &Broker) -> bool {
-        self.member.transferred_term().is_some_and(|old_term| {
-            let now = *self.leadership.borrow();
-            let serves =
-                |leader| leader != self.member.storage.member || !broker.config().is_slave();
-            now.term <= old_term || !now.leader.is_some_and(serves)
-        })
+            && (self.is_leader_changing(broker.config().is_slave())
+                || !self.held.waiting.lock().is_empty())
     }
 
     /// Passes `request` to `handle` when the change of the leader has ended.
@@ -85,7 +66,7 @@ impl GroupPlace {
     }
 
     async fn release(self, broker: Arc<Broker>) {
-        while self.is_leader_changing(&broker) {
+        while self.is_leader_changing(broker.config().is_slave()) {
             tokio::time::sleep(TRANSFER_CHECK).await;
         }
         let waiting = std::mem::take(&mut *self.held.waiting.lock());
@@ -113,14 +94,16 @@ impl GroupPlace {
             return connection.reply(request, &busy(OVERLOAD));
         };
         let code = RequestCode::Unknown(CLIENT_REQUEST);
-        let passed_on = Request::bare(code).with_body(request.detached().into_bytes());
-        let (client, leader) = (self.client.clone(), leader.to_owned());
+        let mut passed_on = Request::bare(code).with_body(request.detached().into_bytes());
+        passed_on.fields.set(CLIENT_ADDRESS, connection.peer().to_string());
+        let patience = PATIENCE + polling_time(request);
+        let (client, leader) = (self.keys.client(), leader.to_owned());
         let (connection, request) = (connection.clone(), request.for_answer());
         spawn(async move {
             if request.is_oneway() {
                 drop(client.oneway(&leader, &passed_on, PATIENCE).await);
             } else {
-                let reply = match client.call(&leader, &passed_on, PATIENCE).await {
+                let reply = match client.call(&leader, &passed_on, patience).await {
                     Ok(answer) => verbatim(&answer),
                     Err(error) => {
                         let remark = format!("the leader of the group does not answer: {error}");
@@ -132,6 +115,14 @@ impl GroupPlace {
             drop(room);
         });
     }
+}
+
+/// How long the leader may hold `request` until it has a message.
+fn polling_time(request: &Frame) -> Duration {
+    let is_pop = request.request_code() == RequestCode::PopMessage;
+    let header = is_pop.then(|| request.header::<PopMessageHeader<'_>>().ok()).flatten();
+    let ms = header.and_then(|header| u64::try_from(header.poll_time).ok());
+    Duration::from_millis(ms.unwrap_or(0)).min(LONGEST_POLLING)
 }
 
 /// Whether only the leader can handle `request`. Other requests for the leader come to it
@@ -150,6 +141,9 @@ fn is_for_leader(request: &Frame) -> bool {
             | RequestCode::ConsumerSendMsgBack
             | RequestCode::EndTransaction
             | RequestCode::UpdateConsumerOffset
+            | RequestCode::LockBatchMq
+            | RequestCode::UnlockBatchMq
+            | RequestCode::PopMessage
             | RequestCode::AckMessage
             | RequestCode::BatchAckMessage
             | RequestCode::ChangeInvisibleTime

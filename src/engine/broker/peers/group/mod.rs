@@ -1,10 +1,11 @@
 //! Starts and stops the membership of a broker in a group with automatic failover.
 
-mod admission;
 pub mod forwarding;
+pub(in crate::engine::broker) mod master;
 pub mod requests;
 mod role;
 pub mod settings;
+pub(in crate::engine::broker) mod shared;
 pub mod thread;
 
 use std::fs::Permissions;
@@ -16,27 +17,28 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc::{self, UnboundedSender};
-use tokio::sync::watch;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
-use self::admission::MemberAddresses;
-use self::forwarding::HeldRequests;
 use self::settings::BrokerSettings;
 use self::thread::{FlushThread, GroupThread};
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::config::rules::{GroupMember, member_id};
-use crate::engine::broker::start::error::{StartError, listen_address, not_bound};
-use crate::engine::consensus::catch_up;
+use crate::engine::broker::config::start_error::{StartError, listen_address, not_bound};
+use crate::engine::broker::parts::membership::HeldRequests;
+use crate::engine::broker::parts::membership::addresses::MemberAddresses;
+use crate::engine::broker::parts::membership::keys::{MemberKeys, SigningDial};
 use crate::engine::consensus::journal::Journal;
-use crate::engine::consensus::leader::{self, Leadership};
+use crate::engine::consensus::leader::Leadership;
 use crate::engine::consensus::local::Work;
 use crate::engine::consensus::member::{Member, Timing};
 use crate::engine::consensus::storage::Storage;
-use crate::engine::consensus::transport::{Admission, MemberRouter, RemotingDial};
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::{NoRequests, Router};
+use crate::engine::consensus::transport::MemberRouter;
+use crate::engine::consensus::{catch_up, leader};
+use crate::engine::remoting::connection::Router;
+use crate::engine::remoting::frame::Frame;
 use crate::engine::remoting::server::Server;
 use crate::engine::remoting::tls::ServerTls;
 use crate::engine::store::{FlushMode, GROUP_DIR, OsDisk, RefusedReason};
@@ -56,62 +58,12 @@ const PREFERENCE: Duration = Duration::from_secs(1);
 /// Name of the port in errors.
 const GROUP_PORT: &str = "port of dLegerPeers";
 
-/// The place of a broker in its group, for the requests that it handles.
-#[derive(Clone)]
-pub struct GroupPlace {
-    member: Arc<Member>,
-    leadership: watch::Receiver<Leadership>,
-    settings: Arc<BrokerSettings>,
-    dial: RemotingDial,
-    /// Passes requests of clients on to the leader.
-    client: Arc<Client>,
-    held: Arc<HeldRequests>,
-    /// The thread of the group.
-    runtime: Handle,
-}
-
-impl GroupPlace {
-    /// Figures about the group, for GET_BROKER_RUNTIME_INFO (28).
-    pub fn figures(&self) -> [(String, String); 4] {
-        let names = |members: Vec<u64>| {
-            let names: Vec<String> = members.iter().map(|id| format!("n{id}")).collect();
-            names.join(",")
-        };
-        let members = self.member.members().into_keys().collect();
-        [
-            ("groupMember", format!("n{}", self.member.storage.member)),
-            ("groupTerm", self.leadership.borrow().term.to_string()),
-            ("groupMembers", names(members)),
-            ("groupMembersSilent", names(self.member.silent_members())),
-        ]
-        .map(|(key, value)| (key.to_owned(), value))
-    }
-
-    /// If this broker leads a group with other members, lets one of them take over. Returns whether that has
-    /// happened.
-    pub async fn hand_over(&self) -> bool {
-        // The Raft library must be used on the thread of the group. A panic is already reported.
-        let leaving = leave(self.member.clone());
-        self.runtime.spawn(boxed(leaving)).await.unwrap_or(false)
-    }
-}
-
-/// See [`GroupPlace::hand_over`].
-async fn leave(member: Arc<Member>) -> bool {
-    if !member.raft.is_leader() || member.members().len() < 2 {
-        return false;
-    }
-    let result = member.hand_over(None).await;
-    if let Err(error) = &result {
-        tracing::warn!(%error, "no other member has taken over");
-    }
-    result.is_ok()
-}
+pub use crate::engine::broker::parts::membership::GroupPlace;
 
 /// The running membership of a broker.
 pub struct Membership {
-    thread: GroupThread,
-    member: Arc<Member>,
+    _thread: GroupThread,
+    place: GroupPlace,
     server: Server,
     /// Tasks that can be aborted at any point.
     tasks: JoinSet<()>,
@@ -142,34 +94,27 @@ impl Membership {
             stop: stop.subscribe(),
         };
         let joined = thread.handle().spawn(boxed(joining.join())).await.map_err(failed)?;
-        let (place, server, tasks) = joined?;
-        let member = place.member.clone();
-        let role = role::keep(
-            broker.clone(),
-            member.clone(),
-            follower_id,
-            place.leadership.clone(),
-            stop.subscribe(),
-        );
+        let (place, server, mut tasks) = joined?;
         // The broker starts only once.
-        drop(broker.group.set(place));
-        Ok(Self { thread, member, server, tasks, role: spawn(role), stop })
+        drop(broker.group.set(place.clone()));
+        let role = role::keep(broker.clone(), place.clone(), follower_id, stop.subscribe());
+        tasks.spawn(boxed(master::watch(broker.clone(), place.clone())));
+        Ok(Self { _thread: thread, place, server, tasks, role: spawn(role), stop })
     }
 
     /// Leaves the group until the next start. Returns the member, which must know when the store is
     /// closed.
     pub async fn stop(mut self) -> Arc<Member> {
-        // So clients hardly notice that this broker stops. A panic is already reported.
-        let leaving = leave(self.member.clone());
-        drop(self.thread.handle().spawn(boxed(leaving)).await);
+        // So clients hardly notice that this broker stops.
+        self.place.hand_over().await;
         self.stop.send_replace(true);
         self.tasks.shutdown().await;
-        self.member.stop().await;
+        self.place.member.stop().await;
         if let Err(error) = self.role.await {
             tracing::error!(%error, "the tasks of the role ended badly");
         }
         self.server.stop().await;
-        self.member
+        self.place.member
     }
 }
 
@@ -207,11 +152,11 @@ impl Joining {
             flusher: Arc::new(FlushThread::start().map_err(failed)?),
             boot: platform::boot_id().map_err(failed)?,
         };
-        let credentials = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
-        let connect = || {
-            Client::secured(Arc::new(NoRequests), credentials.clone(), broker.registration.tls())
-        };
-        let dial = RemotingDial(connect());
+        let (acl, dir) = (broker.acl.clone(), config.root().join(GROUP_DIR));
+        let keys =
+            Arc::new(MemberKeys::open(acl, broker.registration.tls(), &dir).map_err(failed)?);
+        settings.keys.get_or_init(|| keys.clone()).refresh();
+        let dial = SigningDial(keys.clone());
         let member = Member::start(storage, dial.clone(), Timing::default());
         let member = Arc::new(member.await.map_err(failed)?);
         let address = &group.members[&group.id];
@@ -222,7 +167,8 @@ impl Joining {
         tasks.spawn(boxed(
             members.clone().keep(group.members.values().cloned().collect(), member.clone()),
         ));
-        let admission = admission(&broker, members);
+        let (known, own_keys) = (members.clone(), keys.clone());
+        let admission = Box::new(move |frame: &Frame, peer| known.admit(&own_keys, frame, peer));
         let router = MemberRouter { member: member.clone(), admission, clients };
         let server = Server::bind_with(address, Arc::new(router), IDLE, tls).await;
         let server = server.map_err(|source| not_bound(GROUP_PORT, address, source))?;
@@ -234,8 +180,18 @@ impl Joining {
         tasks.spawn(boxed(prefer(broker.clone(), member.clone(), stop)));
         let (sender, leadership) = watch::channel(Leadership::default());
         tasks.spawn(boxed(leader::run(member.clone(), work, sender)));
-        let place =
-            GroupPlace { member, leadership, settings, dial, client: connect(), held, runtime };
+        let place = GroupPlace {
+            member,
+            leadership,
+            changes: settings.changes.clone(),
+            keys,
+            addresses: members,
+            master: watch::Sender::default(),
+            history: Arc::default(),
+            handing_over: Arc::default(),
+            held,
+            runtime,
+        };
         Ok((place, server, tasks))
     }
 }
@@ -309,16 +265,4 @@ async fn prefer(broker: Arc<Broker>, member: Arc<Member>, mut stop: watch::Recei
 
 fn failed(error: impl ToString) -> StartError {
     StartError::Group(error.to_string())
-}
-
-/// Only members of the group may send requests, by their addresses. With access control, they must
-/// sign them too.
-fn admission(broker: &Broker, members: Arc<MemberAddresses>) -> Admission {
-    let acl = broker.acl.clone();
-    Box::new(move |frame, peer| {
-        if !members.contains(peer) {
-            return Err(format!("{peer} is not the address of a member"));
-        }
-        acl.as_ref().map_or(Ok(()), |acl| acl.check(frame, peer))
-    })
 }

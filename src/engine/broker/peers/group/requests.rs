@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use super::GroupPlace;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::rules::{member_address, member_id};
+use crate::engine::broker::parts::membership::GroupPlace;
+use crate::engine::broker::parts::membership::keys::SigningDial;
 use crate::engine::consensus::members::Step;
 use crate::engine::consensus::peers::Dial;
 use crate::engine::protocol::headers::members::{
@@ -24,6 +25,7 @@ pub fn transfer(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Fra
         let header: TransferLeaderHeader = request.header()?;
         let to = header.transferee_id.map(|name| member(&name)).transpose()?;
         Ok(async move {
+            let _turn = group.handing_over.lock().await;
             let leader = group.member.hand_over(to.as_ref().map(std::slice::from_ref)).await;
             let leader = format!("n{}", leader.map_err(failed)?);
             Ok(Reply::with_header(&TransferLeaderReply { leader }))
@@ -42,7 +44,7 @@ pub fn change_members(broker: &Arc<Broker>, connection: &Arc<Connection>, reques
         Ok(async move {
             let step = match (new, old) {
                 (Some((id, address)), _) => {
-                    let mut peer = group.dial.dial(id, &address);
+                    let mut peer = SigningDial(group.keys.clone()).dial(id, &address);
                     group.member.add(id, &address, &mut peer).await
                 }
                 (None, Some(id)) => group.member.remove(id).await,

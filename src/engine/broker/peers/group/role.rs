@@ -10,15 +10,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use md5::Digest as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::shared;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerRole;
 use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::start::roles::RoleTasks;
-use crate::engine::consensus::leader::Leadership;
-use crate::engine::consensus::member::Member;
+use crate::engine::broker::parts::membership::GroupPlace;
+use crate::engine::broker::peers::role_tasks::RoleTasks;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::util::generics::spawn_blocking;
 
@@ -30,11 +31,11 @@ const REGISTRATION: Duration = Duration::from_millis(500);
 /// Runs the tasks of the current role until `stop` is true.
 pub async fn keep(
     broker: Arc<Broker>,
-    member: Arc<Member>,
+    place: GroupPlace,
     follower_id: i64,
-    mut leadership: watch::Receiver<Leadership>,
     mut stop: watch::Receiver<bool>,
 ) {
+    let GroupPlace { member, mut leadership, changes, .. } = place;
     let (mut was_leader, mut others, mut registration_due) = (false, None, None);
     let mut tasks = RoleTasks::start(&broker);
     loop {
@@ -46,6 +47,7 @@ pub async fn keep(
                 let leader = broker.clone();
                 // A panic is already reported.
                 drop(spawn_blocking(move || lifecycle::become_master(&leader)).await);
+                shared::inherit(&broker, &changes);
                 take_role(&broker, BrokerRole::SyncMaster, MASTER_ID);
             } else {
                 // The tasks of a master may wait for the disk.
@@ -53,6 +55,9 @@ pub async fn keep(
                 tasks.stop().await;
             }
             tasks = RoleTasks::start(&broker);
+        } else if is_leader && member.transferred_term().is_none() {
+            // A planned change that has failed has paused the deliveries.
+            broker.pops.is_ready.send_if_modified(|ready| !std::mem::replace(ready, true));
         }
         // A follower registers too: the answer names the broker from which it copies offsets.
         let seen = Some((now.leader, member.silent_members()));

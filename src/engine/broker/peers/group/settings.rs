@@ -8,40 +8,30 @@
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::error::Error;
-use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Instant;
 
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
+use md5::Digest as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::UnboundedSender;
 
+use super::shared;
+use super::shared::Shared;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::topics::settings::Settings;
-use crate::engine::broker::topics::versioned_table::VersionedTable;
+use crate::engine::broker::parts::catalog::settings::Settings;
+use crate::engine::broker::parts::catalog::versioned_table::VersionedTable;
+use crate::engine::broker::parts::membership::changes::Changes;
+use crate::engine::broker::parts::membership::keys::MemberKeys;
 use crate::engine::consensus::local::{LocalSettings, Scope, Work};
 use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::message::compression::{Compression, deflate};
 use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
 use crate::engine::util::generics::{CollectSorted, spawn_blocking};
 
-/// Longest time that a change waits for a majority.
-const CONFIRMATION: Duration = Duration::from_secs(3);
-
-/// The settings that have changed since this broker last proposed any.
-#[derive(Default, PartialEq, Eq)]
-pub struct Changed {
-    /// Topics whose settings have changed, or whose messages were deleted.
-    pub topics: BTreeSet<String>,
-    pub groups: BTreeSet<String>,
-    /// Consumer groups whose offsets were deleted.
-    pub without_offsets: BTreeSet<String>,
-    pub accounts: bool,
-}
+pub use crate::engine::broker::parts::membership::changes::Changed;
 
 /// The settings in an entry. Tables have the form in which slaves request them.
 #[derive(Serialize, Deserialize)]
@@ -95,35 +85,35 @@ impl TablePart {
 /// The settings of a broker, for its group.
 pub struct BrokerSettings {
     broker: Weak<Broker>,
-    changed: Mutex<Changed>,
-    to_do: UnboundedSender<Work>,
+    pub(super) changes: Arc<Changes>,
+    /// Follow the changes of the accounts.
+    pub(super) keys: OnceLock<Arc<MemberKeys>>,
 }
 
 impl BrokerSettings {
     /// Watches the settings of `broker`, and reports changes to `to_do`.
     pub fn watch(broker: &Arc<Broker>, to_do: UnboundedSender<Work>) -> Arc<Self> {
-        let this =
-            Arc::new(Self { broker: Arc::downgrade(broker), changed: Mutex::default(), to_do });
+        let this = Arc::new(Self {
+            broker: Arc::downgrade(broker),
+            changes: Arc::new(Changes::new(to_do)),
+            keys: OnceLock::new(),
+        });
         let listener = |names: fn(&mut Changed) -> &mut BTreeSet<String>| {
             let this = this.clone();
-            Box::new(move |name: &str| this.note(|changed| names(changed).insert(name.to_owned())))
+            Box::new(move |name: &str| {
+                this.changes.note(|changed| names(changed).insert(name.to_owned()))
+            })
         };
         broker.topics.table().on_change(listener(|changed| &mut changed.topics));
         broker.groups.table().on_change(listener(|changed| &mut changed.groups));
         if let Some(acl) = &broker.acl {
             let this = this.clone();
-            acl.on_change(Box::new(move || this.note(|changed| changed.accounts = true)));
+            acl.on_change(Box::new(move || {
+                this.keys.get().inspect(|keys| keys.refresh());
+                this.changes.note(|changed| changed.accounts = true);
+            }));
         }
         this
-    }
-
-    fn note<T>(&self, add: impl FnOnce(&mut Changed) -> T) {
-        let mut changed = self.changed.lock();
-        // Otherwise a proposal is due already. Sending fails only after this member has stopped.
-        if *changed == Changed::default() {
-            drop(self.to_do.send(Work::Settings(Scope::Changed)));
-        }
-        add(&mut changed);
     }
 
     /// Runs `work` on a blocking thread: large tables would delay the heartbeats of the group.
@@ -139,19 +129,29 @@ impl BrokerSettings {
 
 impl LocalSettings for BrokerSettings {
     fn encode(&self, scope: Scope) -> BoxFuture<'_, Vec<u8>> {
-        let changed = match scope {
-            Scope::All | Scope::Changed => std::mem::take(&mut *self.changed.lock()),
-            Scope::Progress => Changed::default(),
+        let (changed, progress) = match scope {
+            Scope::All | Scope::Changed => self.changes.take(),
+            Scope::Progress => Default::default(),
         };
+        let changes = self.changes.clone();
         Box::pin(self.with_broker(move |broker| {
+            if scope == Scope::Progress {
+                lifecycle::pause_for_next_leader(broker);
+                shared::note_clients(broker, Instant::now(), false);
+            }
             // Only a failed allocation would be an error.
-            deflate(&postcard::to_allocvec(&content(broker, scope, changed)).unwrap_or_default())
+            let mut entry =
+                postcard::to_allocvec(&content(broker, scope, changed)).unwrap_or_default();
+            let shared = Shared::of(broker, &changes, scope, progress);
+            entry.extend(serde_json::to_vec(&shared).unwrap_or_default());
+            deflate(&entry)
         }))
     }
 
     fn adopt(&self, content: Vec<u8>) -> BoxFuture<'_, ()> {
+        let changes = self.changes.clone();
         Box::pin(self.with_broker(move |broker| {
-            if let Err(error) = adopt(broker, &content) {
+            if let Err(error) = adopt(broker, &changes, &content) {
                 tracing::error!(%error, "settings of the group are not applied");
             }
         }))
@@ -177,8 +177,10 @@ fn content(broker: &Broker, scope: Scope, changed: Changed) -> Content {
     }
 }
 
-fn adopt(broker: &Broker, content: &[u8]) -> Result<(), Box<dyn Error>> {
-    match postcard::from_bytes(&Compression::Zlib.inflate(content)?)? {
+fn adopt(broker: &Broker, changes: &Changes, entry: &[u8]) -> Result<(), Box<dyn Error>> {
+    let entry = Compression::Zlib.inflate(entry)?;
+    let (content, shared) = postcard::take_from_bytes(&entry)?;
+    match content {
         Content::Settings { topics, groups, deleted, without_offsets, accounts } => {
             topics.apply_to(broker.topics.table())?;
             groups.apply_to(broker.groups.table())?;
@@ -199,31 +201,26 @@ fn adopt(broker: &Broker, content: &[u8]) -> Result<(), Box<dyn Error>> {
             }
         }
         Content::Progress { offsets, delay } => {
-            broker.offsets.adopt(Body::decode(&offsets)?);
+            shared::adopt_offsets(&broker.offsets, changes, Body::decode(&offsets)?);
             // The log contains all deliveries that this progress counts: they are earlier entries.
             broker.delay.adopt(Body::decode(&delay)?);
         }
+    }
+    if !shared.is_empty() {
+        serde_json::from_slice::<Shared>(shared)?.adopt(broker, changes)?;
     }
     Ok(())
 }
 
 /// In a group: waits until a majority has the settings that were changed.
 pub fn confirm(broker: &Broker) -> Result<(), Reply> {
-    let Some(group) = broker.group.get() else { return Ok(()) };
-    let (sender, confirmed) = sync_channel(1);
-    // After the timeout, nobody receives the confirmation.
-    let report = Box::new(move || _ = sender.try_send(()));
-    drop(group.settings.to_do.send(Work::Confirm(report)));
-    confirmed.recv_timeout(CONFIRMATION).map_err(|_| {
-        let remark = "the group has not confirmed the change: whether it is made is unknown";
-        Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
-    })
+    broker.group.get().map_or(Ok(()), |group| group.changes.confirm())
 }
 
 /// In a group: lets the other members repeat a deletion that `add` notes, and waits like [`confirm`].
 pub fn share<T>(broker: &Broker, add: impl FnOnce(&mut Changed) -> T) -> Result<(), Reply> {
     if let Some(group) = broker.group.get() {
-        group.settings.note(add);
+        group.changes.note(add);
     }
     confirm(broker)
 }

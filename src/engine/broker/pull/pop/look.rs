@@ -5,13 +5,18 @@ use std::future::ready;
 use std::ops::Range;
 use std::sync::Arc;
 
+use md5::Digest as _;
+
 use super::deadline;
 use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::operations::read_checks::read_limits;
 use crate::engine::broker::operations::receive::{
     Looked, MAX_MESSAGES, Subscription, admit, first_offset, poll,
 };
-use crate::engine::broker::progress::Progress;
-use crate::engine::broker::pull::read_limits;
+use crate::engine::broker::parts::catalog::Topics;
+use crate::engine::broker::parts::catalog::offsets::Offsets;
+use crate::engine::broker::parts::progress::Progress;
 use crate::engine::protocol::headers::messages::pop::{
     ALL_QUEUES, NotificationHeader, NotificationReply, PeekMessageHeader, PollingInfoHeader,
     PollingInfoReply, PopMessageReply,
@@ -20,6 +25,8 @@ use crate::engine::protocol::names::{QueueId, QueueOffset, retry_topic};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::store::Store;
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::spawn_blocking;
 
 /// A subscription to all messages in `queue`, which can be [`ALL_QUEUES`].
@@ -40,10 +47,12 @@ pub async fn peek(
 ) -> Result<Reply, Reply> {
     let PeekMessageHeader { consumer_group, topic, queue_id, max_msg_nums } = request.header()?;
     let subscription = everything(connection, (&topic, &consumer_group), queue_id);
-    admit(broker, subscription, deadline(0)).await?;
+    admit(broker, subscription).await?;
     let (progress, only) = (broker.pops.of(&topic, &consumer_group), subscription.only);
     let (broker, max) = (broker.clone(), max_msg_nums.clamp(1, MAX_MESSAGES));
-    let read = spawn_blocking(move || read(&broker, &progress, only, max)).await;
+    let read =
+        spawn_blocking(move || Backlog::of(&broker, &progress).read(only, max, &broker.config()))
+            .await;
     let (body, rest_num) =
         read.map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))?;
     if body.is_empty() {
@@ -53,49 +62,60 @@ pub async fn peek(
     Ok(Reply { body: body.into(), ..Reply::with_header(&header) })
 }
 
-/// Reads at most `max` messages that the group has not received yet. Also returns how many there are.
-fn read(broker: &Broker, progress: &Progress, only: Option<QueueId>, max: i32) -> (Vec<u8>, i64) {
-    let (mut body, mut rest, mut left) = (Vec::new(), 0, max);
-    for id in queues(broker, progress, only) {
-        let unread = unread(broker, progress, id);
-        rest += unread.end.since(unread.start);
-        let limits = read_limits(&broker.config(), left);
-        if left > 0 && !unread.is_empty() && body.len() < limits.memory_bytes {
-            let mut read = broker.store.read(&progress.topic, id, unread.start, &limits, &|_| true);
-            broker.store.check_cold(&mut read);
-            left -= i32::try_from(read.records.len()).unwrap_or(left);
-            read.records.iter().for_each(|record| body.extend_from_slice(record));
+/// The messages of a topic that a group has yet to receive.
+struct Backlog<'a> {
+    store: &'a Store,
+    topics: &'a Topics,
+    offsets: &'a Offsets,
+    progress: &'a Progress,
+}
+
+impl<'a> Backlog<'a> {
+    fn of(broker: &'a Broker, progress: &'a Progress) -> Self {
+        Self { store: &broker.store, topics: &broker.topics, offsets: &broker.offsets, progress }
+    }
+
+    /// Reads at most `max` messages that the group has not received yet. Also returns how many there are.
+    fn read(&self, only: Option<QueueId>, max: i32, config: &BrokerConfig) -> (Vec<u8>, i64) {
+        let (mut body, mut rest, mut left) = (Vec::new(), 0, max);
+        for id in self.queues(only) {
+            let unread = self.unread(id);
+            rest += unread.end.since(unread.start);
+            let limits = read_limits(config, left);
+            if left > 0 && !unread.is_empty() && body.len() < limits.memory_bytes {
+                let mut read =
+                    self.store.read(&self.progress.topic, id, unread.start, &limits, &|_| true);
+                self.store.check_cold(&mut read);
+                left -= i32::try_from(read.records.len()).unwrap_or(left);
+                read.records.iter().for_each(|record| body.extend_from_slice(record));
+            }
         }
+        (body, rest)
     }
-    (body, rest)
-}
 
-fn queues(
-    broker: &Broker,
-    progress: &Progress,
-    only: Option<QueueId>,
-) -> impl Iterator<Item = QueueId> {
-    let count = broker.topics.get(&progress.topic).map_or(0, |topic| topic.read_queue_nums);
-    (0..count).map(QueueId).filter(move |id| only.is_none_or(|only| only == *id))
-}
-
-/// The offsets of queue `id` that the group has not received yet.
-fn unread(broker: &Broker, progress: &Progress, id: QueueId) -> Range<QueueOffset> {
-    let next = progress.update(&broker.offsets, id, |cursor| cursor.next());
-    let next = next.or_else(|| progress.committed(&broker.offsets, id));
-    let next = next.unwrap_or_else(|| first_offset(broker, &progress.topic, id, true));
-    next..broker.store.max_offset(&progress.topic, id).max(next)
-}
-
-/// Succeeds if the group has a new message, or one whose invisible time is over.
-fn has_message(broker: &Broker, progress: &Progress, only: Option<QueueId>) -> Looked<()> {
-    if queues(broker, progress, only).any(|id| !unread(broker, progress, id).is_empty()) {
-        return Ok(());
+    fn queues(&self, only: Option<QueueId>) -> impl Iterator<Item = QueueId> {
+        let count = self.topics.get(&self.progress.topic).map_or(0, |topic| topic.read_queue_nums);
+        (0..count).map(QueueId).filter(move |id| only.is_none_or(|only| only == *id))
     }
-    let expiry = |id| progress.update(&broker.offsets, id, |cursor| cursor.first_expiry())?;
-    match queues(broker, progress, only).filter_map(expiry).min() {
-        Some(first) if first <= broker.pops.now() => Ok(()),
-        first => Err(first),
+
+    /// The offsets of queue `id` that the group has not received yet.
+    fn unread(&self, id: QueueId) -> Range<QueueOffset> {
+        let next = self.progress.update(self.offsets, id, |cursor| cursor.next());
+        let next = next.or_else(|| self.progress.committed(self.offsets, id));
+        let next = next.unwrap_or_else(|| first_offset(self.store, &self.progress.topic, id, true));
+        next..self.store.max_offset(&self.progress.topic, id).max(next)
+    }
+
+    /// Succeeds if the group has a new message, or one whose invisible time is over.
+    fn has_message(&self, only: Option<QueueId>, now: TimestampMs) -> Looked<()> {
+        if self.queues(only).any(|id| !self.unread(id).is_empty()) {
+            return Ok(());
+        }
+        let expiry = |id| self.progress.update(self.offsets, id, |cursor| cursor.first_expiry())?;
+        match self.queues(only).filter_map(expiry).min() {
+            Some(first) if first <= now => Ok(()),
+            first => Err(first),
+        }
     }
 }
 
@@ -108,14 +128,17 @@ pub async fn notify(
     let NotificationHeader { consumer_group, topic, queue_id, poll_time } = request.header()?;
     let subscription = everything(connection, (&topic, &consumer_group), queue_id);
     let deadline = deadline(poll_time);
-    admit(broker, subscription, deadline).await?;
+    admit(broker, subscription).await?;
     let own = broker.pops.of(&topic, &consumer_group);
     let retries = broker.pops.of(&retry_topic(&consumer_group), &consumer_group);
     let look = || {
-        let of_own = has_message(broker, &own, subscription.only);
-        ready(of_own.or_else(|time| has_message(broker, &retries, None).map_err(|_| time)))
+        let has_message =
+            |progress, only| Backlog::of(broker, progress).has_message(only, broker.pops.now());
+        let of_own = has_message(&own, subscription.only);
+        ready(of_own.or_else(|time| has_message(&retries, None).map_err(|_| time)))
     };
-    let found = poll(broker, [&own, &retries], deadline, &|| connection.is_closed(), look).await;
+    let found =
+        poll(&broker.pops, [&own, &retries], deadline, &|| connection.is_closed(), look).await;
     if found.is_some() {
         // The message is still there for a consumer that waits.
         own.wake();

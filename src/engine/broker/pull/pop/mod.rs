@@ -3,17 +3,18 @@
 
 pub mod acknowledge;
 pub mod look;
-pub mod mode;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use md5::Digest as _;
 
-use super::{Broker, LONGEST_WAIT};
+use super::LONGEST_WAIT;
+use crate::engine::broker::Broker;
 use crate::engine::broker::operations::receive::{Message, Receipt, Subscription, Wish, receive};
-use crate::engine::broker::progress::cursor::Recipient;
-use crate::engine::broker::requests::busy::{OVERLOAD, busy};
+use crate::engine::broker::parts::progress::cursor::Recipient;
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::protocol::headers::messages::pop::{
     ALL_QUEUES, PopMessageHeader, PopMessageReply,
 };

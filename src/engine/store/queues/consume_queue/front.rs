@@ -8,6 +8,7 @@ use super::unwritten::Unwritten;
 use super::{Queue, QueueFiles, bytes, units};
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 use crate::engine::store::error::{IoContext, StoreError};
+use crate::engine::store::layout::Unit;
 
 impl QueueFiles {
     /// Makes the queue start at the first record that the log still contains; `log_min` is the
@@ -40,6 +41,22 @@ impl QueueFiles {
         }
         self.remove_old_extensions(queue)?;
         Ok(removed)
+    }
+
+    /// Empties a queue that has no readable message, and lets its next message have the offset `end`.
+    pub fn continue_at(&self, queue: &Queue, end: QueueOffset) -> Result<(), StoreError> {
+        if queue.max() > QueueOffset(0) {
+            self.clear(queue)?;
+        }
+        let mut range = queue.files.lock();
+        // On a slave, dispatch may have added the next message meanwhile.
+        if range.first < range.end || !self.may_write(queue, &range) {
+            return Ok(());
+        }
+        self.write_units(queue, &mut range, end.plus(-1), &Unit::BLANK.encode())?;
+        queue.set_min(end);
+        queue.publish(end, PhysicalOffset(0));
+        Ok(())
     }
 
     /// Removes the extension files that end before the extension of the queue's first message

@@ -1,0 +1,71 @@
+//! Checks the parts of a configuration that depend on the machine: addresses, ports and files.
+
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::Path;
+use std::sync::Arc;
+
+use super::BrokerConfig;
+use super::start_error::{
+    CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, check_port,
+};
+use crate::engine::broker::acl::Acl;
+use crate::engine::remoting::tls::ClientTls;
+
+/// Checks whether a broker could start with `config`, except for the store and the tables. Blocks.
+pub fn check(config: &BrokerConfig) -> Result<(), StartError> {
+    advertised(config)?;
+    access_control(config)?;
+    if config.use_tls {
+        ClientTls::open(&config.tls)?;
+    }
+    ports(config).into_iter().try_for_each(|(what, port)| check_port(config, what, port))
+}
+
+/// The ports that a broker opens, with their names. Slaves have no replication port.
+fn ports(config: &BrokerConfig) -> Vec<(&'static str, i32)> {
+    let mut ports =
+        vec![(CLIENT_PORT, config.listen_port), (SECOND_CLIENT_PORT, config.vip_port())];
+    if config.group_address.is_some() {
+        ports.push((STABLE_PORT, config.group_listen_port));
+    }
+    if !config.is_slave() {
+        ports.push((REPLICATION_PORT, config.ha_listen_port));
+    }
+    ports
+}
+
+/// Reads the account files if `aclEnable` is on.
+pub fn access_control(config: &BrokerConfig) -> Result<Option<Arc<Acl>>, StartError> {
+    if !config.acl_enable {
+        return Ok(None);
+    }
+    let home = config.rocketmq_home.as_deref().ok_or(StartError::NoHome)?;
+    Ok(Some(Arc::new(Acl::open(Path::new(home))?)))
+}
+
+/// The address that clients use.
+pub fn advertised(config: &BrokerConfig) -> Result<SocketAddr, StartError> {
+    let address = config.broker_address();
+    let (host, port) = address.rsplit_once(':').unwrap_or((&address, ""));
+    let found = host.trim_matches(['[', ']']).to_owned();
+    let port = port.parse::<u16>().unwrap_or_default();
+    let resolved = (found.as_str(), port).to_socket_addrs().and_then(|mut addresses| {
+        addresses.next().ok_or_else(|| io::Error::other("the name has no address"))
+    });
+    resolved.map_err(|source| StartError::AdvertisedAddress { found, source })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BrokerConfig, CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, ports};
+
+    #[test]
+    fn only_masters_have_a_replication_port() {
+        let mut config = BrokerConfig::default();
+        let clients = [(CLIENT_PORT, 10911), (SECOND_CLIENT_PORT, 10909)];
+        assert_eq!(ports(&config), [&clients[..], &[(REPLICATION_PORT, 10912)]].concat());
+        assert_eq!(config.set("brokerRole", "SLAVE"), Ok(()));
+        assert_eq!(ports(&config), clients);
+    }
+}

@@ -1,0 +1,71 @@
+//! The headers with which a broker names the client of a call that it passes on.
+//!
+//! The call keeps the signature of the client, which the next broker verifies again. Only the address
+//! of the client needs trust, because white lists give rights to addresses: with access control, an
+//! administrator must have signed it.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use hyper::HeaderMap;
+use hyper::header::HeaderValue;
+
+use crate::engine::broker::acl::Acl;
+use crate::engine::protocol::request::signature::Credentials;
+use crate::engine::util::addresses::Ends;
+
+/// Header with the addresses of the client's connection, the number of hops, and the flag.
+const ORIGIN: &str = "x-rmq-origin";
+/// Header with an account and its signature of [`ORIGIN`] and the client id.
+const SIGNATURE: &str = "x-rmq-origin-signature";
+
+/// Where a call comes from.
+#[derive(Clone, Copy)]
+pub struct Origin {
+    /// The connection on which the client has made the call.
+    pub ends: Ends,
+    /// Number of brokers that have passed it on.
+    pub hops: u8,
+    /// Whether one of them has chosen the broker for its messages.
+    pub is_placed: bool,
+}
+
+impl Origin {
+    /// Reads the headers of a call of `client`. `None` if the call comes directly from the client.
+    pub fn of(headers: &HeaderMap, client: &str, acl: Option<&Acl>) -> Option<Self> {
+        let text = |name| headers.get(name)?.to_str().ok();
+        let given = text(ORIGIN)?;
+        let mut words = given.split(' ');
+        let (peer, local) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let (hops, is_placed) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let is_signed = |acl: &Acl| {
+            let signature = text(SIGNATURE).and_then(|text| text.rsplit_once(' '));
+            signature.is_some_and(|(account, signature)| {
+                acl.is_signed_by_admin(account, signed(given, client).as_bytes(), signature)
+            })
+        };
+        // Otherwise the call gets neither the rights of the named address nor those of the broker's.
+        let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
+        let peer = if acl.is_none_or(is_signed) { peer } else { nowhere };
+        Some(Self { ends: Ends { peer, local }, hops, is_placed })
+    }
+
+    /// Sets the headers for a call of `client`, signed by `account`.
+    pub fn write(&self, headers: &mut HeaderMap, client: &str, account: Option<Credentials>) {
+        let Self { ends: Ends { peer, local }, hops, is_placed } = self;
+        let text = format!("{peer} {local} {hops} {is_placed}");
+        let signature = account.map(|account| {
+            let signature = account.sign(std::iter::empty(), signed(&text, client).as_bytes());
+            format!("{} {signature}", account.access_key)
+        });
+        for (name, value) in [(ORIGIN, Some(text)), (SIGNATURE, signature)] {
+            match value.and_then(|value| HeaderValue::try_from(value).ok()) {
+                Some(value) => headers.insert(name, value),
+                None => headers.remove(name),
+            };
+        }
+    }
+}
+
+fn signed(origin: &str, client: &str) -> String {
+    format!("{ORIGIN} {origin} {client}")
+}

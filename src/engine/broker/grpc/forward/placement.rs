@@ -1,0 +1,117 @@
+//! Chooses the broker for a send.
+//!
+//! The messages of a message group must all be in one queue, but each SDK has its own hash. So the broker
+//! chooses among all brokers of the topic, by rendezvous hashing: if a broker is added or removed, only
+//! the message groups of this broker move.
+//!
+//! Earlier releases have kept the choice of the SDK. A broker therefore keeps the messages that are sent
+//! to it until it has once found the topic consumed to its end, so that no message overtakes an earlier
+//! one. The topic attribute [`PLACED`] records that.
+
+use std::sync::Arc;
+
+use md5::{Digest as _, Md5};
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::grpc::caller::Call;
+use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::parts::appends::hidden_messages::INDEXING;
+use crate::engine::broker::parts::catalog::offsets::Offsets;
+use crate::engine::protocol::bodies::route::{QueueData, TopicRouteData};
+use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
+use crate::engine::protocol::names::{BrokerName, GroupName, QueueId};
+use crate::engine::store::Store;
+
+/// Topic attribute: the brokers place the message groups.
+const PLACED: &str = "rmq.message.groups";
+
+/// The name of the broker that should store a message for `topic`; `None` for this one. Call it on the
+/// master.
+pub async fn broker_for(
+    call: &Call,
+    topic: &str,
+    message_group: Option<&str>,
+) -> Option<BrokerName> {
+    let (broker, settings) = (&call.broker, call.broker.topics.get(topic));
+    if message_group.is_none() && settings.is_some() {
+        return None;
+    }
+    let route = call.sessions.directory.route(broker, topic).await?;
+    let own = broker.config().broker_name.clone();
+    if route.queue_datas.iter().all(|queues| *queues.broker_name == *own) {
+        return None;
+    }
+    if let Some(settings) = settings
+        && !settings.attributes.contains_key(PLACED)
+        && !begin_to_place(broker, settings).await
+    {
+        return None;
+    }
+    let random = || rand::random::<u64>().to_string();
+    let chosen = choose(&route, &message_group.map_or_else(random, str::to_owned))?;
+    (!call.origin.is_placed && **chosen != *own).then(|| chosen.clone())
+}
+
+/// The writable broker with the highest score for `key`. Changing this function reorders messages.
+fn choose<'r>(route: &'r TopicRouteData, key: &str) -> Option<&'r BrokerName> {
+    let is_writable =
+        |queues: &&QueueData| queues.perm & PERM_WRITE != 0 && queues.write_queue_nums > 0;
+    let names = route.queue_datas.iter().filter(is_writable).map(|queues| &queues.broker_name);
+    names.max_by_key(|name| <[u8; 16]>::from(Md5::digest(format!("{name} {key}"))))
+}
+
+/// Sets the attribute if all messages of the topic are consumed. Returns whether it is set.
+async fn begin_to_place(broker: &Arc<Broker>, topic: Arc<TopicConfig>) -> bool {
+    if !is_consumed(&broker.store, &broker.offsets, &topic) {
+        return false;
+    }
+    let setting = blocking(broker, move |broker| {
+        let is_done = broker.store.wait_for_dispatch(INDEXING)
+            && is_consumed(&broker.store, &broker.offsets, &topic);
+        let Some(now) = broker.topics.get(&topic.topic_name) else { return Ok(false) };
+        let is_set = now.attributes.contains_key(PLACED);
+        if is_done && !is_set {
+            let mut changed = (*now).clone();
+            changed.attributes.insert(PLACED.to_owned(), "placed".to_owned());
+            broker.topics.put(changed);
+            broker.group.get().map_or(Ok(()), |group| group.changes.confirm())?;
+        }
+        Ok(is_done || is_set)
+    });
+    setting.await.unwrap_or(false)
+}
+
+/// Whether each queue is empty, or has consumer groups that are all at its end.
+fn is_consumed(store: &Store, offsets: &Offsets, topic: &TopicConfig) -> bool {
+    let (name, groups) = (&topic.topic_name, offsets.groups_of(&topic.topic_name));
+    (0..topic.write_queue_nums.max(topic.read_queue_nums)).map(QueueId).all(|queue| {
+        let end = store.max_offset(name, queue);
+        let is_at_end = |group: &GroupName| offsets.get(group, name, queue) >= Some(end);
+        store.min_offset(name, queue) >= end || (!groups.is_empty() && groups.iter().all(is_at_end))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{PERM_WRITE, QueueData, TopicRouteData, choose};
+
+    fn route(names: &[&str]) -> TopicRouteData {
+        let queues = names.iter().map(|name| QueueData {
+            broker_name: (*name).into(),
+            perm: PERM_WRITE,
+            write_queue_nums: 4,
+            ..QueueData::default()
+        });
+        TopicRouteData { queue_datas: queues.collect(), ..TopicRouteData::default() }
+    }
+
+    #[test]
+    fn only_the_message_groups_of_a_removed_broker_move() {
+        let (three, two) = (route(&["a", "b", "c"]), route(&["a", "b"]));
+        let keys: Vec<String> = (0..3000).map(|n| format!("order-{n}")).collect();
+        let (moved, kept): (Vec<_>, Vec<_>) =
+            keys.iter().partition(|key| choose(&three, key).unwrap().as_str() == "c");
+        assert!((900..1100).contains(&moved.len()), "{}", moved.len());
+        assert!(kept.iter().all(|key| choose(&three, key) == choose(&two, key)));
+    }
+}

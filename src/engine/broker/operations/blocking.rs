@@ -1,0 +1,46 @@
+//! Runs requests that may access files on blocking threads.
+
+use std::sync::Arc;
+
+use super::caller::Refusal;
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::Frame;
+
+/// Queues `job` for a blocking thread, which may access files. If too many requests wait, answers
+/// `request` with SYSTEM_BUSY instead. Call it on a task or thread of the broker's runtime.
+pub fn run_blocking(
+    broker: &Arc<Broker>,
+    connection: &Arc<Connection>,
+    request: Frame,
+    job: impl FnOnce(&Arc<Broker>, &Arc<Connection>, Frame) + Send + 'static,
+) {
+    run_blocking_group(broker, connection, vec![request], |broker, connection, mut requests| {
+        if let Some(request) = requests.pop() {
+            job(broker, connection, request);
+        }
+    });
+}
+
+/// Like [`run_blocking`], for requests of the same class that were read together.
+pub fn run_blocking_group(
+    broker: &Arc<Broker>,
+    connection: &Arc<Connection>,
+    requests: Vec<Frame>,
+    job: impl FnOnce(&Arc<Broker>, &Arc<Connection>, Vec<Frame>) + Send + 'static,
+) {
+    let owner = broker.clone();
+    let job = move |connection: &Arc<Connection>, requests| job(&owner, connection, requests);
+    broker.blocking.run(&broker.config(), connection, requests, Box::new(job));
+}
+
+/// Runs `operation` on a blocking thread, and waits for its result.
+pub async fn blocking<T: Send + 'static>(
+    broker: &Arc<Broker>,
+    operation: impl FnOnce(&Arc<Broker>) -> Result<T, Refusal> + Send + 'static,
+) -> Result<T, Refusal> {
+    let owner = broker.clone();
+    let result = broker.blocking.call(move || operation(&owner)).await;
+    result.unwrap_or_else(|| Err(busy(OVERLOAD).into()))
+}

@@ -1,0 +1,105 @@
+//! The client on whose behalf an operation runs, and the ways in which an operation is refused.
+
+use std::borrow::Cow;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use md5::Digest as _;
+
+use crate::engine::broker::acl::{Acl, Permission};
+use crate::engine::broker::parts::appends::hidden_messages::real_topic;
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::retry_topic;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::signature::ACCESS_KEY;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+
+/// Why an operation was not carried out. Each protocol encodes it in its own way.
+pub enum Refusal {
+    /// Access control has rejected the caller, for this reason.
+    Forbidden(String),
+    /// Any other cause, with the code and remark that Apache's broker has for it.
+    Rejected(Reply),
+}
+
+impl Refusal {
+    pub fn new(code: ResponseCode, remark: impl Into<Cow<'static, str>>) -> Self {
+        Self::Rejected(Reply::refuse(code, remark))
+    }
+}
+
+impl From<Reply> for Refusal {
+    fn from(reply: Reply) -> Self {
+        Self::Rejected(reply)
+    }
+}
+
+impl From<Refusal> for Reply {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Rejected(reply) => reply,
+            Refusal::Forbidden(reason) => {
+                // Clients recognize the beginning of the remark.
+                let remark = format!("org.apache.rocketmq.acl.common.AclException: {reason}");
+                Self::refuse(ResponseCode::SystemError, remark)
+            }
+        }
+    }
+}
+
+/// A client whose signature, if it has one, is verified.
+#[derive(Clone)]
+pub struct Caller {
+    /// `None` if access control is off.
+    acl: Option<Arc<Acl>>,
+    pub account: Option<String>,
+    pub peer: SocketAddr,
+}
+
+impl Caller {
+    pub fn new(acl: &Option<Arc<Acl>>, account: Option<String>, peer: SocketAddr) -> Self {
+        Self { acl: acl.clone(), account, peer }
+    }
+
+    /// The sender of a request that [`Acl::check`] has accepted.
+    pub fn of(acl: &Option<Arc<Acl>>, connection: &Connection, request: &Frame) -> Self {
+        let account = acl.as_ref().and_then(|_| request.fields().get(ACCESS_KEY).ok()?);
+        Self::new(acl, account.map(Cow::into_owned), connection.peer())
+    }
+
+    /// Checks that the caller has an account, or an address that needs none.
+    pub fn check_known(&self) -> Result<(), Refusal> {
+        self.check_with(|acl| acl.check_account(self.account.as_deref(), self.peer.ip()))
+    }
+
+    /// Checks that the caller has `right` for a topic, or for the group whose retry topic it is.
+    pub fn check(&self, topic: &str, right: Permission) -> Result<(), Refusal> {
+        self.check_with(|acl| {
+            acl.check_topic(self.account.as_deref(), self.peer.ip(), topic, right)
+        })
+    }
+
+    /// Checks that the caller may consume `topic` as a member of `group`.
+    pub fn check_consumer(&self, topic: &str, group: &str) -> Result<(), Refusal> {
+        self.check(topic, Permission::SUB)?;
+        self.check(&retry_topic(group), Permission::SUB)
+    }
+
+    /// Checks that the caller has `right` for the topic of a stored record. This is for requests that
+    /// name a message by its log offset only.
+    pub fn check_record(&self, record: &[u8], right: Permission) -> Result<(), Refusal> {
+        if self.acl.is_none() {
+            return Ok(());
+        }
+        let record = Record::decode(record).map_err(|e| Refusal::Forbidden(e.to_string()))?;
+        self.check(real_topic(&record), right)
+    }
+
+    fn check_with(&self, check: impl FnOnce(&Acl) -> Result<(), String>) -> Result<(), Refusal> {
+        self.acl.as_deref().map_or(Ok(()), check).map_err(|reason| {
+            tracing::debug!(peer = %self.peer, reason, "not allowed");
+            Refusal::Forbidden(reason)
+        })
+    }
+}

@@ -1,0 +1,132 @@
+//! Clients join their groups and leave them.
+
+use std::time::{Duration, Instant};
+
+use super::caller::Refusal;
+use crate::engine::broker::Broker;
+use crate::engine::broker::filter::filters::Filters;
+use crate::engine::broker::parts::catalog::SYS_FLAG_UNIT_SUB;
+use crate::engine::broker::parts::catalog::system_topics::{PERM_READ_WRITE, plain_topic};
+use crate::engine::broker::parts::online::consumers::Consumers;
+use crate::engine::broker::parts::online::members::Member;
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::bodies::groups::heartbeat::{ConsumerData, ProducerData};
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::names::{GroupName, retry_topic};
+use crate::engine::remoting::connection::Connection;
+use crate::engine::util::clock::TimestampMs;
+
+/// Clients are dropped after this long without a heartbeat (`CHANNEL_EXPIRED_TIMEOUT`).
+pub const SILENCE_LIMIT: Duration = Duration::from_secs(120);
+
+/// How long a consumer stays a member after its way to the leader has ended. Java clients send a
+/// heartbeat every 30 s.
+const NEXT_HEARTBEAT: Duration = Duration::from_secs(35);
+
+/// Adds `member` to the consumer `groups` and to the groups of `producers`. Creates all missing groups,
+/// and then all missing retry topics, in one step each, because every write replaces a whole file.
+/// Blocks.
+pub fn join(
+    broker: &Broker,
+    member: &Member,
+    groups: Vec<ConsumerData>,
+    producers: &[ProducerData],
+) -> Result<(), Refusal> {
+    let room = &broker.consumers.room_for(&groups).ok_or_else(|| busy(OVERLOAD))?;
+    let config = broker.config();
+    let names: Vec<&str> = groups.iter().map(|group| group.group_name.as_str()).collect();
+    let settings = broker.groups.find_all(&config, &names);
+    let retry_topics = groups.iter().zip(&settings).filter_map(|(group, settings)| {
+        let flag = if group.unit_mode { SYS_FLAG_UNIT_SUB } else { 0 };
+        let queues = settings.as_ref()?.retry_queue_nums;
+        let topic = plain_topic(retry_topic(&group.group_name), queues, PERM_READ_WRITE);
+        Some(TopicConfig { topic_sys_flag: flag, ..topic })
+    });
+    // The name servers should know the retry topics before the heartbeat is answered: a client that
+    // finds no route asks again only after 30 s.
+    broker.announcer().create_all(retry_topics.collect());
+    let now = TimestampMs::now();
+    for (group, settings) in groups.into_iter().zip(settings) {
+        let notify = config.notify_consumer_ids_changed_enable
+            && settings.is_none_or(|settings| settings.notify_consumer_ids_changed_enable);
+        // Filters come first, so that no pull with the new subscription uses the old expression.
+        broker.filters.register(&group.group_name, &group.subscription_data_set, now);
+        broker.consumers.register(member.clone(), group, room, notify);
+    }
+    for group in producers {
+        broker.producers.register(member.clone(), &group.group_name);
+    }
+    // If the connection closed while the heartbeat waited for a thread, `leave` has already run
+    // for it and must run again to remove the new members.
+    if member.connection.is_closed() {
+        disconnected(broker, &member.connection);
+    }
+    Ok(())
+}
+
+/// Removes a closed connection from all groups. The remaining members are notified if
+/// `notifyConsumerIdsChangedEnable` of the broker is on; the setting of the group does not count
+/// (`broker.md` 5.6).
+pub fn leave(broker: &Broker, connection: &Connection) {
+    broker.producers.closed(connection.id());
+    let notify = broker.config().notify_consumer_ids_changed_enable;
+    let ended = broker.consumers.closed(connection.id(), notify);
+    for group in ended {
+        broker.filters.unregister(&group, TimestampMs::now());
+    }
+}
+
+/// Handles the end of a connection. If another member of the group has relayed it and has not reported
+/// that the client has left, the client connects again, and its consumers remain.
+pub fn disconnected(broker: &Broker, connection: &Connection) {
+    if connection.is_relayed() {
+        broker.consumers.keep_closed(connection.id(), until_next_heartbeat());
+        broker.producers.closed(connection.id());
+    } else {
+        leave(broker, connection);
+    }
+}
+
+/// The time of a last heartbeat with which a member expires if it misses the next one.
+fn until_next_heartbeat() -> Instant {
+    let now = Instant::now();
+    now.checked_sub(SILENCE_LIMIT - NEXT_HEARTBEAT).unwrap_or(now)
+}
+
+/// Adds the members of a group that the previous leader knew and this broker does not, until their
+/// next heartbeat. Without it, their pulls would be refused.
+pub fn inherit(
+    consumers: &Consumers,
+    filters: &Filters,
+    name: &GroupName,
+    known: &ConsumerConnection,
+) {
+    let data = ConsumerData {
+        group_name: name.clone(),
+        consume_type: known.consume_type,
+        message_model: known.message_model,
+        consume_from_where: known.consume_from_where,
+        subscription_data_set: known.subscription_table.values().cloned().collect(),
+        ..ConsumerData::default()
+    };
+    let Some(room) = consumers.room_for(std::slice::from_ref(&data)) else { return };
+    for client in &known.connection_set {
+        let Ok(peer) = client.client_addr.parse() else { continue };
+        if consumers.member(name, &client.client_id).is_some() {
+            continue;
+        }
+        let connection = Connection::in_process(peer, peer, Box::new(drop));
+        connection.close();
+        let member = Member {
+            connection,
+            client_id: client.client_id.clone(),
+            access_key: None,
+            language: client.language,
+            version: client.version,
+            last_seen: until_next_heartbeat(),
+        };
+        filters.register(name, &data.subscription_data_set, TimestampMs::now());
+        consumers.register(member, data.clone(), &room, false);
+    }
+}

@@ -1,0 +1,193 @@
+//! Before the broker reads messages for a pull, checks whether the pull is allowed. The order of the
+//! checks is the same as in Apache's broker (`broker.md` 5.5).
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use md5::Digest as _;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::filter::filters::{Filters, compile};
+use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::filter::subscription::Subscription;
+use crate::engine::broker::parts::catalog::groups::Groups;
+use crate::engine::broker::parts::online::consumers::Consumers;
+use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::PERM_READ;
+use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::{MAX_FRAME_LEN, Reply};
+use crate::engine::store::ReadLimits;
+
+/// Some remarks end with this text, as in Apache's broker.
+const FAQ: &str = "\nSee http://rocketmq.apache.org/docs/faq/ for further details.";
+
+/// Maximum number of messages that a pull can request. Also limits how many queue units are
+/// searched for messages that match its filter.
+const MAX_MESSAGES: usize = 32_768;
+/// Maximum size in bytes of the messages in an answer: a frame, minus 64 KiB for the header.
+const MAX_ANSWER_LEN: usize = MAX_FRAME_LEN - 64 * 1024;
+
+/// Why a pull is not served at once.
+pub enum NotServed {
+    /// The pull is refused with this answer.
+    Refused(Reply),
+    /// The consumer group does not exist. Creating it writes a file, which needs a blocking thread.
+    UnknownGroup,
+    /// The queue units, or the records that the filter needs, may have to be loaded from disk,
+    /// which needs a blocking thread.
+    MayWait,
+}
+
+impl<R: Into<Reply>> From<R> for NotServed {
+    fn from(refusal: R) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+/// Runs all checks. Returns the settings of the consumer group and the filter of the pull.
+pub fn check(
+    broker: &Broker,
+    config: &BrokerConfig,
+    header: &PullMessageHeader<'_>,
+    consumer: SocketAddr,
+) -> Result<(Arc<SubscriptionGroupConfig>, MessageFilter), NotServed> {
+    let (group_name, topic_name) = (&*header.consumer_group, &*header.topic);
+    let refuse = |code, remark: String| Err(Reply::refuse(code, remark).into());
+    if config.broker_permission & PERM_READ == 0 {
+        let remark = format!("the broker[{}] pulling message is forbidden", config.broker_ip1);
+        return refuse(ResponseCode::NoPermission, remark);
+    }
+    let group = broker.groups.get(group_name).ok_or(NotServed::UnknownGroup)?;
+    if !group.consume_enable {
+        let remark = format!("subscription group no permission, {group_name}");
+        return refuse(ResponseCode::NoPermission, remark);
+    }
+    let Some(topic) = broker.topics.get(topic_name) else {
+        let remark = format!("topic[{topic_name}] not exist, apply first please! {FAQ}");
+        return refuse(ResponseCode::TopicNotExist, remark);
+    };
+    if topic.perm & PERM_READ == 0 {
+        let remark = format!("the topic[{topic_name}] pulling message is forbidden");
+        return refuse(ResponseCode::NoPermission, remark);
+    }
+    let queue = header.queue_id;
+    if !(0..topic.read_queue_nums).contains(&queue.0) {
+        let remark = format!(
+            "queueId[{queue}] is illegal, topic:[{topic_name}] \
+             topicConfig.readQueueNums:[{}] consumer:[/{consumer}]",
+            topic.read_queue_nums
+        );
+        return refuse(ResponseCode::SystemError, remark);
+    }
+    let filter = filter((&broker.consumers, &broker.filters), config, header, &group)?;
+    Ok((group, filter))
+}
+
+/// Creates the consumer group of a pull, or returns the refusal if that is not allowed. Blocks on
+/// disk I/O.
+pub fn create_group(groups: &Groups, config: &BrokerConfig, group: &str) -> Result<(), Reply> {
+    groups.find(config, group).map(drop).ok_or_else(|| {
+        let remark = format!("subscription group [{group}] does not exist, {FAQ}");
+        Reply::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
+    })
+}
+
+/// The filter for messages, from the pull's header or from the heartbeats of its group.
+fn filter(
+    (consumers, filters): (&Consumers, &Arc<Filters>),
+    config: &BrokerConfig,
+    header: &PullMessageHeader<'_>,
+    group: &SubscriptionGroupConfig,
+) -> Result<MessageFilter, Reply> {
+    let filter = if header.sys_flag & sys_flag::PULL_SUBSCRIPTION != 0 {
+        filter_of_header(config, header)?
+    } else {
+        filter_of_group((consumers, filters), config, header, group)?
+    };
+    Ok(if config.filter_support_retry { filter.with_retry(filters) } else { filter })
+}
+
+fn filter_of_header(
+    config: &BrokerConfig,
+    header: &PullMessageHeader<'_>,
+) -> Result<MessageFilter, Reply> {
+    let kind = header.expression_type.as_deref().unwrap_or(EXPRESSION_TAG);
+    let text = header.subscription.as_deref();
+    let subscription = Subscription::from_header(&header.topic, kind, text, header.sub_version);
+    let subscription = subscription.map(Arc::new).ok_or_else(|| {
+        let remark = "parse the consumer's subscription failed";
+        Reply::refuse(ResponseCode::SubscriptionParseFailed, remark)
+    })?;
+    if subscription.data.is_tag() {
+        return Ok(MessageFilter::new(subscription, None));
+    }
+    check_supported(config, &subscription)?;
+    let expression = compile(kind, &subscription.data.sub_string).map_err(|error| {
+        let remark = format!("parse the consumer's subscription failed: {error}");
+        Reply::refuse(ResponseCode::SubscriptionParseFailed, remark)
+    })?;
+    Ok(MessageFilter::new(subscription, Some(expression)))
+}
+
+/// Refuses expressions if `enablePropertyFilter` is off.
+fn check_supported(config: &BrokerConfig, subscription: &Subscription) -> Result<(), Reply> {
+    if config.enable_property_filter {
+        return Ok(());
+    }
+    let kind = &subscription.data.expression_type;
+    let remark = format!("The broker does not support consumer to filter message by {kind}");
+    Err(Reply::refuse(ResponseCode::SystemError, remark))
+}
+
+fn filter_of_group(
+    (consumers, filters): (&Consumers, &Filters),
+    config: &BrokerConfig,
+    header: &PullMessageHeader<'_>,
+    group: &SubscriptionGroupConfig,
+) -> Result<MessageFilter, Reply> {
+    let refuse = |code, remark: &str| Err(Reply::refuse(code, remark.to_owned()));
+    let (group_name, topic) = (&*header.consumer_group, &*header.topic);
+    let Some(subscribed) = consumers.subscription(group_name, topic) else {
+        let what = if consumers.is_online(group_name) { "subscription" } else { "group info" };
+        let remark = format!("the consumer's {what} not exist{FAQ}");
+        return refuse(ResponseCode::SubscriptionNotExist, &remark);
+    };
+    if subscribed.broadcasting && !group.consume_broadcast_enable {
+        let remark = format!("the consumer group[{group_name}] can not consume by broadcast way");
+        return refuse(ResponseCode::NoPermission, &remark);
+    }
+    if subscribed.subscription.data.sub_version < header.sub_version {
+        let remark = "the consumer's subscription not latest";
+        return refuse(ResponseCode::SubscriptionNotLatest, remark);
+    }
+    if subscribed.subscription.data.is_tag() {
+        return Ok(MessageFilter::new(subscribed.subscription, None));
+    }
+    let Some(filter) = filters.get(group_name, topic) else {
+        let remark = "The broker's consumer filter data is not exist!Your expression may be wrong!";
+        return refuse(ResponseCode::FilterDataNotExist, remark);
+    };
+    if filter.data.client_version < header.sub_version {
+        let remark = "the consumer's consumer filter data not latest";
+        return refuse(ResponseCode::FilterDataNotLatest, remark);
+    }
+    check_supported(config, &subscribed.subscription)?;
+    Ok(MessageFilter::new(subscribed.subscription, filter.expression.clone()))
+}
+
+/// How much one answer may contain if a consumer has `asked` for this number of messages.
+pub fn read_limits(config: &BrokerConfig, asked: i32) -> ReadLimits {
+    let size = |value: i32| usize::try_from(value).unwrap_or(0);
+    let bytes = |value: i32| size(value).min(MAX_ANSWER_LEN);
+    ReadLimits {
+        max_messages: size(asked).min(MAX_MESSAGES),
+        memory_bytes: bytes(config.max_transfer_bytes_on_message_in_memory),
+        memory_count: size(config.max_transfer_count_on_message_in_memory),
+        disk_bytes: bytes(config.max_transfer_bytes_on_message_in_disk),
+        disk_count: size(config.max_transfer_count_on_message_in_disk),
+    }
+}

@@ -1,0 +1,85 @@
+//! Stores a consumed message again, as a retry or as a dead letter.
+
+use std::sync::Arc;
+
+use md5::Digest as _;
+
+use super::caller::{Caller, Refusal};
+use super::send::checks::{DEAD_LETTER_QUEUE, group_not_exist};
+use crate::engine::broker::Broker;
+use crate::engine::broker::acl::Permission;
+use crate::engine::broker::parts::appends::{NotPut, Outcome};
+use crate::engine::broker::parts::waiting::lanes::Class;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::message::properties::{property, property_value, with_properties};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{PhysicalOffset, QueueId};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::store::Kind;
+
+/// Stores `record` in the dead-letter topic of `group`. Blocks.
+pub fn bury(
+    broker: &Arc<Broker>,
+    group: &SubscriptionGroupConfig,
+    record: &[u8],
+) -> Result<(), NotPut> {
+    let topic = broker.announcer().dead_letters(&group.group_name).ok_or(NotPut::Unknown)?;
+    // The record was read from the log.
+    let Ok(record) = Record::decode(record) else { return Ok(()) };
+    put_again(broker, &record, (&topic.topic_name, DEAD_LETTER_QUEUE), 0)?
+        .first_blocking()
+        .map(drop)
+}
+
+/// Stores the message at `offset` in the log as a dead letter of `group`, for `caller`. Blocks.
+pub fn bury_at(
+    broker: &Arc<Broker>,
+    caller: &Caller,
+    group: &str,
+    offset: PhysicalOffset,
+) -> Result<(), Refusal> {
+    let settings = broker.groups.get(group).ok_or_else(|| group_not_exist(group))?;
+    let failed = |remark: String| Refusal::new(ResponseCode::SystemError, remark);
+    let record = broker.store.record_at(offset, None).ok().flatten();
+    let record = record.ok_or_else(|| failed(format!("there is no message at offset {offset}")))?;
+    caller.check_record(&record, Permission::SUB)?;
+    bury(broker, &settings, &record).map_err(|error| failed(error.to_string()))
+}
+
+/// Submits `record` again, to be delivered to `place` after the delay of `level`. Keeps its body,
+/// flags, born host and store host.
+pub fn put_again(
+    broker: &Broker,
+    record: &Record<'_>,
+    place: (&str, QueueId),
+    level: i32,
+) -> Result<Outcome, NotPut> {
+    let known = |name| property_value(record.properties, name);
+    let origin_id = known(property::ORIGIN_MESSAGE_ID).map(str::to_owned);
+    let origin_id = origin_id.unwrap_or_else(|| record.offset_message_id());
+    let properties = with_properties(
+        record.properties,
+        &[
+            (property::RETRY_TOPIC, known(property::RETRY_TOPIC).or(Some(record.topic))),
+            (property::ORIGIN_MESSAGE_ID, Some(&*origin_id)),
+            (property::DELAY, Some(&*level.to_string())),
+            (property::WAIT, Some("false")),
+        ],
+    );
+    let is_queued = Kind::of_sys_flag(record.sys_flag).is_queued();
+    let detour = broker.delay.detour(level, place, &properties).filter(|_| is_queued);
+    let (topic, queue_id, properties) = match &detour {
+        Some(detour) => (detour.topic, detour.queue_id, &detour.properties),
+        None => (place.0, place.1, &properties),
+    };
+    let mut puts = broker.appender.flushed().for_client(Class::Send.patience(&broker.config()));
+    puts.add(&Record {
+        topic,
+        queue_id,
+        properties,
+        reconsume_times: record.reconsume_times.saturating_add(1),
+        prepared_transaction_offset: PhysicalOffset::default(),
+        ..record.clone()
+    })?;
+    puts.submit()
+}

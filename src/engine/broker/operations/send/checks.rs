@@ -1,0 +1,263 @@
+//! Checks whether a send request is allowed before its messages are stored (`broker.md` 5.2, 5.3).
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use rand::RngExt;
+
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::parts::catalog::Topics;
+use crate::engine::broker::parts::catalog::groups::Groups;
+use crate::engine::broker::parts::registration::announcer::Announcer;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicFilterType};
+use crate::engine::protocol::headers::messages::send::SendMessageHeader;
+use crate::engine::protocol::message::record::MAX_PROPERTIES_LEN;
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::protocol::name_rules::{NameError, check_open_to_send, check_topic};
+use crate::engine::protocol::names::{QueueId, RETRY_TOPIC_PREFIX, dead_letter_topic};
+use crate::engine::protocol::request::ext::FieldList;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+use crate::engine::util::clock::TimestampMs;
+
+/// Some remarks end with this text, as in Apache's broker.
+const FAQ: &str = "\nSee http://rocketmq.apache.org/docs/faq/ for further details.";
+/// First client version whose `maxReconsumeTimes` is used (`V3_4_9`).
+const VERSION_OF_MAX_RECONSUME_TIMES: i32 = 121;
+/// The only queue of a dead-letter topic.
+pub const DEAD_LETTER_QUEUE: QueueId = QueueId(0);
+
+/// Messages as a producer has sent them.
+pub struct Outgoing<'f> {
+    pub header: SendMessageHeader<'f>,
+    pub body: &'f [u8],
+    /// Whether the body is a batch of messages.
+    pub is_batch: bool,
+    /// The version of the client, if a message for a retry topic counts as a retry. Consumers send such
+    /// messages if CONSUMER_SEND_MSG_BACK (36) has failed.
+    pub retrying_version: Option<i32>,
+    pub producer: SocketAddr,
+}
+
+impl Outgoing<'_> {
+    /// The consumer group if this is a retry.
+    fn retried_group(&self) -> Option<&str> {
+        self.retrying_version.and(self.header.topic.strip_prefix(RETRY_TOPIC_PREFIX))
+    }
+
+    /// Whether a retry has reached the maximum number of retries.
+    fn is_given_up(&self, group: &SubscriptionGroupConfig) -> bool {
+        let version = self.retrying_version.unwrap_or_default();
+        let most = most_retries(group, version, self.header.max_reconsume_times);
+        self.header.reconsume_times.unwrap_or(0) >= most
+    }
+}
+
+/// A send that has passed all checks.
+pub struct Accepted<'f> {
+    pub header: SendMessageHeader<'f>,
+    /// Topic in which to store the messages: the requested one, or the dead-letter topic of the
+    /// group.
+    pub topic: Arc<TopicConfig>,
+    /// Queue in which to store the messages.
+    pub queue_id: QueueId,
+    /// `sysFlag` of the messages.
+    pub sys_flag: i32,
+    /// Queue id that the answer contains. Differs from `queue_id` for dead letters.
+    pub answered_queue: QueueId,
+    pub body: &'f [u8],
+    pub is_batch: bool,
+    pub producer: SocketAddr,
+}
+
+/// Why a send is not accepted at once.
+pub enum NotAccepted {
+    /// The send is refused with this answer.
+    Refused(Reply),
+    /// A topic or group that the send needs does not exist. Creating it writes a file, which needs
+    /// a blocking thread ([`prepare`]).
+    Unprepared,
+}
+
+impl<R: Into<Reply>> From<R> for NotAccepted {
+    fn from(refusal: R) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+/// Runs all checks, in Apache's order.
+pub fn accept<'f>(
+    tables: (&Topics, &Groups),
+    config: &BrokerConfig,
+    send: Outgoing<'f>,
+) -> Result<Accepted<'f>, NotAccepted> {
+    check(tables, config, send).map_err(|reason| match reason {
+        NotAccepted::Refused(reply) => {
+            NotAccepted::Refused(reply.and_fields(common_fields(config)))
+        }
+        NotAccepted::Unprepared => NotAccepted::Unprepared,
+    })
+}
+
+/// Fields in every answer to a send with a readable header, including refusals.
+pub fn common_fields(config: &BrokerConfig) -> FieldList {
+    let mut fields = FieldList::default();
+    fields.set("MSG_REGION", config.region_id.as_str());
+    fields.set("TRACE_ON", config.trace_on.to_string());
+    fields
+}
+
+fn check<'f>(
+    (topics, groups): (&Topics, &Groups),
+    config: &BrokerConfig,
+    send: Outgoing<'f>,
+) -> Result<Accepted<'f>, NotAccepted> {
+    let Outgoing { ref header, body, is_batch, producer, .. } = send;
+    check_accepting(config)?;
+    check_master(config)?;
+    let illegal = |code| move |why: NameError| Reply::refuse(code, why.to_string());
+    check_topic(&header.topic).map_err(illegal(ResponseCode::SystemError))?;
+    check_open_to_send(&header.topic).map_err(illegal(ResponseCode::NoPermission))?;
+    let mut topic = topics.get(&header.topic).ok_or(NotAccepted::Unprepared)?;
+    check_order_topic(config, &topic)?;
+    let answered_queue = choose_queue(&topic, header.queue_id, producer)?;
+    let mut queue_id = answered_queue;
+    if let Some(group) = send.retried_group() {
+        let group = groups.get(group).ok_or(NotAccepted::Unprepared)?;
+        if send.is_given_up(&group) {
+            let dead_letters = dead_letter_topic(&group.group_name);
+            topic = topics.get(&dead_letters).ok_or(NotAccepted::Unprepared)?;
+            queue_id = DEAD_LETTER_QUEUE;
+        }
+    }
+    let properties_len = header.properties.as_deref().map_or(0, str::len);
+    let max_body = usize::try_from(config.max_message_size).unwrap_or(0);
+    if body.len() > max_body || properties_len > MAX_PROPERTIES_LEN {
+        return Err(message_illegal(config).into());
+    }
+    let mut sys_flag = header.sys_flag;
+    if topic.topic_filter_type == TopicFilterType::MultiTag {
+        sys_flag |= sys_flag::MULTI_TAGS;
+    }
+    Ok(Accepted {
+        header: send.header,
+        topic,
+        queue_id,
+        sys_flag,
+        answered_queue,
+        body,
+        is_batch,
+        producer,
+    })
+}
+
+/// Maximum number of retries: the number that the client sends, if its version supports that, or
+/// the setting of `group`.
+pub fn most_retries(group: &SubscriptionGroupConfig, version: i32, asked: Option<i32>) -> i32 {
+    asked.filter(|_| version >= VERSION_OF_MAX_RECONSUME_TIMES).unwrap_or(group.retry_max_times)
+}
+
+/// Creates the missing topics of `sends`, as far as that is allowed, with one write and one
+/// registration: a client that knows that its message is stored must also find the topic's route.
+/// Blocks.
+pub fn create_topics<'f>(
+    announcer: Announcer<'_>,
+    sends: impl Iterator<Item = SendMessageHeader<'f>>,
+) {
+    let (config, topics) = (announcer.config.current(), announcer.topics);
+    let new = sends.filter_map(|header| {
+        let (default_topic, queues) = (&header.default_topic, header.default_topic_queue_nums);
+        match topics.get(&header.topic) {
+            Some(_) => None,
+            None => {
+                let unit_mode = header.unit_mode;
+                topics.for_send(&config, &header.topic, default_topic, queues, unit_mode)
+            }
+        }
+    });
+    announcer.create_all(new.collect());
+}
+
+/// Creates the group and the dead-letter topic that a send needs, or returns the refusal. Blocks on
+/// disk I/O.
+pub fn prepare(
+    announcer: Announcer<'_>,
+    groups: &Groups,
+    send: &Outgoing<'_>,
+) -> Result<(), Reply> {
+    let (config, header) = (announcer.config.current(), &send.header);
+    if announcer.topics.get(&header.topic).is_none() {
+        let remark = format!("topic[{}] not exist, apply first please!{FAQ}", header.topic);
+        let refusal = Reply::refuse(ResponseCode::TopicNotExist, remark);
+        return Err(refusal.and_fields(common_fields(&config)));
+    }
+    if let Some(group) = send.retried_group() {
+        let group = groups
+            .find(&config, group)
+            .ok_or_else(|| group_not_exist(group).and_fields(common_fields(&config)))?;
+        if send.is_given_up(&group) {
+            announcer.dead_letters(&group.group_name);
+        }
+    }
+    Ok(())
+}
+
+/// Code 26 (SUBSCRIPTION_GROUP_NOT_EXIST), the answer to messages for the retry topic of an unknown
+/// group.
+pub fn group_not_exist(group: &str) -> Reply {
+    let remark = format!("subscription group not exist, {group} {FAQ}");
+    Reply::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
+}
+
+/// Code 13 (MESSAGE_ILLEGAL), with the remark of Apache's `SendMessageProcessor`.
+pub fn message_illegal(config: &BrokerConfig) -> Reply {
+    let remark = format!(
+        "the message is illegal, maybe msg body or properties length not matched. \
+         msg body length limit {}B, msg properties length limit 32KB.",
+        config.max_message_size
+    );
+    Reply::refuse(ResponseCode::MessageIllegal, remark)
+}
+
+fn check_accepting(config: &BrokerConfig) -> Result<(), Reply> {
+    let start = config.start_accept_send_request_time_stamp;
+    if start > 0 && TimestampMs::now().0 < start {
+        let start = TimestampMs(start).local_text("%Y-%m-%d %H:%M:%S,%3f");
+        let remark = format!("broker unable to service, until {start}");
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    }
+    Ok(())
+}
+
+fn check_master(config: &BrokerConfig) -> Result<(), Reply> {
+    if config.is_slave() {
+        let remark = "service not available now: a slave takes no messages from producers";
+        return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
+    }
+    Ok(())
+}
+
+fn check_order_topic(config: &BrokerConfig, topic: &TopicConfig) -> Result<(), Reply> {
+    if topic.order && config.broker_permission & PERM_WRITE == 0 {
+        let remark = format!("the broker[{}] sending message is forbidden", config.broker_ip1);
+        return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+    }
+    Ok(())
+}
+
+fn choose_queue(
+    topic: &TopicConfig,
+    wanted: QueueId,
+    producer: SocketAddr,
+) -> Result<QueueId, Reply> {
+    if wanted.0 < 0 {
+        let queues = topic.write_queue_nums.max(1);
+        return Ok(QueueId(rand::rng().random_range(0..queues)));
+    }
+    if wanted.0 >= topic.write_queue_nums.max(topic.read_queue_nums) {
+        let remark = format!("request queueId[{wanted}] is illegal, {topic} Producer: {producer}");
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    }
+    Ok(wanted)
+}

@@ -1,0 +1,398 @@
+//! Checks and encodes the messages of producers, and passes them to the append thread.
+//!
+//! Sends that arrive together are encoded into one [`Group`], appended together, and answered together
+//! (`results.rs`). Nothing in this module blocks.
+
+pub mod checks;
+pub mod results;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use md5::Digest as _;
+use smallvec::SmallVec;
+
+use self::checks::{Accepted, NotAccepted, Outgoing, accept, common_fields, message_illegal};
+use self::results::{Producer, Results, Waiting};
+use super::half_messages;
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::live::CurrentConfig;
+use crate::engine::broker::parts::appends::hidden_messages::Detour;
+use crate::engine::broker::parts::delayed::timers;
+use crate::engine::broker::parts::waiting::busy::busy_for;
+use crate::engine::broker::parts::waiting::lanes::Class;
+use crate::engine::protocol::message::batch::decode_batch;
+use crate::engine::protocol::message::properties::{
+    PROPERTY_SEPARATOR, properties, property, push_property, with_properties,
+};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::message::{record, sys_flag};
+use crate::engine::protocol::name_rules::HALF_TOPIC;
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+use crate::engine::store::{
+    Entries, Entry, Group, KeyHashes, Kind, RefusedReason, Ticket, UnitTag, key_hash, key_hashes,
+};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::java_hash::string_hash;
+
+/// A group is submitted once its records have this size in bytes, even if more sends were read with
+/// it.
+const LARGE_GROUP: usize = 8 << 20;
+/// Maximum size in bytes of the records of one batch. Each record repeats the topic and the
+/// properties of the batch, so a small request could otherwise fill the memory.
+const MAX_BATCH_RECORDS: usize = 64 << 20;
+/// Bytes by which a hidden message can grow when the broker copies it, with the note that follows it.
+const ROOM_FOR_COPY: usize = 256;
+
+/// Bytes reserved for the cluster name, which the broker adds as a property. Enough for most names.
+const ROOM_FOR_CLUSTER: usize = 32;
+
+/// Sends of one producer, until they are submitted to the append thread. `R` identifies a send in its
+/// answer.
+pub struct Sends<'b, R> {
+    broker: &'b Arc<Broker>,
+    config: CurrentConfig,
+    records: Vec<u8>,
+    entries: Entries,
+    waiting: SmallVec<[Waiting<R>; 1]>,
+    /// An upper estimate of the number of sends, and of their total size in bytes.
+    expected: (usize, usize),
+    /// Properties of the current message, encoded.
+    text: String,
+}
+
+impl<'b, R> Sends<'b, R> {
+    /// Starts without sends. `expected` is their number and total size in bytes.
+    pub fn new(broker: &'b Arc<Broker>, expected: (usize, usize)) -> Self {
+        Self {
+            broker,
+            config: broker.config(),
+            records: Vec::new(),
+            entries: Entries::default(),
+            waiting: SmallVec::new(),
+            expected,
+            text: String::new(),
+        }
+    }
+
+    /// Reserves memory for all expected sends, when the first one is added.
+    fn make_room(&mut self) {
+        if self.records.capacity() == 0 {
+            let (sends, bytes) = self.expected;
+            self.records = self.broker.store.spare_buffer();
+            self.records.reserve(bytes.min(LARGE_GROUP));
+            self.entries.reserve(sends);
+            self.waiting.reserve(sends);
+        }
+    }
+
+    /// Checks a send and adds its records. If the send is not accepted, the group stays as it was.
+    /// Unless it `is_answered`, it does not wait for slaves.
+    pub fn add(
+        &mut self,
+        send: Outgoing<'_>,
+        request: R,
+        is_answered: bool,
+    ) -> Result<(), NotAccepted> {
+        // This check comes first, so that a busy broker does no work for the send
+        // (`SendMessageProcessor.rejectRequest`).
+        if self.broker.store.is_stuck()
+            && let Some(busy) = busy_for(RefusedReason::Stuck)
+        {
+            return Err(NotAccepted::Refused(busy));
+        }
+        let send = accept((&self.broker.topics, &self.broker.groups), &self.config, send)?;
+        self.make_room();
+        let (records_before, entries_before) = (self.records.len(), self.entries.len());
+        let encoded =
+            if send.is_batch { self.encode_batch(&send) } else { self.encode_single(&send) };
+        if let Err(refusal) = encoded {
+            self.records.truncate(records_before);
+            self.entries.truncate(entries_before);
+            return Err(NotAccepted::Refused(refusal.and_fields(common_fields(&self.config))));
+        }
+        let entries = &self.entries[entries_before..];
+        let queue = entries.first().map(|entry| self.entries.queue(entry));
+        let topic = match queue.map(|queue| queue.topic()) {
+            Some(detour) if *detour != send.topic.topic_name => detour.clone(),
+            _ => send.topic.topic_name.clone(),
+        };
+        self.waiting.push(Waiting {
+            request,
+            stored_in: queue.map_or(send.answered_queue, |queue| queue.id()),
+            queue_id: send.answered_queue,
+            entries: entries.len(),
+            log_len: self.records.len() - records_before,
+            waits: is_answered && entries.iter().any(|entry| entry.waits_for_flush),
+            topic,
+        });
+        Ok(())
+    }
+
+    fn encode_single(&mut self, send: &Accepted<'_>) -> Result<(), Reply> {
+        let mut facts = Facts::default();
+        let text = send.header.properties.as_deref().unwrap_or_default();
+        self.text.clear();
+        self.text.reserve(text.len() + ROOM_FOR_CLUSTER);
+        for (name, value) in properties(text) {
+            facts.note(&send.topic.topic_name, name, value);
+            if name != property::WAIT && name != property::CLUSTER {
+                push_property(&mut self.text, name, value);
+            }
+        }
+        push_property(&mut self.text, property::CLUSTER, &self.config.broker_cluster_name);
+        let part = Part { body: send.body, flag: send.header.flag, joined: false };
+        if (facts.is_half() || facts.delay_level() > 0 || facts.is_timed)
+            && let Some(detour) = self.detour(send, &facts)?
+        {
+            return self.push_detour(send, &part, detour, facts.waits);
+        }
+        self.push(&Place::of(send), send, &part, facts)
+    }
+
+    /// Where to store a half message or a delayed message until consumers may see it. `None` if the
+    /// message goes to its own topic.
+    fn detour(&self, send: &Accepted<'_>, facts: &Facts) -> Result<Option<Detour>, Reply> {
+        let cluster = self.config.broker_cluster_name.as_str();
+        let sent = send.header.properties.as_deref().unwrap_or_default();
+        // Like Apache, keeps the property `WAIT` here.
+        let text = with_properties(sent, &[(property::CLUSTER, Some(cluster))]);
+        let real_place = (send.topic.topic_name.as_str(), send.queue_id);
+        if facts.is_half() {
+            return half_messages::detour(&self.config, real_place, &text).map(Some);
+        }
+        if !Kind::of_sys_flag(send.sys_flag).is_queued() {
+            return Ok(None);
+        }
+        if let Some(detour) = self.broker.delay.detour(facts.delay_level(), real_place, &text) {
+            return Ok(Some(detour));
+        }
+        if !self.config.timer_wheel_enable {
+            let remark = "messages with a time are refused: timerWheelEnable is false";
+            return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        }
+        let timed = timers::detour(real_place, &text, self.broker.store.now());
+        let timed = timed
+            .map_err(|error| Reply::refuse(ResponseCode::MessageIllegal, error.to_string()))?;
+        if timed.is_some() {
+            self.broker.timers.check_room()?;
+        }
+        Ok(timed)
+    }
+
+    fn push_detour(
+        &mut self,
+        send: &Accepted<'_>,
+        part: &Part<'_>,
+        detour: Detour,
+        waits: Option<bool>,
+    ) -> Result<(), Reply> {
+        let (topic, text) = (TopicName::from(detour.topic), detour.properties);
+        let facts = Facts {
+            tag: Some(self.broker.store.unit_tag(&topic, &text)),
+            key_hashes: key_hashes(&topic, &text),
+            waits,
+            ..Facts::default()
+        };
+        let sys_flag = if topic.as_str() == HALF_TOPIC {
+            send.sys_flag & !sys_flag::TRANSACTION_MASK
+        } else {
+            send.sys_flag
+        };
+        self.text = text;
+        let place = Place { topic: &topic, queue_id: detour.queue_id, sys_flag };
+        let before = self.records.len();
+        self.push(&place, send, part, facts)?;
+        // The message must also fit into a log file when it is stored in its own topic.
+        let len = self.records.len() - before + send.topic.topic_name.len() + ROOM_FOR_COPY;
+        if len as u64 > self.broker.store.log_file_size() {
+            return Err(message_illegal(&self.config));
+        }
+        Ok(())
+    }
+
+    fn encode_batch(&mut self, send: &Accepted<'_>) -> Result<(), Reply> {
+        let (mut shared, mut shared_facts) = (String::new(), Facts::default());
+        let mut waits = true;
+        for (name, value) in properties(send.header.properties.as_deref().unwrap_or_default()) {
+            waits &= name != property::WAIT || value.eq_ignore_ascii_case("true");
+            if name != property::CLUSTER {
+                shared_facts.note(&send.topic.topic_name, name, value);
+                push_property(&mut shared, name, value);
+            }
+        }
+        push_property(&mut shared, property::CLUSTER, &self.config.broker_cluster_name);
+        let (mut joined, before) = (false, self.records.len());
+        for message in decode_batch(send.body) {
+            let message = message.map_err(|_| message_illegal(&self.config))?;
+            let mut facts = Facts::default();
+            for (name, value) in properties(message.properties) {
+                facts.note(&send.topic.topic_name, name, value);
+            }
+            // The properties of the batch are stored after those of the message, and override them.
+            facts.add(&shared_facts);
+            facts.waits = Some(waits);
+            if facts.is_half() || facts.delay_level() > 0 || facts.is_timed {
+                return Err(message_illegal(&self.config));
+            }
+            self.text.clear();
+            self.text.push_str(message.properties);
+            if !self.text.is_empty() && !self.text.ends_with(PROPERTY_SEPARATOR) {
+                self.text.push(PROPERTY_SEPARATOR);
+            }
+            self.text.push_str(&shared);
+            let part = Part { body: message.body, flag: message.flag, joined };
+            self.push(&Place::of(send), send, &part, facts)?;
+            joined = true;
+            if self.records.len() - before > MAX_BATCH_RECORDS {
+                return Err(message_illegal(&self.config));
+            }
+        }
+        if joined { Ok(()) } else { Err(message_illegal(&self.config)) }
+    }
+
+    /// Encodes one message with the properties in `text`, and adds its entry.
+    fn push(
+        &mut self,
+        place: &Place<'_>,
+        send: &Accepted<'_>,
+        part: &Part<'_>,
+        facts: Facts,
+    ) -> Result<(), Reply> {
+        let header = &send.header;
+        let before = self.records.len();
+        let record = Record {
+            body_crc: record::body_crc(part.body),
+            queue_id: place.queue_id,
+            flag: part.flag,
+            queue_offset: QueueOffset::default(),
+            physical_offset: PhysicalOffset::default(),
+            sys_flag: place.sys_flag,
+            born_timestamp: header.born_timestamp,
+            born_host: send.producer,
+            store_timestamp: TimestampMs::default(),
+            store_host: self.broker.appender.host,
+            reconsume_times: header.reconsume_times.unwrap_or(0),
+            prepared_transaction_offset: PhysicalOffset::default(),
+            body: part.body,
+            topic: place.topic,
+            properties: &self.text,
+        };
+        record.encode(&mut self.records).map_err(|_| message_illegal(&self.config))?;
+        let store = &self.broker.store;
+        let queue = self
+            .entries
+            .place(place.topic, place.queue_id, || store.queue(place.topic, place.queue_id));
+        self.entries.push(Entry {
+            queue,
+            len: (self.records.len() - before) as u32,
+            tag: facts.tag.unwrap_or(UnitTag::Code(0)),
+            key_hashes: facts.key_hashes,
+            kind: Kind::of_sys_flag(place.sys_flag),
+            waits_for_flush: facts.waits.unwrap_or(true),
+            joined: part.joined,
+        });
+        Ok(())
+    }
+
+    /// Whether the group is large enough to be submitted.
+    pub fn is_large(&self) -> bool {
+        self.records.len() >= LARGE_GROUP
+    }
+
+    /// Submits the sends to the append thread. If the store refuses them, all are answered now.
+    pub fn submit<P: Producer<Request = R>>(self, producer: impl FnOnce() -> P) {
+        if self.waiting.is_empty() {
+            return;
+        }
+        let (since, requests) = (Instant::now(), self.waiting.len());
+        let ticket = Ticket {
+            since,
+            patience: Class::Send.patience(&self.config),
+            requests,
+            uses_reserve: false,
+        };
+        let results = Results::new(self.broker.clone(), producer(), self.waiting, since);
+        let (records, entries) = (self.records, self.entries);
+        let group = Group { records, entries, sink: Box::new(results), ticket };
+        if let Err(mut refused) = self.broker.appender.helpers.submit(group) {
+            refused.group.sink.refused(refused.reason);
+        }
+    }
+}
+
+/// Where the messages of a send are stored, and with which flags.
+struct Place<'a> {
+    topic: &'a TopicName,
+    queue_id: QueueId,
+    sys_flag: i32,
+}
+
+impl<'a> Place<'a> {
+    fn of(send: &'a Accepted<'_>) -> Self {
+        let topic = &send.topic.topic_name;
+        Self { topic, queue_id: send.queue_id, sys_flag: send.sys_flag }
+    }
+}
+
+/// The parts of a send that differ from message to message.
+struct Part<'f> {
+    body: &'f [u8],
+    flag: i32,
+    joined: bool,
+}
+
+/// The message properties that the broker evaluates; `None` if a property is missing.
+#[derive(Default)]
+struct Facts {
+    tag: Option<UnitTag>,
+    key_hashes: KeyHashes,
+    waits: Option<bool>,
+    is_half: Option<bool>,
+    delay_level: Option<i32>,
+    /// Whether the producer has set a time for the delivery.
+    is_timed: bool,
+}
+
+impl Facts {
+    fn note(&mut self, topic: &str, name: &str, value: &str) {
+        let is_true = || Some(value.eq_ignore_ascii_case("true"));
+        match name {
+            property::TAGS => self.tag = Some(UnitTag::Code(i64::from(string_hash(value)))),
+            property::UNIQUE_KEY => self.key_hashes.push(key_hash(topic, value)),
+            property::KEYS => {
+                for key in value.split(' ').filter(|key| !key.is_empty()) {
+                    self.key_hashes.push(key_hash(topic, key));
+                }
+            }
+            property::WAIT => self.waits = is_true(),
+            property::TRANSACTION_PREPARED => self.is_half = is_true(),
+            property::DELAY => self.delay_level = Some(value.parse().unwrap_or(0)),
+            property::TIMER_DELAY_SECONDS
+            | property::TIMER_DELAY_MS
+            | property::TIMER_DELIVER_MS => self.is_timed = true,
+            _ => {}
+        }
+    }
+
+    /// Adds later properties. They override earlier ones, except for keys, which are all kept.
+    fn add(&mut self, later: &Self) {
+        self.tag = later.tag.or(self.tag);
+        later.key_hashes.as_slice().iter().for_each(|hash| self.key_hashes.push(*hash));
+        self.waits = later.waits.or(self.waits);
+        self.is_half = later.is_half.or(self.is_half);
+        self.delay_level = later.delay_level.or(self.delay_level);
+        self.is_timed |= later.is_timed;
+    }
+
+    fn is_half(&self) -> bool {
+        self.is_half == Some(true)
+    }
+
+    /// The delay level; 0 or less means no delay.
+    fn delay_level(&self) -> i32 {
+        self.delay_level.unwrap_or(0)
+    }
+}

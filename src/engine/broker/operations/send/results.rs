@@ -1,0 +1,302 @@
+//! Decides how sends are answered after their messages were appended, and waits for slaves.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use md5::Digest as _;
+use smallvec::SmallVec;
+
+use super::checks::common_fields;
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::{BrokerConfig, BrokerRole};
+use crate::engine::broker::parts::waiting::busy::busy_for;
+use crate::engine::broker::stats::counter::Count;
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+use crate::engine::store::{AppendSink, AppendStatus, Appended, RefusedReason, Store};
+
+/// Encodes the results of sends for one protocol.
+pub trait Producer: Clone + Send + 'static {
+    /// Identifies a send.
+    type Request: Clone + Send + 'static;
+
+    /// Calls `all` with a function that answers one send. Must not block.
+    fn answer(&self, when: When, all: impl FnOnce(Answer<'_, Self::Request>));
+}
+
+/// A function that answers one send.
+pub type Answer<'a, R> = &'a mut dyn FnMut(&R, Result<Stored<'_>, &Reply>);
+
+/// The messages of a send are in the log.
+pub struct Stored<'a> {
+    /// Success, or which copy was not confirmed in time.
+    pub code: ResponseCode,
+    pub queue_id: QueueId,
+    pub messages: &'a [Appended],
+}
+
+/// A send that waits for the result of its append.
+#[derive(Clone)]
+pub struct Waiting<R> {
+    pub request: R,
+    /// Topic in which its messages are stored.
+    pub topic: TopicName,
+    /// Queue in which its messages are stored.
+    pub stored_in: QueueId,
+    /// Queue id that the answer contains.
+    pub queue_id: QueueId,
+    /// Number of its messages. Their entries in the group follow those of the previous send.
+    pub entries: usize,
+    /// Size of its records in bytes.
+    pub log_len: usize,
+    /// Whether the producer waits for flush and replication.
+    pub waits: bool,
+}
+
+/// Whether the calling thread writes the answers itself or leaves that to the connection's task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum When {
+    Now,
+    Soon,
+}
+
+/// Whether a slave has the messages of a send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Copied {
+    /// A slave has them, or the producer does not wait for that.
+    Yes,
+    /// No slave has them yet, or none had them within `slaveTimeout`.
+    Late,
+    /// There is no slave, or it is too far behind.
+    NoSlave,
+}
+
+/// A send whose messages are stored, but not on a slave yet.
+struct Uncopied<R> {
+    send: Waiting<R>,
+    results: Vec<Appended>,
+    worst: AppendStatus,
+}
+
+/// Receives the results of the sends that were submitted together.
+pub struct Results<P: Producer> {
+    broker: Arc<Broker>,
+    producer: P,
+    waiting: SmallVec<[Waiting<P::Request>; 1]>,
+    since: Instant,
+}
+
+impl<P: Producer> Results<P> {
+    pub fn new(
+        broker: Arc<Broker>,
+        producer: P,
+        waiting: SmallVec<[Waiting<P::Request>; 1]>,
+        since: Instant,
+    ) -> Self {
+        Self { broker, producer, waiting, since }
+    }
+
+    fn answer_one(
+        &self,
+        answer: Answer<'_, P::Request>,
+        send: &Waiting<P::Request>,
+        (messages, worst): (&[Appended], AppendStatus),
+        copied: Copied,
+    ) {
+        let code = match (code_of(&self.broker.store, worst, send.log_len), copied) {
+            (Err(refusal), _) => {
+                let refusal = refusal.and_fields(common_fields(&self.broker.config()));
+                return answer(&send.request, Err(&refusal));
+            }
+            (Ok(code), Copied::Yes) => code,
+            // As in Apache, a problem with slaves takes precedence over a late flush.
+            (Ok(_), Copied::Late) => ResponseCode::FlushSlaveTimeout,
+            (Ok(_), Copied::NoSlave) => ResponseCode::SlaveNotAvailable,
+        };
+        answer(&send.request, Ok(Stored { code, queue_id: send.queue_id, messages }));
+    }
+
+    /// Updates the statistics, once for each series of sends to the same topic.
+    fn count(&self, stored: &[(&Waiting<P::Request>, usize)], failed: usize) {
+        let stats = &self.broker.stats;
+        // Sends to the same topic share the memory of its name.
+        for run in stored.chunk_by(|(a, _), (b, _)| std::ptr::eq(&*a.topic, &*b.topic)) {
+            let sends = run.iter().map(|(send, messages)| {
+                (send.stored_in, Count::call(*messages as u64, send.log_len as u64))
+            });
+            stats.put(&run[0].0.topic, sends);
+        }
+        if failed > 0 {
+            stats.put_failed(failed as u64);
+        }
+    }
+
+    /// Answers the sends that have results in `results`.
+    fn tell(&self, mut results: &[Appended], when: When) {
+        let took_ms = i64::try_from(self.since.elapsed().as_millis()).unwrap_or(i64::MAX);
+        self.broker.stats.put_took(took_ms, results.len() as u64);
+        let (mut stored, mut failed) = (Vec::with_capacity(self.waiting.len()), 0);
+        let mut uncopied = Vec::new();
+        let config = self.broker.config();
+        self.producer.answer(when, |answer| {
+            let mut end = 0;
+            for send in &self.waiting {
+                end += send.entries;
+                let own = results.iter().take_while(|r| r.entry < end).count();
+                let (mine, rest) = results.split_at(own);
+                results = rest;
+                let Some(worst) = mine.iter().max_by_key(|r| severity(r.status)) else { continue };
+                if worst.status.is_written() {
+                    stored.push((send, own));
+                } else {
+                    failed += own;
+                }
+                let worst = worst.status;
+                let copied = self.copied(&config, send, mine, worst);
+                if copied == Copied::Late {
+                    uncopied.push(Uncopied { send: send.clone(), results: mine.to_vec(), worst });
+                } else {
+                    self.answer_one(answer, send, (mine, worst), copied);
+                }
+            }
+        });
+        self.count(&stored, failed);
+        if !uncopied.is_empty() {
+            self.answer_when_copied(&config, uncopied);
+        }
+    }
+
+    /// Whether a slave must have the messages before the send is answered. [`Copied::Late`] means
+    /// yes.
+    fn copied(
+        &self,
+        config: &BrokerConfig,
+        send: &Waiting<P::Request>,
+        results: &[Appended],
+        worst: AppendStatus,
+    ) -> Copied {
+        let is_kept = matches!(worst, AppendStatus::Stored | AppendStatus::FlushTimedOut);
+        // A group has the message before the send is answered.
+        let is_asked = config.broker_role == BrokerRole::SyncMaster
+            && !config.enable_dleger_commit_log
+            && send.waits;
+        if !is_asked || !is_kept {
+            return Copied::Yes;
+        }
+        let furthest_behind = i64::from(config.ha_slave_fallbehind_max);
+        match self.broker.acknowledged.can_follow(end_of(send, results), furthest_behind) {
+            true => Copied::Late,
+            false => Copied::NoSlave,
+        }
+    }
+
+    /// Answers sends together, as soon as a slave has the messages of all of them or `slaveTimeout`
+    /// has passed.
+    fn answer_when_copied(&self, config: &BrokerConfig, uncopied: Vec<Uncopied<P::Request>>) {
+        let ends = uncopied.iter().map(|late| end_of(&late.send, &late.results));
+        let Some(end) = ends.max() else { return };
+        let patience = Duration::from_millis(config.slave_timeout.max(0).unsigned_abs().into());
+        let this =
+            Self::new(self.broker.clone(), self.producer.clone(), SmallVec::new(), self.since);
+        let acknowledged = &self.broker.acknowledged;
+        let told = move |has| {
+            let copied = if has { Copied::Yes } else { Copied::Late };
+            this.producer.answer(When::Now, |answer| {
+                for late in &uncopied {
+                    this.answer_one(answer, &late.send, (&late.results, late.worst), copied);
+                }
+            });
+        };
+        acknowledged.wait(end, patience, Box::new(told));
+    }
+}
+
+/// The end of a send's records in the log, where they are stored without gaps.
+fn end_of<R>(send: &Waiting<R>, results: &[Appended]) -> PhysicalOffset {
+    let start = results.iter().map(|result| result.physical_offset).min().unwrap_or_default();
+    start.plus(send.log_len as i64)
+}
+
+impl<P: Producer> AppendSink for Results<P> {
+    fn done(&mut self, results: &[Appended]) {
+        self.tell(results, When::Now);
+    }
+
+    fn flushed(&mut self, results: &[Appended]) {
+        self.tell(results, When::Soon);
+    }
+
+    fn refused(&mut self, reason: RefusedReason) {
+        self.broker.stats.put_failed(self.waiting.len() as u64);
+        let reply = refusal(&self.broker.store, &self.broker.config(), reason);
+        self.producer.answer(When::Now, |answer| {
+            self.waiting.iter().for_each(|send| answer(&send.request, Err(&reply)));
+        });
+    }
+}
+
+/// Severity of a result. A send with several messages is answered with the most severe one.
+fn severity(status: AppendStatus) -> u8 {
+    match status {
+        AppendStatus::Stored => 0,
+        AppendStatus::FlushTimedOut => 1,
+        AppendStatus::FlushFailed | AppendStatus::NotCommitted => 2,
+        _ => 3,
+    }
+}
+
+/// Response code and remark for the result of an append. Remarks that clients or tools evaluate are
+/// those of `SendMessageProcessor.handlePutMessageResult`. All others name the actual cause.
+fn code_of(store: &Store, status: AppendStatus, bytes: usize) -> Result<ResponseCode, Reply> {
+    let (code, remark) = match status {
+        AppendStatus::Stored => return Ok(ResponseCode::Success),
+        AppendStatus::FlushTimedOut => return Ok(ResponseCode::FlushDiskTimeout),
+        AppendStatus::DiskFull => {
+            let cause = format!("the disk is full, {bytes} bytes are needed");
+            (ResponseCode::ServiceNotAvailable, unavailable(store, &cause))
+        }
+        AppendStatus::FileFailed => (
+            ResponseCode::SystemError,
+            "create mapped file failed, server is busy or broken.".to_owned(),
+        ),
+        AppendStatus::TooLarge => {
+            (ResponseCode::MessageIllegal, "the message does not fit a commit log file".to_owned())
+        }
+        AppendStatus::QueueGone => {
+            (ResponseCode::TopicNotExist, "the topic was deleted meanwhile".to_owned())
+        }
+        AppendStatus::Failed => (ResponseCode::SystemError, "UNKNOWN_ERROR".to_owned()),
+        AppendStatus::NotCommitted => (
+            ResponseCode::ServiceNotAvailable,
+            unavailable(
+                store,
+                "the group did not confirm the message; whether it is stored is unknown",
+            ),
+        ),
+        AppendStatus::FlushFailed => (
+            ResponseCode::ServiceNotAvailable,
+            unavailable(store, "the flush failed; whether the message survives a crash is unknown"),
+        ),
+    };
+    Err(Reply::refuse(code, remark))
+}
+
+/// The answer to a send that the store has refused.
+fn refusal(store: &Store, config: &BrokerConfig, reason: RefusedReason) -> Reply {
+    busy_for(reason).unwrap_or_else(|| {
+        let remark = unavailable(store, &store.why(reason));
+        Reply::refuse(ResponseCode::ServiceNotAvailable, remark).and_fields(common_fields(config))
+    })
+}
+
+/// Remark for code 14 (SERVICE_NOT_AVAILABLE): Apache's first words, the cause, and the disk
+/// usage of the commit log.
+fn unavailable(store: &Store, cause: &str) -> String {
+    let Ok(space) = store.commit_log_space() else {
+        return format!("service not available now: {cause}");
+    };
+    let used = space.used as f64 * 100.0 / space.total().max(1) as f64;
+    let free = space.available;
+    format!("service not available now: {cause} [commit log disk: {used:.2}% used, {free} B free]")
+}

@@ -1,0 +1,86 @@
+//! Stores the copies with which hidden messages reach their real queues.
+
+use md5::Digest as _;
+
+use super::{NotPut, Puts};
+use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::message::record::{Record, RecordError};
+use crate::engine::protocol::name_rules::HALF_TOPIC;
+use crate::engine::protocol::names::{PhysicalOffset, QueueId};
+use crate::engine::store::{AppendStatus, Appended, Store, StoreError};
+
+/// Stores copies of hidden messages, and returns the result of each. A copy that can never be stored
+/// is logged, and its result is `None`. Blocks.
+pub fn store_each(copies: Puts<'_>) -> Result<Vec<Result<Option<Appended>, NotPut>>, NotPut> {
+    if copies.is_empty() {
+        return Ok(Vec::new());
+    }
+    let result = |copy: Appended| {
+        if copy.status == AppendStatus::TooLarge {
+            tracing::error!("a delayed message is left out: it is larger than a log file");
+            return Ok(None);
+        }
+        check_stored(&copy).map(|()| Some(copy))
+    };
+    Ok(copies.submit()?.all_blocking()?.into_iter().map(result).collect())
+}
+
+/// Fails unless the copy is stored for good.
+pub fn check_stored(copy: &Appended) -> Result<(), NotPut> {
+    // Without a majority of its group, the copy can be lost.
+    let is_lost = copy.status == AppendStatus::NotCommitted || !copy.status.is_written();
+    if is_lost { Err(NotPut::Failed(copy.status)) } else { Ok(()) }
+}
+
+/// Why a message is skipped.
+#[derive(Debug, thiserror::Error)]
+pub enum Undeliverable {
+    #[error("{0}")]
+    Read(#[from] StoreError),
+    #[error("the commit log does not contain it any more")]
+    Gone,
+    #[error("{0}")]
+    Record(#[from] RecordError),
+    #[error("its target topic or queue is missing")]
+    NoTarget,
+    #[error("it is a half message of a transaction")]
+    Half,
+    #[error("{0}")]
+    Limit(#[from] crate::engine::protocol::message::record::RecordLimit),
+}
+
+/// Adds the record with this log offset and size to `puts`, with its real topic and queue. Keeps all
+/// properties, including those of the delay (`store.md` 5.1). Returns false if the message is left out,
+/// because it is damaged or its topic was deleted after it was sent.
+pub fn add_copy(store: &Store, (at, size): (PhysicalOffset, u32), puts: &mut Puts<'_>) -> bool {
+    let mut add = || -> Result<bool, Undeliverable> {
+        let bytes = store.record_at(at, Some(size))?.ok_or(Undeliverable::Gone)?;
+        let copy = with_real_place(Record::decode(&bytes)?)?;
+        if store.is_deleted(copy.topic, at) {
+            return Ok(false);
+        }
+        puts.add(&copy)?;
+        Ok(true)
+    };
+    add()
+        .inspect_err(|error| tracing::error!(%at, %error, "a delayed message is left out"))
+        .unwrap_or(false)
+}
+
+/// A hidden record with the topic and queue that its producer has chosen.
+pub fn with_real_place(record: Record<'_>) -> Result<Record<'_>, Undeliverable> {
+    let topic = property_value(record.properties, property::REAL_TOPIC);
+    let queue = property_value(record.properties, property::REAL_QUEUE_ID);
+    let (Some(topic), Some(Ok(queue))) = (topic, queue.map(str::parse)) else {
+        return Err(Undeliverable::NoTarget);
+    };
+    if topic == HALF_TOPIC {
+        return Err(Undeliverable::Half);
+    }
+    Ok(Record {
+        topic,
+        queue_id: QueueId(queue),
+        prepared_transaction_offset: PhysicalOffset::default(),
+        ..record
+    })
+}

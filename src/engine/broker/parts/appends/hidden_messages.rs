@@ -1,0 +1,81 @@
+//! Hides messages from consumers. The broker stores delayed messages and half messages (messages of
+//! a transaction that is not committed yet) in system topics until consumers may see them. The
+//! properties of a hidden message contain its real topic and queue (`store.md` 5.1, 5.2).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::engine::protocol::message::properties::{property, property_value, with_properties};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::hides_messages;
+use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::store::{Store, StoreError, Unit};
+use crate::engine::util::clock::TimestampMs;
+
+/// Time for queues and index to contain a message that was just stored.
+pub const INDEXING: Duration = Duration::from_secs(1);
+/// Most records with the same id that are looked at. Each check of a transaction stores one.
+const COPIES: usize = 32;
+const UNITS_AT_ONCE: usize = 4096;
+
+/// The topic that a stored message is for. The property `REAL_TOPIC` only counts in topics where
+/// the broker sets it, because clients can send it too.
+pub fn real_topic<'r>(record: &Record<'r>) -> &'r str {
+    let real = hides_messages(record.topic).then_some(property::REAL_TOPIC);
+    real.and_then(|name| property_value(record.properties, name)).unwrap_or(record.topic)
+}
+
+/// Finds the records of a hidden message in `topic` by its unique id, oldest first. Blocks.
+pub fn records_with_id(store: &Store, topic: &str, id: &str) -> Vec<Bytes> {
+    store.wait_for_dispatch(INDEXING);
+    let (begin, end) = (TimestampMs(0), TimestampMs(i64::MAX));
+    let mut records = store.query_index(topic, id, COPIES, begin, end).records;
+    records.retain(|bytes| {
+        let record = Record::decode(bytes);
+        record.is_ok_and(|r| property_value(r.properties, property::UNIQUE_KEY) == Some(id))
+    });
+    records
+}
+
+/// The units of a queue from `from` on, or from its first one. Ends after an error. Blocks.
+pub(in crate::engine::broker) fn units_from<'s>(
+    store: &'s Store,
+    (topic, queue): (&'s str, QueueId),
+    from: QueueOffset,
+) -> impl Iterator<Item = Result<Unit, StoreError>> + 's {
+    let mut next = Some(from.max(store.min_offset(topic, queue)));
+    let pages = std::iter::from_fn(move || {
+        let at = next.take()?;
+        Some(match store.units(topic, queue, at, UNITS_AT_ONCE) {
+            Ok(units) => {
+                next = (!units.is_empty()).then(|| at.plus(units.len() as i64));
+                units.into_iter().map(Ok).collect()
+            }
+            Err(error) => vec![Err(error)],
+        })
+    });
+    pages.flatten()
+}
+
+/// Topic, queue and properties with which a hidden message is stored.
+pub struct Detour {
+    pub topic: &'static str,
+    pub queue_id: QueueId,
+    pub properties: String,
+}
+
+impl Detour {
+    /// Stores a message for `real_topic` and `real_queue` in `topic` and `queue_id` instead.
+    pub fn new(
+        (topic, queue_id): (&'static str, QueueId),
+        (real_topic, real_queue): (&str, QueueId),
+        properties: &str,
+    ) -> Self {
+        let changes = [
+            (property::REAL_TOPIC, Some(real_topic)),
+            (property::REAL_QUEUE_ID, Some(&*real_queue.to_string())),
+        ];
+        Self { topic, queue_id, properties: with_properties(properties, &changes) }
+    }
+}

@@ -1,0 +1,130 @@
+//! Keeps the settings of consumer groups.
+//!
+//! The settings are persisted in `config/subscriptionGroup.json` (`versioned_table.rs`). An unknown
+//! group gets the default settings when the broker first sees it, unless
+//! `autoCreateSubscriptionGroup` is off.
+
+use std::io;
+use std::sync::Arc;
+
+use md5::Digest as _;
+
+use super::settings::{Settings, Snapshot};
+use super::versioned_table::VersionedTable;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::protocol::bodies::data_version::DataVersion;
+use crate::engine::protocol::bodies::groups::subscription_group::{
+    SubscriptionGroupConfig, SubscriptionGroupTable,
+};
+use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
+use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, SYSTEM_GROUP_PREFIX};
+use crate::engine::protocol::names::{GroupName, check_len};
+
+/// The consumer groups and their settings.
+pub struct Groups {
+    table: VersionedTable<SubscriptionGroupConfig>,
+}
+
+impl Groups {
+    /// Loads `subscriptionGroup.json`, and adds the built-in groups that are missing there.
+    pub fn open(config: &BrokerConfig) -> io::Result<Self> {
+        let built_in =
+            BUILT_IN_GROUPS.map(|name| (GroupName::from(name), SubscriptionGroupConfig::new(name)));
+        let path = config.config_file("subscriptionGroup.json");
+        Ok(Self { table: VersionedTable::open(path, built_in)? })
+    }
+
+    /// The settings of `group`, if it has any.
+    pub fn get(&self, group: &str) -> Option<Arc<SubscriptionGroupConfig>> {
+        self.table.get(group)
+    }
+
+    /// The settings of `group`. Creates missing ones if that is allowed (`broker.md` 5.6), and then
+    /// writes the file. `None` means code 26 (SUBSCRIPTION_GROUP_NOT_EXIST).
+    pub fn find(&self, config: &BrokerConfig, group: &str) -> Option<Arc<SubscriptionGroupConfig>> {
+        self.find_all(config, &[group]).pop().flatten()
+    }
+
+    /// Like [`Groups::find`] for several groups. Writes the file once for all new ones.
+    pub fn find_all(
+        &self,
+        config: &BrokerConfig,
+        groups: &[&str],
+    ) -> Vec<Option<Arc<SubscriptionGroupConfig>>> {
+        let is_new = |group: &&&str| {
+            let allowed =
+                config.auto_create_subscription_group || group.starts_with(SYSTEM_GROUP_PREFIX);
+            allowed && check_len(group).is_ok() && self.table.get(group).is_none()
+        };
+        let new = groups.iter().filter(is_new);
+        let new: Vec<_> = new
+            .map(|group| (GroupName::from(*group), SubscriptionGroupConfig::new(*group)))
+            .collect();
+        if !new.is_empty() {
+            self.table.add_missing(new);
+        }
+        groups.iter().map(|group| self.table.get(group)).collect()
+    }
+
+    /// Creates or replaces the settings of a group.
+    pub fn put(&self, settings: SubscriptionGroupConfig) {
+        self.table.put(settings.group_name.clone(), settings);
+    }
+
+    /// Replaces the table with that of the master. Returns false if it already had the same
+    /// version.
+    pub fn adopt(&self, table: SubscriptionGroupTable) -> bool {
+        self.table.adopt(SubscriptionGroupConfig::from_file(table))
+    }
+
+    /// The table, for sharing its changes with the other members of a group.
+    pub fn table(&self) -> &VersionedTable<SubscriptionGroupConfig> {
+        &self.table
+    }
+
+    /// Whether `subscriptionGroup.json` lacks new groups.
+    pub fn has_recent(&self) -> bool {
+        self.table.has_recent()
+    }
+
+    /// Writes `subscriptionGroup.json` if it lacks changes.
+    pub fn save_if_behind(&self) {
+        self.table.save_if_behind();
+    }
+
+    /// Removes the settings of `group`. Returns false if there were none.
+    pub fn remove(&self, group: &str) -> bool {
+        self.table.remove(group)
+    }
+
+    /// All groups, and the version of the table.
+    pub fn snapshot(&self) -> Snapshot<SubscriptionGroupConfig> {
+        self.table.snapshot()
+    }
+}
+
+impl Settings for SubscriptionGroupConfig {
+    type Name = GroupName;
+    type File = SubscriptionGroupTable;
+
+    fn to_file(table: &Snapshot<Self>) -> SubscriptionGroupTable {
+        let groups = table.entries.iter();
+        SubscriptionGroupTable {
+            data_version: table.version,
+            subscription_group_table: groups.map(|(n, g)| (n.clone(), (**g).clone())).collect(),
+        }
+    }
+
+    fn from_file(file: SubscriptionGroupTable) -> (DataVersion, Vec<(GroupName, Self)>) {
+        (file.data_version, file.subscription_group_table.into_iter().collect())
+    }
+
+    fn within_limits(mut self) -> Self {
+        if self.retry_queue_nums > MAX_QUEUES {
+            tracing::warn!(group = %self.group_name, found = self.retry_queue_nums,
+                used = MAX_QUEUES, "the retry topic of the group has too many queues");
+            self.retry_queue_nums = MAX_QUEUES;
+        }
+        self
+    }
+}

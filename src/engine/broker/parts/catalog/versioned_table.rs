@@ -1,0 +1,352 @@
+//! Stores the settings of topics or of consumer groups in a table, which is persisted in a JSON file.
+//! New entries of a large table first go to a second file (`recent_changes.rs`), which Apache does not
+//! read. Every other change rewrites the file.
+//!
+//! Invariants:
+//! - Every change raises the data version, and is on disk before readers see it. Otherwise, the
+//!   broker could acknowledge a message and then lose its topic in a crash. If the write fails, the
+//!   change still takes effect, and the write is repeated later.
+//! - Changes are written in order.
+//! - Readers see complete entries, and never wait for the disk.
+//! - No number in an entry exceeds its limit. Requests with larger numbers are refused; in entries
+//!   from the file or the master, the numbers are lowered to the limit.
+
+use std::borrow::Borrow;
+use std::collections::{BTreeSet, HashSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use md5::Digest as _;
+use parking_lot::{Mutex, RwLock};
+
+use super::recent_changes::RecentChanges;
+use super::settings::{Entries, Listed, Settings, Snapshot};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::data_version::DataVersion;
+use crate::engine::protocol::bodies::json::fastjson::Form;
+use crate::engine::protocol::names::check_len;
+use crate::engine::remoting::frame::MAX_FRAME_LEN;
+use crate::engine::util::text_file;
+
+/// Bytes of recent changes after which the whole table is written at once.
+const MAX_RECENT: u64 = 64 << 20;
+
+/// A table with up to this many entries is rewritten for each new entry, so that an Apache broker finds
+/// the entry after a kill. Encoding such a table takes about as long as flushing it.
+const SMALL_TABLE: usize = 1000;
+
+/// A table of named settings and its file.
+pub struct VersionedTable<V: Settings> {
+    path: PathBuf,
+    state: RwLock<Snapshot<V>>,
+    /// Whether the file must be written before another change is added to the recent ones: because
+    /// the last write failed, or because the table was not loaded from the file alone.
+    unsaved: AtomicBool,
+    /// Bytes of the table in a request to a slave or a name server. Never too low.
+    body_len: AtomicUsize,
+    /// Held during a change, until readers see it.
+    recent: Mutex<RecentChanges>,
+    /// Held while the file is replaced, so that it never becomes older. Locked after `recent`.
+    replacing: Mutex<()>,
+    changed: OnceLock<ChangeListener>,
+}
+
+/// Is called with the name of each entry that was added, changed or removed, before readers see the
+/// change. Must not use the table. Is not called when the table of another broker is adopted.
+pub type ChangeListener = Box<dyn Fn(&str) + Send + Sync>;
+
+impl<V: Settings> VersionedTable<V> {
+    /// Loads the file. Entries of `built_in` are used if the file has none with the same name.
+    pub fn open(
+        path: PathBuf,
+        built_in: impl IntoIterator<Item = (V::Name, V)>,
+    ) -> io::Result<Self> {
+        let recent = RecentChanges::of(&path);
+        let ((version, loaded), mut is_saved) = load::<V>(&path, &recent)?;
+        let mut entries: Entries<V> = shared(built_in).collect();
+        let read = loaded.len();
+        let fits = |(name, _): &(V::Name, V)| check_len(name.borrow()).is_ok();
+        let loaded: Vec<_> = loaded.into_iter().filter(fits).collect();
+        if loaded.len() < read {
+            let (path, dropped) = (path.display(), read - loaded.len());
+            tracing::warn!(%path, dropped, "entries whose names are too long are dropped");
+            is_saved = false;
+        }
+        entries.extend(shared(loaded));
+        let table = Snapshot { version, entries };
+        Ok(Self {
+            path,
+            unsaved: AtomicBool::new(!is_saved),
+            body_len: AtomicUsize::new(V::to_file(&table).encode().len()),
+            state: RwLock::new(table),
+            recent: Mutex::new(recent),
+            replacing: Mutex::default(),
+            changed: OnceLock::new(),
+        })
+    }
+
+    /// Calls `listener` after each change. Only the first call of this method has an effect.
+    pub fn on_change(&self, listener: ChangeListener) {
+        drop(self.changed.set(listener));
+    }
+
+    /// The entry called `name`.
+    pub fn get(&self, name: &str) -> Option<Arc<V>> {
+        self.state.read().entries.get(name).cloned()
+    }
+
+    /// Number of entries.
+    pub fn count(&self) -> usize {
+        self.state.read().entries.len()
+    }
+
+    /// The whole table at this moment.
+    pub fn snapshot(&self) -> Snapshot<V> {
+        self.state.read().clone()
+    }
+
+    /// The entries with these names, as far as they exist.
+    pub fn part(&self, names: &BTreeSet<String>) -> Snapshot<V> {
+        let state = self.state.read();
+        let found = names.iter().filter_map(|name| state.entries.get_key_value(name.as_str()));
+        let entries = found.map(|(name, value)| (name.clone(), value.clone())).collect();
+        Snapshot { version: state.version, entries }
+    }
+
+    /// Version of the whole table.
+    pub fn version(&self) -> DataVersion {
+        self.state.read().version
+    }
+
+    /// Stores `value` under `name`. Returns it with the new version of the table.
+    pub fn put(&self, name: V::Name, value: V) -> Snapshot<V> {
+        self.add(|_| vec![(name, value)])
+    }
+
+    /// Stores those entries of another broker that differ from this table, with one write.
+    pub fn put_all(&self, theirs: Vec<(V::Name, V)>) {
+        self.add(|own| {
+            let theirs = theirs.into_iter().map(|(name, value)| (name, value.within_limits()));
+            let differs = |(name, value): &(V::Name, V)| {
+                own.get(name.borrow()).is_none_or(|own| **own != *value)
+            };
+            theirs.filter(differs).collect()
+        });
+    }
+
+    /// Removes the entries for whose names `keep` returns false.
+    pub fn retain(&self, keep: impl Fn(&str) -> bool) {
+        self.change(|entries| entries.extract_if(|name, _| !keep(name.borrow())).count() > 0);
+    }
+
+    /// Removes `name`. Returns false if it does not exist.
+    pub fn remove(&self, name: &str) -> bool {
+        self.change(|entries| entries.remove(name).is_some())
+    }
+
+    /// Adds those of `new` whose names do not exist, with one write. Returns them with the new
+    /// version of the table.
+    ///
+    /// Nothing is added to a full table: slaves and name servers receive the table in one frame, so
+    /// it must fit into one. Operators can still add entries, with [`VersionedTable::put`].
+    pub fn add_missing(&self, mut new: Vec<(V::Name, V)>) -> Snapshot<V> {
+        {
+            // Heartbeats name groups that mostly exist, and then wait for no other change.
+            let state = self.state.read();
+            new.retain(|(name, _)| !state.entries.contains_key(name.borrow()));
+            if new.is_empty() {
+                return Snapshot { version: state.version, entries: Entries::<V>::new() };
+            }
+        }
+        let mut refused = 0;
+        let added = self.add(|entries| {
+            let mut room = MAX_FRAME_LEN.saturating_sub(self.body_len.load(Ordering::Acquire));
+            new.retain(|(name, value)| {
+                if entries.contains_key(name.borrow()) {
+                    return false;
+                }
+                let needed = body_len(name.clone(), value.clone());
+                refused += usize::from(needed > room);
+                room = room.saturating_sub(needed);
+                needed <= room
+            });
+            new
+        });
+        if refused > 0 {
+            let path = self.path.display();
+            tracing::warn!(%path, refused, "the table is full: entries are not created on demand");
+        }
+        added
+    }
+
+    /// Adds or replaces the entries that `select` returns. Returns them with the new version.
+    fn add(&self, select: impl FnOnce(&Entries<V>) -> Vec<(V::Name, V)>) -> Snapshot<V> {
+        let mut recent = self.recent.lock();
+        let (before, new) = {
+            let state = self.state.read();
+            (state.version, select(&state.entries))
+        };
+        let entries: Entries<V> =
+            new.into_iter().map(|(name, value)| (name, Arc::new(value))).collect();
+        if entries.is_empty() {
+            return Snapshot { version: before, entries };
+        }
+        let added = Snapshot { version: before.next(), entries };
+        let len = recent.len();
+        let is_added = self.may_be_recent(&added.entries)
+            && !self.unsaved.load(Ordering::Acquire)
+            && len < MAX_RECENT
+            && recent.add(before, &added).is_ok();
+        if is_added {
+            self.body_len.fetch_add((recent.len() - len) as usize, Ordering::AcqRel);
+        } else {
+            let mut after = self.snapshot();
+            after.version = added.version;
+            after.entries.extend(added.entries.clone());
+            self.save(&mut recent, &after);
+        }
+        let mut state = self.state.write();
+        state.version = added.version;
+        state.entries.extend(added.entries.clone());
+        self.tell_changes(added.entries.keys());
+        added
+    }
+
+    /// Whether `added` may be saved in the second file. A replaced entry may not: if Apache rewrote the
+    /// table afterwards, nothing would show which of the two values is newer.
+    fn may_be_recent(&self, added: &Entries<V>) -> bool {
+        let entries = &self.state.read().entries;
+        entries.len() > SMALL_TABLE
+            && added
+                .iter()
+                .all(|(name, new)| entries.get::<V::Name>(name).is_none_or(|old| old == new))
+    }
+
+    /// Changes the entries with `edit`, and saves the table. `edit` returns whether it has changed
+    /// anything, and so does this method.
+    pub fn change(&self, edit: impl FnOnce(&mut Entries<V>) -> bool) -> bool {
+        let mut recent = self.recent.lock();
+        let mut after = self.snapshot();
+        if !edit(&mut after.entries) {
+            return false;
+        }
+        after.version = after.version.next();
+        self.save(&mut recent, &after);
+        let mut state = self.state.write();
+        let (old, new) = (&state.entries, &after.entries);
+        let is_changed = |name: &&V::Name| old.get::<V::Name>(name) != new.get::<V::Name>(name);
+        self.tell_changes(old.keys().chain(new.keys()).filter(is_changed));
+        *state = after;
+        true
+    }
+
+    fn tell_changes<'n>(&self, names: impl Iterator<Item = &'n V::Name>)
+    where
+        V::Name: 'n,
+    {
+        if let Some(changed) = self.changed.get() {
+            names.for_each(|name| changed(name.borrow()));
+        }
+    }
+
+    /// Replaces the table with that of another broker, including its version. If both have the same
+    /// version, does nothing and returns false.
+    pub fn adopt(&self, (version, entries): Listed<V>) -> bool {
+        let mut recent = self.recent.lock();
+        if self.version() == version {
+            return false;
+        }
+        let after = Snapshot { version, entries: shared(entries).collect() };
+        self.save(&mut recent, &after);
+        *self.state.write() = after;
+        true
+    }
+
+    /// Whether the file lacks new entries, which are saved in the second file.
+    pub fn has_recent(&self) -> bool {
+        self.recent.try_lock().is_some_and(|recent| !recent.is_empty())
+    }
+
+    /// Writes the file if it lacks changes. New entries do not wait for that.
+    pub fn save_if_behind(&self) {
+        if self.unsaved.load(Ordering::Acquire) {
+            let mut recent = self.recent.lock();
+            self.save(&mut recent, &self.snapshot());
+            return;
+        }
+        if self.recent.lock().is_empty() {
+            return;
+        }
+        let replacing = self.replacing.lock();
+        let table = self.snapshot();
+        let is_saved = self.replace(&table);
+        drop(replacing);
+        let mut recent = self.recent.lock();
+        if is_saved && self.version() == table.version {
+            recent.clear();
+        }
+    }
+
+    /// Writes the file. A failure is logged: the old file stays, the broker continues with the new
+    /// settings, and [`VersionedTable::save_if_behind`] tries again.
+    fn save(&self, recent: &mut RecentChanges, table: &Snapshot<V>) {
+        let _replacing = self.replacing.lock();
+        self.body_len.store(V::to_file(table).encode().len(), Ordering::Release);
+        let is_saved = self.replace(table);
+        self.unsaved.store(!is_saved, Ordering::Release);
+        if is_saved {
+            recent.clear();
+        }
+    }
+
+    /// Replaces the file. Returns whether that succeeded.
+    fn replace(&self, table: &Snapshot<V>) -> bool {
+        let text = V::to_file(table).encode_as(Form::Pretty);
+        let saved = text_file::replace(&self.path, &String::from_utf8_lossy(&text));
+        if let Err(error) = &saved {
+            tracing::error!(path = %self.path.display(), %error, "settings are not saved");
+        }
+        saved.is_ok()
+    }
+}
+
+/// Reads the version and the entries of a table, later ones last, and whether the file at `path` is
+/// the only one.
+fn load<V: Settings>(path: &Path, recent: &RecentChanges) -> io::Result<(Listed<V>, bool)> {
+    let file = text_file::load(path, |text| V::File::decode(text.as_bytes()))?;
+    let Some(file) = file else { return Ok(((DataVersion::start(), Vec::new()), false)) };
+    let (mut version, mut entries) = V::from_file(file);
+    let changes = recent.load::<V>()?;
+    let is_saved = changes.is_empty();
+    if let Some(saved) = changes.iter().position(|(of_change, _)| *of_change == version) {
+        for (of_change, added) in changes.into_iter().skip(saved + 1) {
+            version = of_change;
+            entries.extend(added);
+        }
+    } else if !is_saved {
+        // Another program has rewritten the file. Its entries are newer than the recent ones.
+        let known: HashSet<V::Name> = entries.iter().map(|(name, _)| name.clone()).collect();
+        let (added, count) = (changes.into_iter().flat_map(|(_, added)| added), entries.len());
+        entries.extend(added.filter(|(name, _)| !known.contains::<V::Name>(name)));
+        if entries.len() > count {
+            let (path, restored) = (path.display(), entries.len() - count);
+            tracing::warn!(%path, restored, "the file lacks recent entries; they are added again");
+            version = version.next();
+        }
+    }
+    Ok(((version, entries), is_saved))
+}
+
+/// Bytes of a table with one entry in a request.
+fn body_len<V: Settings>(name: V::Name, value: V) -> usize {
+    let entries = Entries::<V>::from([(name, Arc::new(value))]);
+    V::to_file(&Snapshot { version: DataVersion::default(), entries }).encode().len()
+}
+
+fn shared<V: Settings>(
+    entries: impl IntoIterator<Item = (V::Name, V)>,
+) -> impl Iterator<Item = (V::Name, Arc<V>)> {
+    entries.into_iter().map(|(name, value)| (name, Arc::new(value.within_limits())))
+}

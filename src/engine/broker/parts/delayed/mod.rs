@@ -1,0 +1,5 @@
+//! Messages that wait for their time: those with a delay level, and timer messages.
+
+pub mod levels;
+pub mod timer_state;
+pub mod timers;

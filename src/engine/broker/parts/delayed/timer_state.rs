@@ -1,0 +1,258 @@
+//! Reads the timer topic into the timetable, and delivers the messages that are due.
+//!
+//! The progress is saved as a note in the topic `rmq_sys_timer_progress` (`docs/format.md`, "Progress
+//! of timers"). A note follows the deliveries that it describes, so every copy of the log that has
+//! the note has them too. After a crash, messages can be delivered twice, but none is lost.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use md5::Digest as _;
+use serde::{Deserialize, Serialize};
+
+use super::levels::Delay;
+use crate::engine::broker::parts::appends::copies::{add_copy, store_each};
+use crate::engine::broker::parts::appends::hidden_messages::units_from;
+use crate::engine::broker::parts::appends::{Appender, NotPut};
+use crate::engine::broker::parts::schedule::{Delivered, Entry, Timetable};
+use crate::engine::protocol::bodies::groups::offsets::TimerProgress;
+use crate::engine::protocol::message::properties::{property, property_values};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::{TIMER_PROGRESS_TOPIC, TIMER_TOPIC};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::store::{RECALL_NOTE, Store, StoreError, Unit};
+use crate::engine::util::clock::TimestampMs;
+
+/// The only queue of the timer topic.
+pub(in crate::engine::broker) const QUEUE: QueueId = QueueId(0);
+/// Most messages that are delivered together.
+const BATCH: usize = 256;
+/// Size of the records at which a batch ends, in bytes.
+pub const BATCH_BYTES: usize = 4 << 20;
+/// Number of units that are read at once.
+pub const UNITS: usize = 4096;
+/// Shortest time between two notes about the progress.
+pub(in crate::engine::broker) const SAVE_PERIOD: Duration = Duration::from_millis(200);
+/// Version of the notes.
+const FORMAT: u32 = 1;
+/// Name of the files with the order of waiting messages. They exist for a moment only.
+const ORDER_FILE: &str = "timer-order.tmp";
+
+/// Why a round failed and is retried.
+#[derive(Debug, thiserror::Error)]
+pub enum NotDelivered {
+    #[error("{0}")]
+    Read(#[from] StoreError),
+    #[error("{0}")]
+    Put(#[from] NotPut),
+    #[error("the order of the waiting messages cannot be kept: {0}")]
+    Order(#[from] io::Error),
+}
+
+/// The body of a note about the progress.
+#[derive(Serialize, Deserialize)]
+struct Note {
+    format: u32,
+    delivered: Delivered,
+}
+
+/// What the delivery knows about the timer topic.
+pub struct State {
+    timetable: Timetable,
+    order_file: PathBuf,
+    /// `next` is the offset of the first unit that is not in the timetable yet.
+    pub progress: TimerProgress,
+    /// What `delayOffset.json` can say about the progress after the last complete round.
+    summary: Option<TimerProgress>,
+    /// What the newest note says.
+    saved: Delivered,
+    saved_at: Option<Instant>,
+}
+
+impl State {
+    /// Loads the progress. `root` is the folder of the store. Blocks.
+    pub(in crate::engine::broker) fn load(store: &Store, delay: &Delay, root: &Path) -> Self {
+        let order_file = root.join(ORDER_FILE);
+        Self {
+            timetable: Timetable::new(load_delivered(store, delay), order_file.clone()),
+            order_file,
+            progress: TimerProgress::default(),
+            summary: None,
+            saved: newest_note(store).unwrap_or_default(),
+            saved_at: None,
+        }
+    }
+
+    /// Number of waiting messages, with notes about recalled ones.
+    pub fn waiting(&self) -> usize {
+        self.timetable.waiting().0
+    }
+
+    pub(in crate::engine::broker) fn waiting_bytes(&self) -> u64 {
+        self.timetable.waiting().1
+    }
+
+    pub(in crate::engine::broker) fn delivered(&self) -> &Delivered {
+        self.timetable.delivered()
+    }
+
+    pub(in crate::engine::broker) fn copy_stored(&mut self, entry: &Entry) {
+        self.timetable.copy_stored(entry);
+    }
+
+    pub(in crate::engine::broker) fn keep_before(&mut self, end: PhysicalOffset) {
+        self.timetable.keep_before(end);
+    }
+
+    /// Sorts new messages, and delivers one batch. Returns when the next message is due. Blocks.
+    pub(in crate::engine::broker) fn deliver_due(
+        &mut self,
+        appender: &Appender,
+    ) -> Result<Option<TimestampMs>, NotDelivered> {
+        // Read first: a recall that was dispatched before this time is then in the timetable.
+        let now = appender.store.now();
+        let delivered =
+            self.read_new(&appender.store).and_then(|()| self.deliver_batch(appender, now));
+        if matches!(delivered, Err(NotDelivered::Order(_))) || self.timetable.is_mostly_copied() {
+            self.timetable = Timetable::new(self.delivered().clone(), self.order_file.clone());
+            self.progress.next = QueueOffset(0);
+            return delivered.map(|()| Some(now));
+        }
+        delivered?;
+        let next_due = self.timetable.next_due();
+        let until = next_due.map_or(now, |due| now.min(TimestampMs(due.0 - 1)));
+        self.summary = Some(TimerProgress { until, ..self.progress });
+        Ok(next_due)
+    }
+
+    /// Adds messages that are new in the timer topic to the timetable.
+    pub(in crate::engine::broker) fn read_new(
+        &mut self,
+        store: &Store,
+    ) -> Result<(), NotDelivered> {
+        self.progress.next = self.progress.next.max(store.min_offset(TIMER_TOPIC, QUEUE));
+        for unit in units_from(store, (TIMER_TOPIC, QUEUE), self.progress.next) {
+            if let Some(entry) = entry_of(store, &unit?) {
+                self.timetable.add(entry)?;
+            }
+            self.progress.next = self.progress.next.plus(1);
+        }
+        Ok(())
+    }
+
+    fn deliver_batch(&mut self, appender: &Appender, now: TimestampMs) -> Result<(), NotDelivered> {
+        let (mut puts, mut added) = (appender.puts(), Vec::new());
+        for entry in self.timetable.take_due(now, (BATCH, BATCH_BYTES))? {
+            let store = &appender.store;
+            let key = || key_of(store, &entry);
+            if !entry.is_message {
+                key().inspect(|key| self.timetable.recall(key, entry.due));
+            } else if !self.timetable.is_recalled(entry.due, key)
+                && add_copy(store, (entry.offset, entry.size), &mut puts)
+            {
+                added.push(entry);
+            }
+        }
+        let results = store_each(puts)?;
+        let error = results.iter().find_map(|result| result.err());
+        let failed = added.into_iter().zip(results).filter(|(_, result)| result.is_err());
+        self.timetable.settle(failed.map(|(entry, _)| entry).collect());
+        error.map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Whether the progress has changed since the last note.
+    pub(in crate::engine::broker) fn is_unsaved(&self) -> bool {
+        *self.delivered() != self.saved
+    }
+
+    /// Whether a note may be written now without exceeding their rate.
+    pub(in crate::engine::broker) fn may_save(&self) -> bool {
+        self.saved_at.is_none_or(|at| at.elapsed() >= SAVE_PERIOD)
+    }
+
+    /// Appends a note if the progress has changed. Blocks.
+    pub(in crate::engine::broker) fn save(
+        &mut self,
+        appender: &Appender,
+        delay: &Delay,
+    ) -> Result<(), NotPut> {
+        if !self.is_unsaved() {
+            return Ok(());
+        }
+        let note = Note { format: FORMAT, delivered: self.delivered().clone() };
+        let body = serde_json::to_vec(&note).map_err(|_| NotPut::Unknown)?;
+        self.saved_at = Some(Instant::now());
+        appender.store_note(TIMER_PROGRESS_TOPIC, &body)?;
+        self.saved = note.delivered;
+        self.summary.inspect(|summary| delay.timers_delivered(*summary));
+        Ok(())
+    }
+}
+
+/// The saved progress: that of the newest note, or else the summary in `delayOffset.json`, which is
+/// all that a store of format 2 has. Blocks.
+pub(in crate::engine::broker) fn load_delivered(store: &Store, delay: &Delay) -> Delivered {
+    let of_file = || {
+        let TimerProgress { next, until, .. } = delay.timer_progress();
+        let last = store.units(TIMER_TOPIC, QUEUE, next.plus(-1), 1).ok()?.pop()?;
+        // A time in the future is from a clock that was corrected since.
+        let due = TimestampMs(until.min(store.now()).0 + 1);
+        Some(Delivered::up_to(last.physical_offset.plus(1), due))
+    };
+    newest_note(store).or_else(of_file).unwrap_or_default()
+}
+
+fn newest_note(store: &Store) -> Option<Delivered> {
+    let last = store.max_offset(TIMER_PROGRESS_TOPIC, QUEUE).plus(-1);
+    let unit = store.units(TIMER_PROGRESS_TOPIC, QUEUE, last, 1).ok()?.pop()?;
+    let bytes = store.record_of(&unit).ok()??;
+    let note: Note = serde_json::from_slice(Record::decode(&bytes).ok()?.body).ok()?;
+    (note.format == FORMAT).then_some(note.delivered)
+}
+
+/// Identifies a recalled message, as in Apache's notes.
+pub fn recall_key(topic: &str, id: &str) -> String {
+    format!("{topic}+{id}")
+}
+
+/// The [`recall_key`] of a message, or the one that a note about a recall names. A note only counts
+/// for its own topic, for which its sender had the right.
+fn key_of(store: &Store, entry: &Entry) -> Option<String> {
+    let bytes = store.record_at(entry.offset, Some(entry.size)).ok()??;
+    let names = [property::TIMER_DELETED_KEY, property::REAL_TOPIC, property::UNIQUE_KEY];
+    match property_values(Record::decode(&bytes).ok()?.properties, names) {
+        [Some(key), Some(topic), _] => {
+            key.starts_with(&recall_key(topic, "")).then(|| key.to_owned())
+        }
+        [None, Some(topic), Some(id)] => Some(recall_key(topic, id)),
+        _ => None,
+    }
+}
+
+/// The entry for a unit of the timer topic. If Apache has written the unit, the due time is only in
+/// the record.
+pub(in crate::engine::broker) fn entry_of(store: &Store, unit: &Unit) -> Option<Entry> {
+    let (offset, size) = (unit.physical_offset, unit.size.unsigned_abs());
+    if unit.tags_code > i64::from(i32::MAX) {
+        return Some(entry(unit.tags_code, offset, size));
+    }
+    let bytes = store.record_of(unit).ok()??;
+    Some(Entry { offset, ..entry_of_record(store, &Record::decode(&bytes).ok()?) })
+}
+
+/// The entry for a record of the timer topic.
+pub(in crate::engine::broker) fn entry_of_record(store: &Store, record: &Record<'_>) -> Entry {
+    let code = store.unit_tag(TIMER_TOPIC, record.properties).code(record.store_timestamp);
+    entry(code, record.physical_offset, record.encoded_len() as u32)
+}
+
+fn entry(code: i64, offset: PhysicalOffset, size: u32) -> Entry {
+    let code = code.max(0);
+    Entry {
+        due: TimestampMs(code & !RECALL_NOTE),
+        is_message: code & RECALL_NOTE == 0,
+        offset,
+        size,
+    }
+}

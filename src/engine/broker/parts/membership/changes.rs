@@ -1,0 +1,105 @@
+//! Collects the changes of settings that the leader has yet to propose to its group.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::mpsc::sync_channel;
+use std::time::Duration;
+
+use md5::Digest as _;
+use parking_lot::Mutex;
+use tokio::sync::mpsc::UnboundedSender;
+
+use crate::engine::consensus::local::{Scope, Work};
+use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+
+/// Longest time that a change waits for a majority.
+const CONFIRMATION: Duration = Duration::from_secs(3);
+
+/// The settings that have changed since this broker last proposed any.
+#[derive(Default, PartialEq, Eq)]
+pub struct Changed {
+    /// Topics whose settings have changed, or whose messages were deleted.
+    pub topics: BTreeSet<String>,
+    pub groups: BTreeSet<String>,
+    /// Consumer groups whose offsets were deleted.
+    pub without_offsets: BTreeSet<String>,
+    pub accounts: bool,
+}
+
+/// The progress of clients that has changed since this broker last proposed any.
+#[derive(Default, PartialEq, Eq)]
+pub struct ChangedProgress {
+    /// Whether a member needs all locks and consumers, because it has started.
+    pub is_whole: bool,
+    /// Consumer groups whose queue locks have other owners.
+    pub locks: BTreeSet<GroupName>,
+    /// Consumer groups whose members or subscriptions have changed.
+    pub consumers: BTreeSet<GroupName>,
+    /// Consumer groups that an operator has moved, each with the topic.
+    pub offsets: BTreeSet<(TopicName, GroupName)>,
+}
+
+/// The changes, and the way to the task that proposes them.
+pub struct Changes {
+    changed: Mutex<Changed>,
+    progress: Mutex<ChangedProgress>,
+    to_do: UnboundedSender<Work>,
+    /// The online consumers that the leader knows.
+    pub consumers: Mutex<BTreeMap<GroupName, ConsumerConnection>>,
+    /// Number of entries with offsets that this member has adopted. Locked while it adopts offsets.
+    pub adopted_moves: Mutex<u64>,
+}
+
+impl Changes {
+    pub fn new(to_do: UnboundedSender<Work>) -> Self {
+        Self {
+            changed: Mutex::default(),
+            progress: Mutex::default(),
+            to_do,
+            consumers: Mutex::default(),
+            adopted_moves: Mutex::default(),
+        }
+    }
+
+    /// Notes a change, and lets the leader propose it.
+    pub fn note<T>(&self, add: impl FnOnce(&mut Changed) -> T) {
+        self.note_in(&self.changed, add);
+    }
+
+    /// Like [`Changes::note`], for the progress of clients.
+    pub fn note_progress<T>(&self, add: impl FnOnce(&mut ChangedProgress) -> T) {
+        self.note_in(&self.progress, add);
+    }
+
+    fn note_in<C: Default + PartialEq, T>(
+        &self,
+        changed: &Mutex<C>,
+        add: impl FnOnce(&mut C) -> T,
+    ) {
+        let mut changed = changed.lock();
+        // Otherwise a proposal is due already. Sending fails only after this member has stopped.
+        if *changed == C::default() {
+            drop(self.to_do.send(Work::Settings(Scope::Changed)));
+        }
+        add(&mut changed);
+    }
+
+    /// Returns the changes since the last call.
+    pub fn take(&self) -> (Changed, ChangedProgress) {
+        (std::mem::take(&mut self.changed.lock()), std::mem::take(&mut self.progress.lock()))
+    }
+
+    /// Blocks until a majority has the changes.
+    pub fn confirm(&self) -> Result<(), Reply> {
+        let (sender, confirmed) = sync_channel(1);
+        // After the timeout, nobody receives the confirmation.
+        let report = Box::new(move || _ = sender.try_send(()));
+        drop(self.to_do.send(Work::Confirm(report)));
+        confirmed.recv_timeout(CONFIRMATION).map_err(|_| {
+            let remark = "the group has not confirmed the change: whether it is made is unknown";
+            Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+        })
+    }
+}

@@ -1,0 +1,200 @@
+//! The account with which the members of a group sign their requests to each other.
+//!
+//! A change of this account reaches the members through requests that it signs. So each member remembers
+//! the previous account in the file `former-account.json`. It signs with that one if another member
+//! refuses the current one, and accepts it for an hour after the change.
+
+use std::io;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use md5::Digest as _;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::engine::broker::acl::Acl;
+use crate::engine::consensus::peers;
+use crate::engine::consensus::peers::{Dial, Peer, Response};
+use crate::engine::consensus::transport::RemotingDial;
+use crate::engine::consensus::types::MemberId;
+use crate::engine::protocol::request::signature::{ACCESS_KEY, Credentials, SIGNATURE};
+use crate::engine::remoting::client::Client;
+use crate::engine::remoting::connection::NoRequests;
+use crate::engine::remoting::frame::{Frame, Request};
+use crate::engine::remoting::tls::ClientTls;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::text_file;
+
+/// Milliseconds after a change for which the previous account is accepted.
+const GRACE_MS: i64 = 60 * 60 * 1000;
+/// Version of the file.
+const FORMAT: u32 = 1;
+
+/// The content of the file.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Former {
+    format: u32,
+    access_key: String,
+    secret_key: String,
+    replaced: TimestampMs,
+}
+
+impl Former {
+    fn credentials(&self) -> Credentials {
+        Credentials::new(&self.access_key, &self.secret_key)
+    }
+}
+
+/// The accounts at one time, with clients that sign with them.
+struct Keys {
+    current: Option<Credentials>,
+    former: Option<Former>,
+    /// For the requests of consensus: with the current account, and with the former one.
+    members: (RemotingDial, Option<RemotingDial>),
+    /// For the requests of clients, which must not delay those of consensus.
+    clients: Arc<Client>,
+}
+
+impl Keys {
+    fn new(
+        current: Option<Credentials>,
+        former: Option<Former>,
+        tls: &Option<Arc<ClientTls>>,
+    ) -> Self {
+        let client = |account| Client::secured(Arc::new(NoRequests), account, tls.clone());
+        let second = former.as_ref().map(|former| RemotingDial(client(Some(former.credentials()))));
+        let members = (RemotingDial(client(current.clone())), second);
+        Self { clients: client(current.clone()), members, current, former }
+    }
+}
+
+/// Signs requests to other members, and checks theirs.
+pub struct MemberKeys {
+    acl: Option<Arc<Acl>>,
+    tls: Option<Arc<ClientTls>>,
+    path: PathBuf,
+    keys: ArcSwap<Keys>,
+    /// Held while the keys are replaced.
+    changing: Mutex<()>,
+}
+
+impl MemberKeys {
+    /// Reads the former account from the folder `dir` of the journal. Blocks.
+    pub fn open(
+        acl: Option<Arc<Acl>>,
+        tls: Option<Arc<ClientTls>>,
+        dir: &Path,
+    ) -> io::Result<Self> {
+        let path = dir.join("former-account.json");
+        let former = text_file::load(&path, |text| serde_json::from_str::<Former>(text))?;
+        if let Some(found) =
+            former.as_ref().map(|former| former.format).filter(|found| *found != FORMAT)
+        {
+            let problem = format!("{} has format {found}, expected {FORMAT}", path.display());
+            return Err(io::Error::other(problem));
+        }
+        let current = acl.as_ref().and_then(|acl| acl.own_credentials());
+        let keys =
+            ArcSwap::from_pointee(Keys::new(current, former.filter(|_| acl.is_some()), &tls));
+        Ok(Self { acl, tls, path, keys, changing: Mutex::default() })
+    }
+
+    /// Follows a change of the accounts. Blocks.
+    pub fn refresh(&self) {
+        let _changing = self.changing.lock();
+        let (before, current) =
+            (self.keys.load(), self.acl.as_ref().and_then(|acl| acl.own_credentials()));
+        if before.current == current {
+            return;
+        }
+        let former = before.current.as_ref().map(|account| Former {
+            format: FORMAT,
+            access_key: account.access_key.clone(),
+            secret_key: account.secret().to_owned(),
+            replaced: TimestampMs::now(),
+        });
+        self.keys.store(Arc::new(Keys::new(current, former.clone(), &self.tls)));
+        let text = former.and_then(|former| serde_json::to_string(&former).ok());
+        if let Some(Err(error)) = text.map(|text| text_file::replace_private(&self.path, &text)) {
+            tracing::error!(%error, "the former account of the group is not saved");
+        }
+    }
+
+    /// The client with which requests of clients are passed on.
+    pub fn client(&self) -> Arc<Client> {
+        self.keys.load().clients.clone()
+    }
+
+    /// Signs `request` with the current account.
+    pub fn sign(&self, request: &Request) -> Request {
+        self.keys.load().clients.signed(request, &mut Vec::new()).into_owned()
+    }
+
+    /// Checks that a broker has signed `request`. The error is the reason.
+    pub fn check(&self, request: &Frame, peer: IpAddr) -> Result<(), String> {
+        let Some(acl) = self.acl.as_ref().filter(|acl| !acl.is_white_listed(peer)) else {
+            return Ok(());
+        };
+        let account = request.fields().get(ACCESS_KEY).ok().flatten().unwrap_or_default();
+        let checked =
+            acl.check(request, peer).and_then(|()| match acl.may_act_as_broker(&account) {
+                true => Ok(()),
+                false => Err(format!("the account {account} is no administrator")),
+            });
+        checked
+            .or_else(|reason| if self.is_signed_by_former(request) { Ok(()) } else { Err(reason) })
+    }
+
+    fn is_signed_by_former(&self, request: &Frame) -> bool {
+        let keys = self.keys.load();
+        let is_recent =
+            |former: &&Former| TimestampMs::now().since(former.replaced).abs() < GRACE_MS;
+        let former = keys.former.as_ref().filter(is_recent);
+        let Some((former, fields)) = former.zip(request.fields().to_list().ok()) else {
+            return false;
+        };
+        let signature = request.fields().get(SIGNATURE).ok().flatten().unwrap_or_default();
+        let fields = fields.0.iter().map(|(name, value)| (&**name, value.as_str()));
+        former.credentials().verify(fields, request.body(), &signature)
+    }
+}
+
+/// Connects to other members with the keys that are valid at each request.
+#[derive(Clone)]
+pub struct SigningDial(pub Arc<MemberKeys>);
+
+/// A connection to another member.
+pub struct SigningPeer {
+    keys: Arc<MemberKeys>,
+    member: MemberId,
+    address: String,
+}
+
+impl Dial for SigningDial {
+    type Peer = SigningPeer;
+
+    fn dial(&self, member: MemberId, address: &str) -> SigningPeer {
+        SigningPeer { keys: self.0.clone(), member, address: address.to_owned() }
+    }
+}
+
+impl Peer for SigningPeer {
+    async fn call(&mut self, request: peers::Request, timeout: Duration) -> io::Result<Response> {
+        let keys = self.keys.keys.load_full();
+        let (current, former) = &keys.members;
+        let second = former.as_ref().map(|former| (former, request.clone()));
+        let first = current.dial(self.member, &self.address).call(request, timeout).await;
+        match (first, second) {
+            (Err(error), Some((former, request)))
+                if error.kind() == io::ErrorKind::PermissionDenied =>
+            {
+                former.dial(self.member, &self.address).call(request, timeout).await
+            }
+            (first, _) => first,
+        }
+    }
+}

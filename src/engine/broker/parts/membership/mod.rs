@@ -1,0 +1,146 @@
+//! The place of a broker in a group with automatic failover.
+
+pub mod addresses;
+pub mod changes;
+pub mod keys;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use md5::Digest as _;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use self::addresses::MemberAddresses;
+use self::changes::Changes;
+use self::keys::MemberKeys;
+use crate::engine::consensus::leader::Leadership;
+use crate::engine::consensus::member::Member;
+use crate::engine::util::generics::boxed;
+
+/// The member that serves clients as the master.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Master {
+    #[default]
+    Unknown,
+    Here,
+    /// Another member, with its own address for clients.
+    At(Arc<str>),
+}
+
+impl Master {
+    pub fn address(&self) -> Option<&str> {
+        match self {
+            Self::At(address) => Some(address),
+            Self::Unknown | Self::Here => None,
+        }
+    }
+}
+
+/// What decides whether a member is ready, and how long it waits before it stops.
+#[derive(Default)]
+pub struct History {
+    /// When this member last stopped being the master.
+    pub led_until: Option<Instant>,
+    /// When the last known master stopped being that; `None` if there was none since the start.
+    pub known_until: Option<Instant>,
+    /// The open connections on which clients have sent or pulled at the own address of this member.
+    pub users: HashSet<u64>,
+}
+
+/// The place of a broker in its group, for the requests that it handles.
+#[derive(Clone)]
+pub struct GroupPlace {
+    pub(in crate::engine::broker) member: Arc<Member>,
+    pub(in crate::engine::broker) leadership: watch::Receiver<Leadership>,
+    pub(in crate::engine::broker) changes: Arc<Changes>,
+    pub(in crate::engine::broker) keys: Arc<MemberKeys>,
+    pub(in crate::engine::broker) addresses: Arc<MemberAddresses>,
+    pub(in crate::engine::broker) master: watch::Sender<Master>,
+    pub(in crate::engine::broker) history: Arc<Mutex<History>>,
+    /// Held while this member hands over, so that it does so once at a time.
+    pub(in crate::engine::broker) handing_over: Arc<tokio::sync::Mutex<()>>,
+    pub(in crate::engine::broker) held: Arc<HeldRequests>,
+    /// The thread of the group.
+    pub(in crate::engine::broker) runtime: Handle,
+}
+
+impl GroupPlace {
+    /// Figures about the group, for GET_BROKER_RUNTIME_INFO (28).
+    pub fn figures(&self) -> [(String, String); 4] {
+        let names = |members: Vec<u64>| {
+            let names: Vec<String> = members.iter().map(|id| format!("n{id}")).collect();
+            names.join(",")
+        };
+        let members = self.member.members().into_keys().collect();
+        [
+            ("groupMember", format!("n{}", self.member.storage.member)),
+            ("groupTerm", self.leadership.borrow().term.to_string()),
+            ("groupMembers", names(members)),
+            ("groupMembersSilent", names(self.member.silent_members())),
+        ]
+        .map(|(key, value)| (key.to_owned(), value))
+    }
+
+    /// The members with their addresses, in the form of `dLegerPeers`.
+    pub(in crate::engine::broker) fn peers(&self) -> String {
+        let members = self.member.members().into_iter();
+        members.map(|(id, address)| format!("n{id}-{address}")).collect::<Vec<_>>().join(";")
+    }
+
+    /// Whether a planned change of the leader is in progress. `is_slave` is the role of this broker.
+    pub(in crate::engine::broker) fn is_leader_changing(&self, is_slave: bool) -> bool {
+        self.member.transferred_term().is_some_and(|old_term| {
+            let now = *self.leadership.borrow();
+            let serves = |leader| leader != self.member.storage.member || !is_slave;
+            now.term <= old_term || !now.leader.is_some_and(serves)
+        })
+    }
+
+    /// Whether this member has known no master for `time`, or none since its start.
+    pub(in crate::engine::broker) fn lacks_master_for(&self, time: Duration) -> bool {
+        let is_unknown = *self.master.borrow() == Master::Unknown;
+        is_unknown && self.history.lock().known_until.is_none_or(|at| at.elapsed() > time)
+    }
+
+    /// If this broker leads a group with other members, lets one of them take over. Returns whether that has
+    /// happened.
+    pub async fn hand_over(&self) -> bool {
+        // The Raft library must be used on the thread of the group. A panic is already reported.
+        let (member, turn) = (self.member.clone(), self.handing_over.clone());
+        let leaving = async move {
+            let _turn = turn.lock().await;
+            leave(member).await
+        };
+        self.runtime.spawn(boxed(leaving)).await.unwrap_or(false)
+    }
+}
+
+/// See [`GroupPlace::hand_over`].
+async fn leave(member: Arc<Member>) -> bool {
+    if !member.raft.is_leader() || member.members().len() < 2 {
+        return false;
+    }
+    let result = member.hand_over(None).await;
+    if let Err(error) = &result {
+        tracing::warn!(%error, "no other member has taken over");
+    }
+    result.is_ok()
+}
+
+/// Requests that wait for the next leader.
+pub struct HeldRequests {
+    /// Functions that handle the requests, oldest first.
+    pub(in crate::engine::broker) waiting: Mutex<Vec<Box<dyn FnOnce() + Send>>>,
+    /// Not the thread of the group, which may wait for the disk.
+    pub(in crate::engine::broker) runtime: Handle,
+}
+
+impl HeldRequests {
+    /// The requests will be handled on `runtime`.
+    pub fn new(runtime: Handle) -> Self {
+        Self { waiting: Mutex::default(), runtime }
+    }
+}

@@ -1,0 +1,358 @@
+//! Keeps the members and subscriptions of all online consumer groups.
+//!
+//! Nothing is persisted. Heartbeats add members; a member leaves when it unregisters, when its
+//! connection closes, or when its heartbeats stop. Invariants: a group without members is removed;
+//! a group has at most one member per connection; when the members or the subscribed topics of a
+//! group change, NOTIFY_CONSUMER_IDS_CHANGED (40) is pushed to its members, with the exceptions in
+//! `broker.md` 5.6.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use md5::Digest as _;
+use parking_lot::{Mutex, RwLock};
+
+use super::members::{Member, Members};
+use crate::engine::broker::parts::room::{EXPRESSION_FACTOR, Room, Taken};
+use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::bodies::groups::heartbeat::{
+    ConsumeFromWhere, ConsumeType, ConsumerData, MessageModel, SubscriptionData,
+};
+use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
+use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
+
+/// Memory limit for the subscriptions of all online groups, in bytes: enough for half a million
+/// heartbeats with usual subscriptions.
+const MAX_SUBSCRIPTIONS: usize = 512 * 1024 * 1024;
+/// Approximate memory of a subscription without its texts, in bytes.
+const SUBSCRIPTION_LEN: usize = 256;
+
+pub use crate::engine::broker::filter::subscription::Subscription;
+
+/// Subscription and message model of an online group.
+#[derive(Clone, Debug)]
+pub struct Subscribed {
+    /// Subscription of the group to the topic.
+    pub subscription: Arc<Subscription>,
+    /// Whether the group consumes in broadcast mode, in which every member gets every message.
+    pub broadcasting: bool,
+}
+
+/// One online group.
+struct Group {
+    members: Members,
+    subscriptions: HashMap<TopicName, Arc<Subscription>>,
+    consume_type: ConsumeType,
+    message_model: MessageModel,
+    consume_from_where: ConsumeFromWhere,
+}
+
+/// The online consumer groups.
+pub struct Consumers {
+    groups: RwLock<HashMap<GroupName, Group>>,
+    /// Memory for their subscriptions.
+    room: Room,
+    /// Consumers that are online without being members, by group and client id.
+    present: Mutex<HashMap<(GroupName, ClientId), Weak<()>>>,
+    /// Groups whose members or subscriptions have changed since [`Consumers::take_changed`].
+    changed: Mutex<HashSet<GroupName>>,
+    /// Whether clients are usually connected twice, so that lists name each client id only once.
+    merges: bool,
+}
+
+/// A client counts as online while this value exists.
+pub(in crate::engine::broker) type Presence = Arc<()>;
+
+impl Default for Consumers {
+    fn default() -> Self {
+        Self::new(false)
+    }
+}
+
+impl Consumers {
+    /// With `merges`, a client that is connected several times is listed once.
+    pub(in crate::engine::broker) fn new(merges: bool) -> Self {
+        let (groups, room) = (RwLock::default(), Room::new(MAX_SUBSCRIPTIONS));
+        Self { groups, room, present: Mutex::default(), changed: Mutex::default(), merges }
+    }
+
+    /// Lets `client` count as online in `group`, although its subscriptions are unknown.
+    pub(in crate::engine::broker) fn presence(
+        &self,
+        group: GroupName,
+        client: ClientId,
+    ) -> Presence {
+        let mut present = self.present.lock();
+        let known = present.entry((group, client)).or_default();
+        let presence = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&presence);
+        presence
+    }
+
+    /// Whether `client` is a member of `group`, or has a [`Presence`] there.
+    pub(in crate::engine::broker) fn is_present(
+        &self,
+        group: &GroupName,
+        client: &ClientId,
+    ) -> bool {
+        let key = (group.clone(), client.clone());
+        self.present.lock().get(&key).is_some_and(|known| known.strong_count() > 0)
+            || self.member(group, client).is_some()
+    }
+
+    /// The groups that have changed since the last call.
+    pub(in crate::engine::broker) fn take_changed(&self) -> HashSet<GroupName> {
+        std::mem::take(&mut self.changed.lock())
+    }
+
+    /// Keeps the members on a closed connection as if their last heartbeat was at `last_seen`. Their
+    /// clients connect again by another way, but send their next heartbeat only later.
+    pub(in crate::engine::broker) fn keep_closed(&self, connection: u64, last_seen: Instant) {
+        for group in self.groups.write().values_mut() {
+            if let Some(member) = group.members.remove(connection)
+                && group.members.find(&member.client_id).is_none()
+            {
+                group.members.insert(Member { last_seen, ..member });
+            }
+        }
+    }
+
+    /// Reserves memory for the subscriptions of a heartbeat. `None` if those of the online groups
+    /// leave too little.
+    pub fn room_for(&self, groups: &[ConsumerData]) -> Option<Arc<Taken>> {
+        let subscriptions = groups.iter().flat_map(|group| &group.subscription_data_set);
+        self.room.take(subscriptions.map(memory_of).sum()).map(Arc::new)
+    }
+
+    /// The subscription of `group` to `topic`. `None` means code 24 (SUBSCRIPTION_NOT_EXIST).
+    pub fn subscription(&self, group: &str, topic: &str) -> Option<Subscribed> {
+        let groups = self.groups.read();
+        let group = groups.get(group)?;
+        Some(Subscribed {
+            subscription: group.subscriptions.get(topic)?.clone(),
+            broadcasting: group.message_model == MessageModel::Broadcasting,
+        })
+    }
+
+    /// Whether `group` has members.
+    pub fn is_online(&self, group: &str) -> bool {
+        self.groups.read().contains_key(group)
+    }
+
+    /// Topics `group` subscribes to; `None` when it is offline.
+    pub fn topics_of(&self, group: &str) -> Option<HashSet<TopicName>> {
+        Some(self.groups.read().get(group)?.subscriptions.keys().cloned().collect())
+    }
+
+    /// Online groups that subscribe to `topic`.
+    pub fn groups_of(&self, topic: &str) -> Vec<GroupName> {
+        let groups = self.groups.read();
+        let subscribed = groups.iter().filter(|(_, g)| g.subscriptions.contains_key(topic));
+        subscribed.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Client ids of the members of `group`; empty when it is offline.
+    pub fn client_ids(&self, group: &str) -> Vec<ClientId> {
+        let groups = self.groups.read();
+        let mut ids = groups.get(group).map(|g| g.members.client_ids()).unwrap_or_default();
+        if self.merges {
+            ids.order();
+            ids.dedup();
+        }
+        ids
+    }
+
+    /// The members of `group`; empty when it is offline.
+    pub fn members(&self, group: &str) -> Vec<Member> {
+        let groups = self.groups.read();
+        groups.get(group).map(|g| g.members.iter().cloned().collect()).unwrap_or_default()
+    }
+
+    /// The member of `group` with the client id `client`.
+    pub fn member(&self, group: &str, client: &str) -> Option<Member> {
+        self.groups.read().get(group)?.members.find(client).cloned()
+    }
+
+    /// The groups that have members.
+    pub fn online_groups(&self) -> Vec<GroupName> {
+        self.groups.read().keys().cloned().collect()
+    }
+
+    /// Number of online groups.
+    pub fn len(&self) -> usize {
+        self.groups.read().len()
+    }
+
+    /// Whether no group is online.
+    pub fn is_empty(&self) -> bool {
+        self.groups.read().is_empty()
+    }
+
+    /// Members and subscriptions of `group`, for GET_CONSUMER_CONNECTION_LIST (203). `None` if the
+    /// group is offline.
+    pub fn connections(&self, group: &str) -> Option<ConsumerConnection> {
+        let groups = self.groups.read();
+        let group = groups.get(group)?;
+        let subscriptions = group.subscriptions.iter();
+        let subscription_table: BTreeMap<_, _> =
+            subscriptions.map(|(topic, s)| (topic.clone(), s.data.clone())).collect_sorted();
+        let mut connection_set = group.members.to_connections();
+        if self.merges {
+            connection_set.dedup_by(|a, b| a.client_id == b.client_id);
+        }
+        Some(ConsumerConnection {
+            connection_set,
+            consume_from_where: group.consume_from_where,
+            consume_type: group.consume_type,
+            message_model: group.message_model,
+            subscription_table,
+        })
+    }
+
+    /// Adds or updates `member`, and takes over the group data of its heartbeat, for which `room` was
+    /// reserved. With `notify`, all members are notified if the members or the subscribed topics
+    /// changed.
+    pub fn register(&self, member: Member, data: ConsumerData, room: &Arc<Taken>, notify: bool) {
+        let name = data.group_name.clone();
+        let told = {
+            let mut groups = self.groups.write();
+            let group = groups.entry(name.clone()).or_insert_with(Group::empty);
+            let is_back = group.members.remove_twins(&member, |twin| twin.connection.is_closed());
+            let joined = group.members.insert(member) && !is_back;
+            let is_newer = data.subscription_data_set.iter().any(|new| group.is_newer(new));
+            let changed = group.take(data, room);
+            if joined || changed || is_newer {
+                self.changed.lock().insert(name.clone());
+            }
+            if !joined && !changed {
+                return;
+            }
+            group.members.connections()
+        };
+        if notify {
+            notify_members(&name, &told);
+        }
+    }
+
+    /// Removes `connection` from `group`. Returns true if the group has no members left. With
+    /// `notify`, the remaining members are notified.
+    pub fn unregister(&self, group: &GroupName, connection: u64, notify: bool) -> bool {
+        let told = {
+            let mut groups = self.groups.write();
+            let Some(found) = groups.get_mut(group) else { return false };
+            if let Some(member) = found.members.remove(connection) {
+                found.members.remove_twins(&member, |_| self.merges);
+                self.changed.lock().insert(group.clone());
+            }
+            let left = found.members.connections();
+            if left.is_empty() {
+                groups.remove(group);
+            }
+            left
+        };
+        if notify {
+            notify_members(group, &told);
+        }
+        told.is_empty()
+    }
+
+    /// Removes a closed connection from all groups. Returns the groups that have no members left.
+    /// With `notify`, the remaining members are notified.
+    pub fn closed(&self, connection: u64, notify: bool) -> Vec<GroupName> {
+        let mut told = Vec::new();
+        self.groups.write().retain(|name, group| {
+            if group.members.remove(connection).is_some() {
+                self.changed.lock().insert(name.clone());
+                told.push((name.clone(), group.members.connections()));
+            }
+            !group.members.is_empty()
+        });
+        if notify {
+            for (group, members) in &told {
+                notify_members(group, members);
+            }
+        }
+        told.retain(|(_, members)| members.is_empty());
+        told.into_iter().map(|(group, _)| group).collect()
+    }
+
+    /// Drops and disconnects members that sent no heartbeat for longer than `silence` before `now`.
+    /// Returns the groups that have no members left. Other members are not notified.
+    pub fn expire(&self, now: Instant, silence: Duration) -> Vec<GroupName> {
+        self.present.lock().retain(|_, presence| presence.strong_count() > 0);
+        let mut ended = Vec::new();
+        self.groups.write().retain(|name, group| {
+            for member in group.members.take_expired(now, silence) {
+                tracing::warn!(group = %name, client = %member.client_id, "consumer removed: it sent no heartbeat");
+                member.connection.close();
+                self.changed.lock().insert(name.clone());
+            }
+            if group.members.is_empty() {
+                ended.push(name.clone());
+            }
+            !group.members.is_empty()
+        });
+        ended
+    }
+}
+
+impl Group {
+    fn empty() -> Self {
+        Self {
+            members: Members::default(),
+            subscriptions: HashMap::new(),
+            consume_type: ConsumeType::default(),
+            message_model: MessageModel::default(),
+            consume_from_where: ConsumeFromWhere::default(),
+        }
+    }
+
+    fn is_newer(&self, new: &SubscriptionData) -> bool {
+        self.subscriptions.get(&new.topic).is_none_or(|old| new.sub_version > old.data.sub_version)
+    }
+
+    /// Takes over the group data of a heartbeat. Returns true if a topic was added or removed. A
+    /// newer version of a known subscription is stored, but does not count as a change.
+    fn take(&mut self, data: ConsumerData, room: &Arc<Taken>) -> bool {
+        self.consume_type = data.consume_type;
+        self.message_model = data.message_model;
+        self.consume_from_where = data.consume_from_where;
+        let topics: HashSet<TopicName> =
+            data.subscription_data_set.iter().map(|s| s.topic.clone()).collect();
+        let before = self.subscriptions.len();
+        self.subscriptions.retain(|topic, _| topics.contains(topic));
+        let mut changed = self.subscriptions.len() != before;
+        for new in data.subscription_data_set {
+            changed |= !self.subscriptions.contains_key(&new.topic);
+            if self.is_newer(&new) {
+                let _room = Some(room.clone());
+                let new = Subscription { _room, ..Subscription::new(new) };
+                self.subscriptions.insert(new.data.topic.clone(), Arc::new(new));
+            }
+        }
+        changed
+    }
+}
+
+/// Approximate memory of a subscription in bytes, with its compiled expression.
+fn memory_of(subscription: &SubscriptionData) -> usize {
+    let tags = subscription.tags_set.iter().map(|tag| size_of::<String>() + tag.len());
+    let codes = 2 * size_of_val(&*subscription.code_set);
+    let factor = if subscription.is_tag() { 1 } else { EXPRESSION_FACTOR };
+    let text = subscription.sub_string.len() * factor + subscription.expression_type.len();
+    SUBSCRIPTION_LEN + tags.sum::<usize>() + codes + text
+}
+
+/// Pushes NOTIFY_CONSUMER_IDS_CHANGED (40).
+fn notify_members(group: &GroupName, members: &[Arc<Connection>]) {
+    let header = ConsumerGroupHeader { consumer_group: group.clone() };
+    let request = Request::new(RequestCode::NotifyConsumerIdsChanged, &header);
+    for member in members {
+        member.send_oneway(&request);
+    }
+}

@@ -1,0 +1,6 @@
+//! The clients that are connected, and the queues that they have locked.
+
+pub mod consumers;
+pub mod members;
+pub mod order_locks;
+pub mod producers;

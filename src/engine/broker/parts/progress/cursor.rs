@@ -1,0 +1,545 @@
+//! The progress of one group in one queue whose messages are acknowledged one by one.
+//!
+//! A cursor is a state machine without I/O: the caller passes the time and reads the messages.
+//!
+//! Invariants:
+//! - Every message before `next` that is not open is acknowledged, is a dead letter, was deleted, or
+//!   was rejected by the filter of the group.
+//! - Every open message is before `next`.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
+
+use md5::Digest as _;
+use serde::{Deserialize, Serialize};
+
+use crate::engine::protocol::names::{ClientId, QueueOffset};
+use crate::engine::util::clock::TimestampMs;
+
+/// Most messages of a queue that may be open. Above this number, the group receives no new messages
+/// of the queue (`popInflightMessageThreshold` of Apache).
+const MAX_OPEN: usize = 10_000;
+/// Milliseconds by which the invisible time is extended while the owner of a message is online.
+pub const RENEWAL_MS: i64 = 15_000;
+/// Milliseconds after a delivery from which the invisible time is not extended: 3 hours, as in Apache.
+const LONGEST_RENEWAL_MS: i64 = 3 * 60 * 60 * 1000;
+/// Most open messages in one [`Change`], so that it fits into a small record.
+const OPEN_IN_CHANGE: usize = 64;
+
+/// A message that was delivered and not acknowledged, or that was read and postponed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Open {
+    /// Time of the last delivery.
+    pub popped: TimestampMs,
+    /// When the message may be delivered again.
+    pub visible: TimestampMs,
+    /// Number of deliveries.
+    pub deliveries: i32,
+    /// Hash of the message group; in a retry topic, hash of the original topic. See [`Selection`].
+    pub order_key: i32,
+    #[serde(default)]
+    pub recipient: Recipient,
+}
+
+/// The consumer that receives messages.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Recipient {
+    /// If set, the messages stay invisible while this client is online.
+    pub owner: Option<ClientId>,
+    /// Names a request for messages in order. A client repeats the request if the answer was lost,
+    /// and then receives the same messages at once.
+    #[serde(skip)]
+    pub attempt: Option<Arc<str>>,
+}
+
+/// How the keys of the messages restrict what a consumer receives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Selection {
+    Any,
+    /// A message waits until earlier messages with its key are acknowledged.
+    InOrder,
+    /// Messages with other keys are left for other consumers.
+    OnlyKey(i32),
+}
+
+/// The delivery that a receipt handle names.
+#[derive(Clone, Copy, Debug)]
+pub struct Delivery {
+    pub offset: QueueOffset,
+    pub popped: TimestampMs,
+    /// When the handle expires.
+    pub expires: TimestampMs,
+}
+
+impl Delivery {
+    /// The delivery of the message at `offset` at the time `popped`, for `invisible_ms`.
+    pub fn new(offset: QueueOffset, popped: TimestampMs, invisible_ms: i64) -> Self {
+        let expires = TimestampMs(popped.0.saturating_add(invisible_ms));
+        Self { offset, popped, expires }
+    }
+}
+
+/// Error for a receipt handle that does not name the current delivery of an open message.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Stale;
+
+/// What a consumer can receive from a queue. The caller reads these messages without a lock, and
+/// then checks the plan with [`Cursor::allows`].
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// Open messages that are visible, oldest first.
+    pub again: Vec<QueueOffset>,
+    /// Offset of the next new message.
+    pub next: QueueOffset,
+    /// Number of new messages that may become open.
+    pub room: usize,
+    /// With [`Selection::InOrder`]: keys of the open messages that are not in `again`.
+    pub blocked: HashSet<i32>,
+    /// When the next open message becomes visible.
+    pub next_visible: Option<TimestampMs>,
+    moves: u64,
+}
+
+/// A difference between two states of a cursor, as it is saved.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Change {
+    /// Whether the change starts from an empty cursor.
+    pub is_whole: bool,
+    pub next: QueueOffset,
+    pub open: Vec<(QueueOffset, Open)>,
+    pub closed: Vec<QueueOffset>,
+}
+
+/// The progress in one queue.
+#[derive(Clone, Debug, Default)]
+pub struct Cursor {
+    /// Offset of the next message that the group has not read yet.
+    next: QueueOffset,
+    open: BTreeMap<QueueOffset, Open>,
+    /// No open message becomes visible before this time.
+    earliest: TimestampMs,
+    /// Counts the moves by operators and by consumers that pull.
+    moves: u64,
+    /// `next` at the last save; `None` if the next save must contain the whole cursor.
+    saved: Option<QueueOffset>,
+    /// Offsets whose entry in `open` differs from the last save.
+    unsaved: BTreeSet<QueueOffset>,
+}
+
+impl Cursor {
+    /// Starts at `next`.
+    pub fn at(next: QueueOffset) -> Self {
+        Self { next, ..Self::default() }
+    }
+
+    /// Offset of the next message that the group has not read yet.
+    pub fn next(&self) -> QueueOffset {
+        self.next
+    }
+
+    /// The offset to commit: all messages before it are finished.
+    pub fn floor(&self) -> QueueOffset {
+        debug_assert!(self.open.last_key_value().is_none_or(|(last, _)| *last < self.next));
+        self.open.first_key_value().map_or(self.next, |(first, _)| *first)
+    }
+
+    /// Whether messages are open.
+    pub fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Number of messages that were delivered and not acknowledged.
+    pub fn in_flight(&self) -> usize {
+        self.open.values().filter(|open| open.deliveries > 0).count()
+    }
+
+    /// A lower bound of the time at which an open message becomes visible.
+    pub fn earliest(&self) -> Option<TimestampMs> {
+        self.has_open().then_some(self.earliest)
+    }
+
+    /// When the first delivered message without an owner becomes visible again.
+    pub fn first_expiry(&self) -> Option<TimestampMs> {
+        let expiring = |open: &&Open| open.deliveries > 0 && open.recipient.owner.is_none();
+        self.open.values().filter(expiring).map(|open| open.visible).min()
+    }
+
+    /// Plans to deliver at most `max` messages to `recipient`. Extends the invisible time of
+    /// messages whose owner `is_online`.
+    pub fn plan(
+        &mut self,
+        now: TimestampMs,
+        max: usize,
+        (recipient, selection): (&Recipient, Selection),
+        is_online: &dyn Fn(&ClientId) -> bool,
+    ) -> Plan {
+        let room = MAX_OPEN.saturating_sub(self.open.len());
+        let mut plan = Plan { next: self.next, room, moves: self.moves, ..Plan::default() };
+        if selection == Selection::Any && now < self.earliest {
+            plan.next_visible = self.earliest();
+            return plan;
+        }
+        let mut earliest = TimestampMs(i64::MAX);
+        for (offset, open) in &mut self.open {
+            open.renew(now, recipient, is_online);
+            earliest = earliest.min(open.visible);
+            match selection {
+                Selection::OnlyKey(key) if key != open.order_key => continue,
+                Selection::InOrder if plan.blocked.contains(&open.order_key) => continue,
+                _ => {}
+            }
+            if open.visible <= now && plan.again.len() < max {
+                plan.again.push(*offset);
+                continue;
+            }
+            plan.next_visible = plan.next_visible.into_iter().chain([open.visible]).min();
+            if selection == Selection::InOrder {
+                plan.blocked.insert(open.order_key);
+            }
+        }
+        self.earliest = earliest;
+        plan
+    }
+
+    /// Whether `plan` can still be carried out at `now`.
+    pub fn allows(&self, plan: &Plan, now: TimestampMs) -> bool {
+        let is_visible = |offset| self.open.get(offset).is_some_and(|open| open.visible <= now);
+        (self.moves, self.next) == (plan.moves, plan.next) && plan.again.iter().all(is_visible)
+    }
+
+    /// Moves past the new messages before `next`. Call it before they are delivered or postponed.
+    pub fn read_to(&mut self, next: QueueOffset) {
+        debug_assert!(next >= self.next);
+        self.next = next;
+    }
+
+    /// Notes that `recipient` receives the message at `offset` at `now`.
+    pub fn deliver(
+        &mut self,
+        (offset, order_key): (QueueOffset, i32),
+        now: TimestampMs,
+        invisible_ms: i64,
+        recipient: Recipient,
+    ) {
+        let visible = TimestampMs(now.0.saturating_add(invisible_ms));
+        let deliveries = self.deliveries(offset).saturating_add(1);
+        self.set(offset, Open { popped: now, visible, deliveries, order_key, recipient });
+    }
+
+    /// Keeps the new message at `offset` open without delivering it.
+    pub fn postpone(&mut self, offset: QueueOffset, order_key: i32) {
+        self.set(offset, Open { order_key, ..Open::default() });
+    }
+
+    fn set(&mut self, offset: QueueOffset, open: Open) {
+        debug_assert!(offset < self.next);
+        self.earliest = self.earliest.min(open.visible);
+        self.open.insert(offset, open);
+        if self.saved.is_some() {
+            self.unsaved.insert(offset);
+        }
+    }
+
+    /// Number of deliveries of an open message.
+    pub fn deliveries(&self, offset: QueueOffset) -> i32 {
+        self.open.get(&offset).map_or(0, |open| open.deliveries)
+    }
+
+    /// Finishes an open message.
+    pub fn close(&mut self, offset: QueueOffset) {
+        self.open.remove(&offset);
+        // A message that was opened after the last save needs no entry in the next one.
+        match self.saved {
+            Some(saved) if offset < saved => self.unsaved.insert(offset),
+            _ => self.unsaved.remove(&offset),
+        };
+    }
+
+    /// The open message of `delivery`. `None` if the message is acknowledged already.
+    fn find(&self, delivery: Delivery, now: TimestampMs) -> Result<Option<&Open>, Stale> {
+        let Delivery { offset, popped, expires } = delivery;
+        let Some(open) = self.open.get(&offset) else {
+            return if offset < self.next && now < expires { Ok(None) } else { Err(Stale) };
+        };
+        let is_held = open.recipient.owner.is_some() || now < open.visible;
+        if open.popped == popped && is_held { Ok(Some(open)) } else { Err(Stale) }
+    }
+
+    /// Acknowledges the message of `delivery`.
+    pub fn acknowledge(&mut self, delivery: Delivery, now: TimestampMs) -> Result<(), Stale> {
+        if self.find(delivery, now)?.is_some() {
+            self.close(delivery.offset);
+        }
+        Ok(())
+    }
+
+    /// Makes a delivered message visible `invisible_ms` after `now`. A negative time makes it
+    /// visible at once, and the delivery does not count.
+    pub fn change(
+        &mut self,
+        delivery: Delivery,
+        now: TimestampMs,
+        invisible_ms: i64,
+    ) -> Result<(), Stale> {
+        let open = self.find(delivery, now)?.ok_or(Stale)?;
+        let changed = Open {
+            popped: now,
+            visible: TimestampMs(now.0.saturating_add(invisible_ms.max(0))),
+            deliveries: (open.deliveries - i32::from(invisible_ms < 0)).max(0),
+            order_key: open.order_key,
+            recipient: Recipient::default(),
+        };
+        self.set(delivery.offset, changed);
+        Ok(())
+    }
+
+    /// Continues at `next`, and forgets all open and acknowledged messages.
+    pub fn reset(&mut self, next: QueueOffset) {
+        *self = Self { moves: self.moves + 1, ..Self::at(next) };
+    }
+
+    /// Follows an offset that a consumer which pulls has committed.
+    pub fn follow(&mut self, committed: QueueOffset) {
+        if committed < self.floor() {
+            return self.reset(committed);
+        }
+        while let Some((&first, _)) = self.open.first_key_value().filter(|(at, _)| **at < committed)
+        {
+            self.close(first);
+        }
+        self.next = self.next.max(committed);
+        self.moves += 1;
+    }
+
+    /// Returns what has changed since the last call, in parts. After any number of the parts, a
+    /// loaded cursor repeats messages at worst.
+    pub fn take_changes(&mut self) -> Vec<Change> {
+        let (saved, unsaved) = (self.saved.replace(self.next), std::mem::take(&mut self.unsaved));
+        if saved == Some(self.next) && unsaved.is_empty() {
+            return Vec::new();
+        }
+        let (mut open, mut closed) = (Vec::new(), Vec::new());
+        if saved.is_none() {
+            open.extend(self.open.iter().map(|(offset, open)| (*offset, open.clone())));
+        }
+        for offset in unsaved {
+            match self.open.get(&offset) {
+                Some(entry) => open.push((offset, entry.clone())),
+                None => closed.push(offset),
+            }
+        }
+        let (mut parts, mut rest) = (Vec::new(), &open[..]);
+        while parts.is_empty() || !rest.is_empty() {
+            let (part, later) = rest.split_at(rest.len().min(OPEN_IN_CHANGE));
+            let next = later.first().map_or(self.next, |(offset, _)| *offset);
+            let next = saved.map_or(next, |saved| next.max(saved));
+            let is_whole = saved.is_none() && parts.is_empty();
+            parts.push(Change { is_whole, next, open: part.to_vec(), closed: Vec::new() });
+            rest = later;
+        }
+        let closing = closed.chunks(16 * OPEN_IN_CHANGE).map(<[_]>::to_vec);
+        parts.extend(closing.map(|closed| Change { next: self.next, closed, ..Change::default() }));
+        parts
+    }
+
+    /// Whether a saved change may list the message at `offset` as open.
+    pub fn may_be_saved(&self, offset: QueueOffset) -> bool {
+        self.saved.is_none() || self.unsaved.contains(&offset)
+    }
+
+    /// Makes the next [`Cursor::take_changes`] return the whole cursor.
+    pub fn forget_saved(&mut self) {
+        self.saved = None;
+        self.unsaved.clear();
+    }
+
+    /// Applies a saved change. `now` is the time of loading.
+    pub fn apply(&mut self, change: Change, now: TimestampMs) {
+        self.next = self.next.max(change.next);
+        for (offset, mut open) in change.open.into_iter().filter(|(at, _)| *at < change.next) {
+            // The clock was set back, or the clock of the previous master was ahead.
+            let ahead = open.popped.since(now).max(0);
+            open.visible = TimestampMs(open.visible.0.saturating_sub(ahead));
+            if open.recipient.owner.is_some() {
+                // The owner needs time to connect again.
+                open.visible = TimestampMs(now.0 + RENEWAL_MS);
+            }
+            self.set(offset, open);
+        }
+        change.closed.into_iter().for_each(|offset| self.close(offset));
+    }
+}
+
+impl Open {
+    /// Adjusts the time at which the message is visible before `recipient` looks for messages.
+    fn renew(
+        &mut self,
+        now: TimestampMs,
+        recipient: &Recipient,
+        is_online: &dyn Fn(&ClientId) -> bool,
+    ) {
+        let Recipient { owner, attempt } = &self.recipient;
+        if attempt.is_some() && *attempt == recipient.attempt {
+            self.visible = now;
+        } else if self.visible <= now
+            && now.since(self.popped) < LONGEST_RENEWAL_MS
+            && owner.as_ref().is_some_and(is_online)
+        {
+            self.visible = TimestampMs(now.0 + RENEWAL_MS);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Cursor, Delivery, LONGEST_RENEWAL_MS, Recipient, Selection, Stale};
+    use crate::engine::protocol::names::{ClientId, QueueOffset};
+    use crate::engine::util::clock::TimestampMs;
+
+    const fn at(time: i64) -> TimestampMs {
+        TimestampMs(time)
+    }
+
+    /// The delivery of message `offset` at time `popped`, for 10 ms.
+    fn delivery(offset: i64, popped: i64) -> Delivery {
+        Delivery::new(QueueOffset(offset), at(popped), 10)
+    }
+
+    fn read_one(cursor: &mut Cursor) -> QueueOffset {
+        let offset = cursor.next();
+        cursor.read_to(offset.plus(1));
+        offset
+    }
+
+    /// Delivers new messages with these keys to `recipient`, at time 0 for 10 ms.
+    fn deliver(cursor: &mut Cursor, keys: &[i32], recipient: &Recipient) {
+        for key in keys {
+            let offset = read_one(cursor);
+            cursor.deliver((offset, *key), at(0), 10, recipient.clone());
+        }
+    }
+
+    fn delivered(keys: &[i32]) -> Cursor {
+        let mut cursor = Cursor::default();
+        deliver(&mut cursor, keys, &Recipient::default());
+        cursor
+    }
+
+    fn offsets(cursor: &mut Cursor, now: i64, selection: Selection) -> Vec<i64> {
+        let plan = cursor.plan(at(now), 999, (&Recipient::default(), selection), &|_| true);
+        plan.again.into_iter().map(|offset| offset.0).collect()
+    }
+
+    #[test]
+    fn unacknowledged_messages_become_visible_again_and_hold_the_floor() {
+        let mut cursor = delivered(&[0, 0, 0]);
+        assert_eq!(cursor.acknowledge(delivery(1, 0), at(9)), Ok(()));
+        assert!(offsets(&mut cursor, 9, Selection::Any).is_empty());
+        assert_eq!(offsets(&mut cursor, 10, Selection::Any), [0, 2]);
+        cursor.deliver((QueueOffset(0), 0), at(10), 10, Recipient::default());
+        assert_eq!((cursor.deliveries(QueueOffset(0)), cursor.floor()), (2, QueueOffset(0)));
+        assert_eq!(offsets(&mut cursor, 12, Selection::Any), [2]);
+        assert_eq!(cursor.acknowledge(delivery(0, 10), at(13)), Ok(()));
+        assert_eq!((cursor.floor(), cursor.in_flight()), (QueueOffset(2), 1));
+    }
+
+    #[test]
+    fn a_handle_is_valid_for_its_delivery_only() {
+        let mut cursor = delivered(&[0]);
+        assert_eq!(cursor.acknowledge(delivery(0, 0), at(10)), Err(Stale));
+        assert_eq!(cursor.change(delivery(0, 0), at(5), 20), Ok(()));
+        assert_eq!(cursor.acknowledge(delivery(0, 0), at(6)), Err(Stale));
+        assert_eq!(cursor.acknowledge(delivery(0, 5), at(24)), Ok(()));
+        assert!(!cursor.has_open());
+        // A repeated acknowledgement is no error until the handle expires.
+        assert_eq!(cursor.acknowledge(delivery(0, 5), at(14)), Ok(()));
+        assert_eq!(cursor.acknowledge(delivery(0, 5), at(15)), Err(Stale));
+    }
+
+    #[test]
+    fn a_reset_ends_handles_and_plans() {
+        let mut cursor = delivered(&[0, 0]);
+        let plan = cursor.plan(at(1), 9, (&Recipient::default(), Selection::Any), &|_| false);
+        assert!(cursor.allows(&plan, at(1)));
+        cursor.reset(QueueOffset(0));
+        assert_eq!(cursor.acknowledge(delivery(0, 0), at(2)), Err(Stale));
+        cursor.read_to(QueueOffset(2));
+        assert!(!cursor.allows(&plan, at(2)));
+    }
+
+    #[test]
+    fn a_commit_of_a_pulling_consumer_only_finishes_what_is_before_it() {
+        let mut cursor = delivered(&[0, 0, 0]);
+        cursor.follow(QueueOffset(2));
+        assert_eq!(offsets(&mut cursor, 10, Selection::Any), [2]);
+        cursor.follow(QueueOffset(1));
+        assert_eq!((cursor.next(), cursor.has_open()), (QueueOffset(1), false));
+    }
+
+    #[test]
+    fn an_earlier_message_of_the_message_group_blocks_later_ones() {
+        let mut cursor = delivered(&[7, 8]);
+        for key in [7, 8, 9] {
+            let offset = read_one(&mut cursor);
+            cursor.postpone(offset, key);
+        }
+        assert_eq!(offsets(&mut cursor, 5, Selection::InOrder), [4]);
+        cursor.acknowledge(delivery(1, 0), at(6)).unwrap();
+        assert_eq!(offsets(&mut cursor, 6, Selection::InOrder), [3, 4]);
+        assert_eq!(offsets(&mut cursor, 10, Selection::InOrder), [0, 2, 3, 4]);
+        assert_eq!(offsets(&mut cursor, 10, Selection::OnlyKey(7)), [0, 2]);
+    }
+
+    #[test]
+    fn messages_of_an_online_consumer_stay_invisible_for_three_hours() {
+        let mut cursor = Cursor::default();
+        deliver(
+            &mut cursor,
+            &[0, 0],
+            &Recipient { owner: Some(ClientId::from("c")), attempt: None },
+        );
+        assert!(offsets(&mut cursor, 10, Selection::Any).is_empty());
+        assert_eq!(cursor.acknowledge(delivery(0, 0), at(99_999)), Ok(()));
+        assert_eq!(offsets(&mut cursor, LONGEST_RENEWAL_MS, Selection::Any), [1]);
+    }
+
+    #[test]
+    fn a_repeated_attempt_receives_the_same_messages() {
+        let (mut cursor, first) =
+            (Cursor::default(), Recipient { owner: None, attempt: Some("a".into()) });
+        deliver(&mut cursor, &[7], &first);
+        let offset = read_one(&mut cursor);
+        cursor.postpone(offset, 7);
+        assert!(offsets(&mut cursor, 5, Selection::InOrder).is_empty());
+        let plan = cursor.plan(at(5), 9, (&first, Selection::InOrder), &|_| false);
+        assert_eq!(plan.again, [QueueOffset(0), QueueOffset(1)]);
+    }
+
+    #[test]
+    fn a_message_given_back_counts_no_delivery() {
+        let mut cursor = delivered(&[0]);
+        cursor.change(delivery(0, 0), at(1), -1).unwrap();
+        assert_eq!(offsets(&mut cursor, 1, Selection::Any), [0]);
+        assert_eq!(cursor.deliveries(QueueOffset(0)), 0);
+    }
+
+    #[test]
+    fn every_prefix_of_the_saved_changes_keeps_all_open_messages() {
+        let (mut cursor, mut loaded) = (Cursor::default(), Cursor::default());
+        for round in 0..3 {
+            deliver(&mut cursor, &[0; 200], &Recipient::default());
+            for offset in (round..cursor.next().0).step_by(7) {
+                cursor.acknowledge(delivery(offset, 0), at(1)).unwrap();
+            }
+            for change in cursor.take_changes() {
+                loaded.apply(change, at(1));
+                let is_kept = |at: &QueueOffset| *at >= loaded.next || loaded.open.contains_key(at);
+                assert!(cursor.open.keys().all(is_kept));
+            }
+            assert_eq!((loaded.next, &loaded.open), (cursor.next, &cursor.open));
+            assert_eq!(cursor.take_changes(), []);
+        }
+        cursor.acknowledge(delivery(3, 0), at(1)).unwrap();
+        assert!(cursor.take_changes().iter().all(|change| change.open.is_empty()));
+    }
+}

@@ -1,0 +1,202 @@
+//! Encodes the changes of cursors as notes for the topic `rmq_sys_pop_progress`, and replays them
+//! (`docs/format.md`, "Progress of groups").
+//!
+//! A note follows the messages that it refers to in the commit log. It can therefore never be ahead
+//! of the log, and every copy of the log has it.
+
+use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
+
+use md5::Digest as _;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::cursor::{Change, Cursor, Open};
+use crate::engine::protocol::names::{
+    GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName, check_len,
+};
+use crate::engine::util::clock::TimestampMs;
+
+/// First byte of a note.
+const FORMAT: u8 = 2;
+/// Approximate bytes of an encoded open message, without its owner.
+const OPEN_LEN: usize = 24;
+
+/// The state of the topic. Its lock is held during a save, and only by blocking threads.
+#[derive(Default)]
+pub struct Journal(pub Mutex<Option<Written>>);
+
+/// What the topic contains.
+#[derive(Default)]
+pub struct Written {
+    /// Offset in the topic from which on the notes describe all cursors.
+    pub read_from: QueueOffset,
+    /// Bytes of the last rewrite of all cursors, and of the changes since.
+    pub whole_len: usize,
+    pub changes_len: usize,
+    /// Whether the notes lack a change, so that all cursors must be written.
+    pub is_incomplete: bool,
+}
+
+/// Names a cursor.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct CursorKey {
+    pub topic: TopicName,
+    pub group: GroupName,
+    pub queue: QueueId,
+}
+
+/// A change of a cursor; `None` deletes the cursor.
+pub type Update = (CursorKey, Option<Change>);
+
+/// The body of one message in the topic.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Note {
+    /// Offset in the topic from which on the notes describe all cursors.
+    pub read_from: QueueOffset,
+    pub updates: Vec<Update>,
+    /// Whether the note has format 1. With that format, the committed offset passed open messages.
+    #[serde(skip)]
+    is_format_1: bool,
+}
+
+/// A note of format 1: one whole cursor as JSON.
+#[derive(Deserialize)]
+struct Format1 {
+    topic: TopicName,
+    group: GroupName,
+    queue: QueueId,
+    cursor: Format1Cursor,
+    read_from: QueueOffset,
+}
+
+#[derive(Deserialize)]
+struct Format1Cursor {
+    next: QueueOffset,
+    open: BTreeMap<QueueOffset, Open>,
+}
+
+impl Note {
+    /// Divides `updates` into notes of about `max_len` bytes. Returns at least one note.
+    pub fn pack(updates: Vec<Update>, max_len: usize) -> Vec<Self> {
+        let (mut notes, mut last, mut len) = (Vec::new(), Self::default(), 0);
+        for update in updates {
+            let added = approximate_len(&update);
+            if len > 0 && len + added > max_len {
+                notes.push(std::mem::take(&mut last));
+                len = 0;
+            }
+            len += added;
+            last.updates.push(update);
+        }
+        notes.push(last);
+        notes
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_extend(self, vec![FORMAT]).expect("a vector takes names, numbers and lists")
+    }
+
+    /// Returns `None` if `body` is damaged or has an unknown format.
+    pub fn decode(body: &[u8]) -> Option<Self> {
+        let note: Self = match body.split_first()? {
+            (&FORMAT, rest) => postcard::from_bytes(rest).ok()?,
+            _ => {
+                let Format1 { topic, group, queue, cursor, read_from } =
+                    serde_json::from_slice(body).ok()?;
+                let key = CursorKey { topic, group, queue };
+                let (next, open) = (cursor.next, cursor.open.into_iter().collect());
+                let change = Change { is_whole: true, next, open, closed: Vec::new() };
+                Self { read_from, updates: vec![(key, Some(change))], is_format_1: true }
+            }
+        };
+        let is_valid = |(key, _): &Update| check_len(&key.topic).and(check_len(&key.group)).is_ok();
+        note.updates.iter().all(is_valid).then_some(note)
+    }
+}
+
+fn approximate_len((key, change): &Update) -> usize {
+    let of_open = |(_, open): &(_, Open)| {
+        OPEN_LEN + open.recipient.owner.as_ref().map_or(0, |owner| owner.len())
+    };
+    let of_change =
+        |change: &Change| change.open.iter().map(of_open).sum::<usize>() + 8 * change.closed.len();
+    key.topic.len() + key.group.len() + OPEN_LEN + change.as_ref().map_or(0, of_change)
+}
+
+/// A cursor as the notes describe it.
+pub struct Replayed {
+    pub cursor: Cursor,
+    /// Log offset of the last note about the cursor.
+    pub noted_at: PhysicalOffset,
+    /// Whether that note has format 1.
+    pub is_format_1: bool,
+}
+
+/// The cursors that a sequence of notes describes.
+#[derive(Default)]
+pub struct Replay(pub HashMap<CursorKey, Replayed>);
+
+impl Replay {
+    /// Applies the next note, which is stored at `noted_at`. Ignores changes of a cursor whose
+    /// beginning is missing.
+    pub fn apply(&mut self, note: Note, noted_at: PhysicalOffset, now: TimestampMs) {
+        for (key, change) in note.updates {
+            let known = self.0.remove(&key).map(|known| known.cursor);
+            let Some(change) = change else { continue };
+            let base = if change.is_whole { Some(Cursor::default()) } else { known };
+            if let Some(mut cursor) = base {
+                cursor.apply(change, now);
+                self.0.insert(key, Replayed { cursor, noted_at, is_format_1: note.is_format_1 });
+            }
+        }
+    }
+
+    /// Forgets all cursors because a note is unreadable: later changes would skip what it opened.
+    pub fn gap(&mut self) {
+        self.0.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Change, CursorKey, Note, Replay};
+    use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+    use crate::engine::util::clock::TimestampMs;
+
+    fn key() -> CursorKey {
+        CursorKey { topic: "T".into(), group: "G".into(), queue: QueueId(3) }
+    }
+
+    fn floor_after(replay: &mut Replay, body: &[u8]) -> Option<i64> {
+        replay.apply(Note::decode(body).unwrap(), PhysicalOffset(0), TimestampMs(9));
+        replay.0.get(&key()).map(|replayed| replayed.cursor.floor().0)
+    }
+
+    fn note(change: Option<(bool, i64)>) -> Vec<u8> {
+        let change = change.map(|(is_whole, next)| Change {
+            is_whole,
+            next: QueueOffset(next),
+            ..Change::default()
+        });
+        Note::pack(vec![(key(), change)], 1000)[0].encode()
+    }
+
+    #[test]
+    fn a_change_counts_only_after_the_whole_cursor() {
+        let mut replay = Replay::default();
+        assert_eq!(floor_after(&mut replay, &note(Some((false, 4)))), None);
+        assert_eq!(floor_after(&mut replay, &note(Some((true, 5)))), Some(5));
+        assert_eq!(floor_after(&mut replay, &note(Some((false, 6)))), Some(6));
+        assert_eq!(floor_after(&mut replay, &note(Some((true, 2)))), Some(2));
+        assert_eq!(floor_after(&mut replay, &note(None)), None);
+    }
+
+    #[test]
+    fn a_note_of_format_1_is_a_whole_cursor() {
+        let body = br#"{"topic":"T","group":"G","queue":3,"read_from":0,"cursor":{"next":10,
+            "open":{"7":{"popped":1,"visible":2,"deliveries":1,"order_key":0}}}}"#;
+        assert_eq!(floor_after(&mut Replay::default(), body), Some(7));
+        assert!(Note::decode(&[3, 0, 0]).is_none());
+    }
+}

@@ -1,0 +1,314 @@
+//! The progress of groups that acknowledge messages one by one: a cursor for each topic, group and
+//! queue.
+//!
+//! The committed offset of a group (`topics/offsets.rs`) is its progress for every kind of client. A
+//! cursor only adds which messages above that offset are open or acknowledged. Cursors exist on the
+//! master only, and `operations/save_progress.rs` writes their changes to the commit log.
+//!
+//! Invariant: after each access, the committed offset equals the floor of the cursor. If a consumer
+//! that pulls has committed another offset in between, the cursor follows it first.
+//!
+//! No lock of this module is held across I/O, except for the asynchronous [`Progress::turn`].
+
+pub mod cursor;
+pub mod journal;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
+
+use md5::Digest as _;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, watch};
+
+use self::cursor::Cursor;
+use self::journal::{CursorKey, Update};
+use super::catalog::offsets::Offsets;
+use crate::engine::protocol::names::{
+    GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+};
+use crate::engine::store::{Arrivals, Disk};
+use crate::engine::util::clock::TimestampMs;
+
+/// A cursor, and the offset that was last committed for it.
+struct Tracked {
+    cursor: Cursor,
+    committed: QueueOffset,
+}
+
+impl Tracked {
+    /// Lets the cursor follow the committed offset. Returns whether that offset has moved forward.
+    fn follow(&mut self, committed: QueueOffset) -> bool {
+        let before = std::mem::replace(&mut self.committed, committed);
+        if committed != before {
+            self.cursor.follow(committed);
+        }
+        committed > before
+    }
+}
+
+/// The cursors of one group in one topic.
+pub struct Progress {
+    pub topic: TopicName,
+    pub group: GroupName,
+    cursors: Mutex<BTreeMap<QueueId, Tracked>>,
+    /// Held by the request that takes messages, also while it reads them.
+    pub turn: Arc<tokio::sync::Mutex<()>>,
+    /// Wakes waiting requests when there may be a message for the group.
+    pub news: Notify,
+    /// Requests that wait for a message of the group.
+    pub waiting: Waiting,
+}
+
+/// Counts waiting requests.
+#[derive(Default)]
+pub struct Waiting(AtomicUsize);
+
+/// A waiting request. It is counted until the value is dropped.
+pub struct Counted<'w>(&'w Waiting);
+
+impl Waiting {
+    /// Counts one more request.
+    pub fn add(&self) -> Counted<'_> {
+        self.0.fetch_add(1, Ordering::SeqCst);
+        Counted(self)
+    }
+
+    /// Number of waiting requests.
+    pub fn count(&self) -> usize {
+        self.0.load(Ordering::SeqCst)
+    }
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl Progress {
+    /// Adds `cursor` for queue `id`, unless the queue has one. If the group has a committed offset
+    /// there, the cursor follows it. Returns whether the group had no offset.
+    pub fn add(&self, offsets: &Offsets, id: QueueId, cursor: Cursor) -> bool {
+        let mut cursors = self.cursors.lock();
+        let committed = cursor.floor();
+        let tracked = cursors.entry(id).or_insert(Tracked { cursor, committed });
+        let is_new = self.committed(offsets, id).is_none();
+        if is_new {
+            offsets.commit(&self.group, &self.topic, id, tracked.committed);
+        }
+        is_new
+    }
+
+    /// The committed offset in queue `id`. A negative offset counts as none.
+    pub fn committed(&self, offsets: &Offsets, id: QueueId) -> Option<QueueOffset> {
+        offsets.get(&self.group, &self.topic, id).filter(|offset| offset.0 >= 0)
+    }
+
+    /// Runs `change` on the cursor of queue `id`, and commits its floor. `None` if the queue has no
+    /// cursor or no committed offset.
+    pub fn update<R>(
+        &self,
+        offsets: &Offsets,
+        id: QueueId,
+        change: impl FnOnce(&mut Cursor) -> R,
+    ) -> Option<R> {
+        let mut cursors = self.cursors.lock();
+        let tracked = cursors.get_mut(&id)?;
+        tracked.follow(self.committed(offsets, id)?);
+        let result = change(&mut tracked.cursor);
+        let (before, floor) = (tracked.committed, tracked.cursor.floor());
+        if floor != before && offsets.exchange(&self.group, &self.topic, id, (before, floor)) {
+            tracked.committed = floor;
+        }
+        Some(result)
+    }
+
+    /// Commits `offset`, so that the group receives every message from there on.
+    pub fn move_to(&self, offsets: &Offsets, id: QueueId, offset: QueueOffset) {
+        let mut cursors = self.cursors.lock();
+        offsets.commit(&self.group, &self.topic, id, offset);
+        if let Some(tracked) = cursors.get_mut(&id) {
+            tracked.cursor.reset(offset);
+            tracked.committed = offset;
+        }
+        self.news.notify_waiters();
+    }
+
+    /// Number of messages that were delivered and not acknowledged.
+    pub fn in_flight(&self) -> usize {
+        self.cursors.lock().values().map(|tracked| tracked.cursor.in_flight()).sum()
+    }
+
+    /// Adds the changes since the last call to `updates`, or the whole cursors. Deletes the cursors
+    /// of queues that the group now pulls.
+    pub fn take_changes(&self, offsets: &Offsets, whole: bool, updates: &mut Vec<Update>) {
+        self.cursors.lock().retain(|id, tracked| {
+            let committed = self.committed(offsets, *id);
+            if committed.is_none_or(|at| tracked.follow(at) && !tracked.cursor.has_open()) {
+                updates.push((self.key(*id), None));
+                return false;
+            }
+            if whole {
+                tracked.cursor.forget_saved();
+            }
+            let changes = tracked.cursor.take_changes().into_iter();
+            updates.extend(changes.map(|change| (self.key(*id), Some(change))));
+            true
+        });
+    }
+
+    /// Wakes a waiting request. The requests for all topics of the group share its retry topic, so
+    /// all of these are woken.
+    pub fn wake(&self) {
+        match self.topic.starts_with(RETRY_TOPIC_PREFIX) {
+            true => self.news.notify_waiters(),
+            false => self.news.notify_one(),
+        }
+    }
+
+    fn key(&self, queue: QueueId) -> CursorKey {
+        CursorKey { topic: self.topic.clone(), group: self.group.clone(), queue }
+    }
+}
+
+type Table = HashMap<TopicName, HashMap<GroupName, Arc<Progress>>>;
+
+/// The cursors of all groups.
+pub struct Pops {
+    table: RwLock<Table>,
+    /// Cursors that were deleted since the last save.
+    deleted: Mutex<Vec<CursorKey>>,
+    /// All waiting requests. If there are none, arrivals are handled without locking `table`.
+    pub waiting: Waiting,
+    /// Whether this broker is the master and has loaded the cursors.
+    pub is_ready: watch::Sender<bool>,
+    /// When this process started: the time of the wall clock, and the same moment on the monotonic clock.
+    start: (TimestampMs, Instant),
+    machine: Arc<dyn Disk>,
+}
+
+impl Pops {
+    /// Starts without cursors. `machine` provides the clocks.
+    pub fn new(machine: Arc<dyn Disk>) -> Self {
+        Self {
+            table: RwLock::default(),
+            deleted: Mutex::default(),
+            waiting: Waiting::default(),
+            is_ready: watch::Sender::new(false),
+            start: (machine.now(), machine.instant()),
+            machine,
+        }
+    }
+
+    /// The time for deliveries. Changes of the wall clock have no effect on it while the process runs.
+    pub fn now(&self) -> TimestampMs {
+        let (wall, started) = self.start;
+        let elapsed = self.machine.instant().saturating_duration_since(started);
+        TimestampMs(wall.0.saturating_add(i64::try_from(elapsed.as_millis()).unwrap_or(0)))
+    }
+
+    /// The progress of `group` in `topic`, if there is any.
+    pub fn get(&self, topic: &str, group: &str) -> Option<Arc<Progress>> {
+        self.table.read().get(topic)?.get(group).cloned()
+    }
+
+    /// The progress of `group` in `topic`, created on first use.
+    pub fn of(&self, topic: &str, group: &str) -> Arc<Progress> {
+        if let Some(known) = self.get(topic, group) {
+            return known;
+        }
+        let (topic, group) = (TopicName::from(topic), GroupName::from(group));
+        let mut table = self.table.write();
+        let groups = table.entry(topic.clone()).or_default();
+        let new = || {
+            Arc::new(Progress {
+                topic,
+                group: group.clone(),
+                cursors: Mutex::default(),
+                turn: Arc::default(),
+                news: Notify::new(),
+                waiting: Waiting::default(),
+            })
+        };
+        groups.entry(group.clone()).or_insert_with(new).clone()
+    }
+
+    /// Makes `group` receive every message of a queue from `offset` on, and no earlier one.
+    pub fn move_group(
+        &self,
+        offsets: &Offsets,
+        (group, topic, queue): (&str, &str, QueueId),
+        offset: QueueOffset,
+    ) {
+        match self.get(topic, group) {
+            Some(progress) => progress.move_to(offsets, queue, offset),
+            None => offsets.commit(group, topic, queue, offset),
+        }
+    }
+
+    /// Whether `progress` has not been deleted.
+    pub fn contains(&self, progress: &Arc<Progress>) -> bool {
+        self.get(&progress.topic, &progress.group).is_some_and(|own| Arc::ptr_eq(&own, progress))
+    }
+
+    /// All groups and topics.
+    pub fn all(&self) -> Vec<Arc<Progress>> {
+        self.table.read().values().flat_map(HashMap::values).cloned().collect()
+    }
+
+    /// Deletes the cursors of all groups in `topic`.
+    pub fn remove_topic(&self, topic: &str) {
+        let removed = self.table.write().remove(topic);
+        removed.into_iter().flat_map(HashMap::into_values).for_each(|gone| self.retire(&gone));
+    }
+
+    /// Deletes the cursors of `group` in all topics.
+    pub fn remove_group(&self, group: &str) {
+        self.table.write().retain(|_, groups| {
+            groups.remove(group).inspect(|gone| self.retire(gone));
+            !groups.is_empty()
+        });
+    }
+
+    fn retire(&self, progress: &Progress) {
+        let cursors = std::mem::take(&mut *progress.cursors.lock());
+        self.deleted.lock().extend(cursors.into_keys().map(|id| progress.key(id)));
+        progress.news.notify_waiters();
+    }
+
+    /// Returns the deletions since the last call. Save them before the changes of other cursors.
+    pub fn take_deletions(&self) -> Vec<Update> {
+        let deleted = std::mem::take(&mut *self.deleted.lock());
+        for key in &deleted {
+            // A new cursor with this name may be saved already, and the deletion would hide it.
+            if let Some(progress) = self.get(&key.topic, &key.group)
+                && let Some(tracked) = progress.cursors.lock().get_mut(&key.queue)
+            {
+                tracked.cursor.forget_saved();
+            }
+        }
+        deleted.into_iter().map(|key| (key, None)).collect()
+    }
+
+    /// Forgets everything, because this broker is not the master any more.
+    pub fn clear(&self) {
+        let table = std::mem::take(&mut *self.table.write());
+        table.values().flat_map(HashMap::values).for_each(|gone| gone.cursors.lock().clear());
+        self.deleted.lock().clear();
+    }
+
+    /// Wakes a consumer of each group that waits for one of `arrivals`.
+    pub fn arrived(&self, arrivals: &[Arrivals]) {
+        if self.waiting.count() == 0 {
+            return;
+        }
+        let table = self.table.read();
+        for topic in arrivals.iter().map(|arrivals| arrivals.queue().topic()) {
+            for progress in table.get(topic).into_iter().flat_map(HashMap::values) {
+                progress.wake();
+            }
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! Sends the topics of a broker to the name servers, and asks them for routes.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use md5::Digest as _;
+use tokio::runtime::Handle;
+use tokio::task::{AbortHandle, JoinSet};
+
+use super::name_server_list::NameServerList;
+use super::{
+    RegisterError, Registration, accepted, knows_version, timeout_of, unregister_follower,
+};
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::live::LiveConfig;
+use crate::engine::broker::parts::catalog::Topics;
+use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
+use crate::engine::broker::parts::catalog::system_topics::{PERM_READ_WRITE, plain_topic};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::lists::KvTable;
+use crate::engine::protocol::bodies::route::TopicRouteData;
+use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
+use crate::engine::protocol::headers::register::RegisterBrokerReply;
+use crate::engine::protocol::headers::route::{FOR_CLIENT, GetRouteInfoHeader};
+use crate::engine::protocol::names::dead_letter_topic;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::{Frame, Request};
+use crate::engine::util::addresses::Ends;
+use crate::engine::util::generics::{CollectSorted, boxed};
+
+/// Pause after a failed attempt at startup, when the name servers may still be starting.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// Pause after later failed attempts.
+const LATER_PAUSE: Duration = Duration::from_secs(1);
+/// Number of failed attempts, about 30 s, after which the longer pause applies.
+const QUICK_ATTEMPTS: u32 = 300;
+/// Limits of the pause between two registrations, in which changes are collected. Within these
+/// limits the pause is [`PAUSE_FACTOR`] times as long as the last registration. This leaves most of
+/// the time to other work if many topics are created on a broker that has many already.
+const SHORTEST_GATHERING: Duration = Duration::from_millis(2);
+const LONGEST_GATHERING: Duration = Duration::from_millis(500);
+const PAUSE_FACTOR: u32 = 10;
+/// Limits of `registerNameServerPeriod`, in ms.
+const PERIOD_BOUNDS: (i32, i32) = (10_000, 60_000);
+/// Maximum time that a request which creates a topic waits for the name servers to register it.
+const ROUTE_PATIENCE: Duration = Duration::from_millis(200);
+/// Time after startup in which a slave without a master registers again every [`FIRST_PAUSE`],
+/// because the master may still be starting.
+const MASTER_START: Duration = Duration::from_secs(10);
+/// Pause between registrations of a slave that has no master after that time.
+const MASTER_PAUSE: Duration = Duration::from_secs(1);
+/// Number of topics from which a periodic registration leaves them out if the name server has them.
+/// Name servers ignore the topics of a registration whose version they know.
+const MANY_TOPICS: usize = 1000;
+
+/// The registration of a broker with what it registers.
+#[derive(Clone, Copy)]
+pub struct Announcer<'a> {
+    pub registration: &'a Registration,
+    pub config: &'a LiveConfig,
+    pub topics: &'a Topics,
+}
+
+impl Announcer<'_> {
+    /// Runs one task for each name server in the list, and follows changes of the list.
+    /// `of` returns the announcer of `owner`.
+    pub async fn run<O: Send + Sync + 'static>(owner: Arc<O>, of: fn(&O) -> Announcer<'_>) {
+        let Announcer { registration, config, .. } = of(&owner);
+        registration.runtime.get_or_init(Handle::current);
+        // If this task is aborted, the set is dropped, which aborts all tasks in it.
+        let (mut tasks, mut kept) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
+        let mut list = NameServerList::new(&config.current());
+        loop {
+            let addresses = list.next().await;
+            registration.take_list(&addresses);
+            for (gone, task) in kept.extract_if(|kept, _| !addresses.contains(kept)) {
+                task.abort();
+                registration.client.disconnect(&gone).await;
+            }
+            for address in addresses.iter() {
+                kept.entry(address.clone()).or_insert_with(|| {
+                    let (owner, address) = (owner.clone(), address.clone());
+                    tasks.spawn(boxed(async move { of(&owner).keep(&address).await }))
+                });
+            }
+        }
+    }
+
+    async fn keep(&self, server: &str) {
+        let mut changes = self.registration.wake.subscribe();
+        let mut quick_attempts = QUICK_ATTEMPTS;
+        // The connection of the last registration, as long as nothing has changed since.
+        let mut unchanged_on = None;
+        let began = Instant::now();
+        loop {
+            changes.mark_unchanged();
+            let (started, version) = (Instant::now(), self.topics.version());
+            let result = self.register(server, unchanged_on).await;
+            unchanged_on = result.as_ref().ok().copied();
+            let result = result.map(drop);
+            let gathering =
+                (started.elapsed() * PAUSE_FACTOR).clamp(SHORTEST_GATHERING, LONGEST_GATHERING);
+            // Topics are only announced to name servers that know the broker.
+            let lacks_topics =
+                self.registration.note(server, &result) && self.topics.version() != version;
+            let config = self.config.current();
+            let wait = if result.is_ok() {
+                quick_attempts = 0;
+                let (least, most) = PERIOD_BOUNDS;
+                let period = config.register_name_server_period.clamp(least, most);
+                match self.registration.lacks_master(&config) {
+                    _ if lacks_topics => gathering,
+                    true if began.elapsed() < MASTER_START => FIRST_PAUSE,
+                    true => MASTER_PAUSE,
+                    false => Duration::from_millis(period.unsigned_abs().into()),
+                }
+            } else {
+                self.registration.drop_dead(server, &result).await;
+                let pause = if quick_attempts > 0 { FIRST_PAUSE } else { LATER_PAUSE };
+                quick_attempts = quick_attempts.saturating_sub(1);
+                pause
+            };
+            let gathering = gathering.min(wait);
+            tokio::time::sleep(gathering).await;
+            let woken = tokio::time::timeout(wait - gathering, changes.changed()).await;
+            unchanged_on = unchanged_on.filter(|_| woken.is_err());
+        }
+    }
+
+    /// Registers the broker, and returns the id of the connection. `unchanged_on` is that of the last
+    /// registration. Topics are left out only on the same connection: a name server forgets them when
+    /// the connection ends.
+    async fn register(
+        &self,
+        server: &str,
+        unchanged_on: Option<u64>,
+    ) -> Result<u64, RegisterError> {
+        let (config, data_version) = (self.config.current(), self.topics.version());
+        let timeout = timeout_of(&config);
+        let connection = self.registration.client.connection(server, timeout).await?;
+        let has_topics = unchanged_on == Some(connection.id())
+            && (!config.force_register || self.topics.table().count() >= MANY_TOPICS)
+            && knows_version(&connection, &config, &data_version).await?;
+        let table = match has_topics {
+            true if !config.force_register => return Ok(connection.id()),
+            true => TopicConfigTable { data_version, ..TopicConfigTable::default() },
+            false => TopicConfig::to_file(&self.topics.snapshot()),
+        };
+        let request = self.registration.register_request(&config, table);
+        let answer = accepted(connection.call(&request, timeout).await?)?;
+        if let Some(request) = unregister_follower(&config).filter(|_| unchanged_on.is_none()) {
+            connection.call(&request, timeout).await?;
+        }
+        if self.registration.is_first_known(server) {
+            self.take_over(&config, &answer);
+        }
+        Ok(connection.id())
+    }
+
+    /// Applies the answer to a registration: the addresses of a slave's master, and which topics
+    /// are ordered.
+    fn take_over(&self, config: &BrokerConfig, answer: &Frame) {
+        if let Ok(reply) = answer.header::<RegisterBrokerReply>()
+            && config.is_slave()
+        {
+            self.registration.follow(config, reply);
+        }
+        if answer.body().is_empty() {
+            return;
+        }
+        match KvTable::decode(answer.body()) {
+            Ok(ordered) => self.topics.set_ordered(|topic| ordered.table.contains_key(topic)),
+            Err(error) => tracing::warn!(%error, "the list of ordered topics is unreadable"),
+        }
+    }
+
+    /// Asks a name server that knows this broker for the route of `topic`. `None` if there is no such
+    /// name server, or if it knows no route.
+    pub async fn route(&self, topic: &str) -> Option<TopicRouteData> {
+        self.route_for(topic, None).await
+    }
+
+    /// Like [`Announcer::route`], with the addresses that `advertise` gives to `client`.
+    pub async fn route_for(&self, topic: &str, client: Option<Ends>) -> Option<TopicRouteData> {
+        let known = self.registration.status().into_iter().filter(|(_, knows)| *knows);
+        let header = GetRouteInfoHeader { topic: topic.into(), accept_standard_json_only: None };
+        let mut request = Request::new(RequestCode::GetRouteInfoByTopic, &header);
+        if let Some(Ends { peer, local }) = client {
+            request.fields.set(FOR_CLIENT, format!("{peer} {local}"));
+        }
+        let timeout = timeout_of(&self.config.current());
+        for (server, _) in known {
+            if let Ok(answer) = self.registration.client.call(&server, &request, timeout).await {
+                return TopicRouteData::decode(accepted(answer).ok()?.body()).ok();
+            }
+        }
+        None
+    }
+
+    /// Registers new topics with all name servers that know this broker, so that clients find the
+    /// routes as soon as this method returns. Waits no longer than `patience`. A name server that
+    /// has not answered by then gets the topics with its next full registration, and later calls do
+    /// not wait for it until then. Blocks.
+    pub fn announce(&self, topics: &Snapshot<TopicConfig>, patience: Duration) {
+        let Some(runtime) = self.registration.runtime.get().filter(|_| !topics.entries.is_empty())
+        else {
+            return;
+        };
+        let config = self.config.current();
+        let request =
+            Arc::new(self.registration.register_request(&config, TopicConfig::to_file(topics)));
+        let timeout = timeout_of(&config);
+        let (answered, answers) = std::sync::mpsc::channel();
+        let known = self.registration.status().into_iter().filter(|(_, knows)| *knows);
+        let mut asked: BTreeSet<String> = known.map(|(server, _)| server).collect_sorted();
+        for server in asked.clone() {
+            let (client, request, answered) =
+                (self.registration.client.clone(), request.clone(), answered.clone());
+            runtime.spawn(boxed(async move {
+                let result = client.call(&server, &request, timeout).await;
+                if let Err(error) = &result {
+                    tracing::warn!(%server, %error, "a topic is not registered yet");
+                }
+                // The caller may have stopped waiting.
+                let _ = answered.send(server);
+            }));
+        }
+        drop(answered);
+        let until = Instant::now() + patience.min(timeout);
+        while !asked.is_empty() {
+            let left = until.saturating_duration_since(Instant::now());
+            match answers.recv_timeout(left) {
+                Ok(server) => drop(asked.remove(&server)),
+                Err(_) => break,
+            }
+        }
+        for slow in &asked {
+            tracing::warn!(server = slow, "a name server is slow: it gets new topics later");
+            self.registration.now_knows(slow, false);
+        }
+        if !asked.is_empty() {
+            self.registration.wake.wake();
+        }
+    }
+
+    /// The settings of `topic`. If the topic does not exist, creates it with these values and
+    /// registers it with the name servers, which blocks. `None` if it cannot be created.
+    pub fn create(&self, topic: &str, queues: i32, sys_flag: i32) -> Option<Arc<TopicConfig>> {
+        if let Some(found) = self.topics.get(topic) {
+            return Some(found);
+        }
+        let new =
+            TopicConfig { topic_sys_flag: sys_flag, ..plain_topic(topic, queues, PERM_READ_WRITE) };
+        self.create_all(vec![new]);
+        self.topics.get(topic)
+    }
+
+    /// Creates those of `topics` that do not exist, with one write and one registration. Blocks.
+    pub fn create_all(&self, topics: Vec<TopicConfig>) {
+        self.announce(&self.topics.create_all(topics), ROUTE_PATIENCE);
+    }
+
+    /// The dead-letter topic of `group`, which is created if it does not exist. Creating it blocks.
+    pub fn dead_letters(&self, group: &str) -> Option<Arc<TopicConfig>> {
+        self.create(&dead_letter_topic(group), 1, 0)
+    }
+}

@@ -1,0 +1,143 @@
+//! Remembers which transactions are decided, and which copy of a half message is the current one.
+//!
+//! Each check stores a new copy of a half message, and a producer can name any copy in its decision.
+//! All copies have the same *origin*: the log offset of the first one. The note about a decision
+//! always names the current copy, so that the checks of rmq and of Apache see it.
+//!
+//! The ledger is derived from the two topics of transactions, from the progress of the checks on.
+//! Every half message before this progress is decided, given up, or has a later copy.
+
+use std::collections::{BTreeMap, HashMap};
+
+use md5::Digest as _;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
+
+/// What a producer has decided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decision {
+    Commit,
+    Rollback,
+}
+
+/// One copy of a half message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Half {
+    pub origin: PhysicalOffset,
+    pub offset: QueueOffset,
+    pub physical: PhysicalOffset,
+}
+
+impl Half {
+    /// Copies name their origin in a field that half messages do not use otherwise.
+    pub fn of(record: &Record<'_>) -> Self {
+        let (offset, physical) = (record.queue_offset, record.physical_offset);
+        let named = record.prepared_transaction_offset;
+        Self { origin: if named.0 > 0 { named.plus(-1) } else { physical }, offset, physical }
+    }
+
+    /// The value of that field in a copy. It is the origin plus 1, because 0 means none.
+    pub fn origin_field(&self) -> PhysicalOffset {
+        self.origin.plus(1)
+    }
+}
+
+/// The state of a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    Open,
+    /// There is a later copy.
+    Copied,
+    /// The transaction has ended, with this decision if it is known.
+    Ended(Option<Decision>),
+}
+
+/// The transactions from the progress of the checks on.
+#[derive(Default)]
+pub struct Ledger {
+    progress: QueueOffset,
+    ended: BTreeMap<QueueOffset, Option<Decision>>,
+    /// The newest copy for each origin that has copies.
+    newest: HashMap<PhysicalOffset, Half>,
+}
+
+impl Ledger {
+    /// The newest copy of the half message at `origin`, if it has copies.
+    pub fn newest(&self, origin: PhysicalOffset) -> Option<Half> {
+        self.newest.get(&origin).copied()
+    }
+
+    pub fn standing(&self, half: &Half) -> Standing {
+        match self.ended.get(&half.offset) {
+            _ if self.newest(half.origin).is_some_and(|copy| copy.physical > half.physical) => {
+                Standing::Copied
+            }
+            Some(decision) => Standing::Ended(*decision),
+            None if half.offset < self.progress => Standing::Ended(None),
+            None => Standing::Open,
+        }
+    }
+
+    /// Notes a new copy.
+    pub fn copied(&mut self, copy: Half) {
+        debug_assert!(copy.origin != copy.physical);
+        self.newest.insert(copy.origin, copy);
+    }
+
+    /// Notes that the transaction whose current copy is at `offset` has ended.
+    pub fn end(&mut self, offset: QueueOffset, decision: Option<Decision>) {
+        self.ended.insert(offset, decision);
+    }
+
+    /// Takes back [`Ledger::end`], because the decision was not stored.
+    pub fn reopen(&mut self, offset: QueueOffset) {
+        self.ended.remove(&offset);
+    }
+
+    /// Forgets the copies before `progress`.
+    pub fn pass(&mut self, progress: QueueOffset) {
+        self.progress = progress;
+        self.ended = self.ended.split_off(&progress);
+        self.newest.retain(|_, copy| copy.offset >= progress);
+    }
+}
+
+/// The ledger of a master. Only blocking threads lock it, also while they store a copy.
+#[derive(Default)]
+pub struct Transactions(Mutex<Option<Ledger>>);
+
+impl Transactions {
+    /// Locks the ledger. Calls `load` if this is its first use since the broker became the master.
+    pub fn lock(&self, load: impl FnOnce() -> Ledger) -> MappedMutexGuard<'_, Ledger> {
+        MutexGuard::map(self.0.lock(), |ledger| ledger.get_or_insert_with(load))
+    }
+
+    /// Drops the ledger, because another master may have changed the log.
+    pub fn forget(&self) {
+        *self.0.lock() = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Decision, Half, Ledger, Standing};
+    use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
+
+    #[test]
+    fn a_transaction_stays_ended_when_the_checks_pass_it() {
+        let half = |offset| {
+            let physical = PhysicalOffset(100 * offset);
+            Half { origin: PhysicalOffset(0), offset: QueueOffset(offset), physical }
+        };
+        let mut ledger = Ledger::default();
+        ledger.copied(half(5));
+        ledger.pass(QueueOffset(1));
+        assert_eq!([0, 5].map(|at| ledger.standing(&half(at))), [Standing::Copied, Standing::Open]);
+        ledger.end(QueueOffset(5), Some(Decision::Rollback));
+        assert_eq!(ledger.standing(&half(5)), Standing::Ended(Some(Decision::Rollback)));
+        ledger.pass(QueueOffset(6));
+        assert_eq!([0, 5].map(|at| ledger.standing(&half(at))), [Standing::Ended(None); 2]);
+    }
+}

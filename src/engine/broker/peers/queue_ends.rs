@@ -1,0 +1,40 @@
+//! Tells a slave where the queues of its master end.
+//!
+//! A new slave copies only the last log file. After its promotion, it would number the messages of a
+//! queue that was quiet since then from 0, and consumers would skip them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use crate::engine::store::Store;
+use crate::engine::util::generics::SortIndirect;
+
+/// Field of GET_ALL_CONSUMER_OFFSET (43) that asks for a [`Page`], with the number of its first queue.
+/// Other brokers ignore the field.
+pub const FIELD: &str = "queueEndsFrom";
+/// Most queues in one answer.
+const PAGE_LEN: usize = 50_000;
+
+/// The ends of some queues.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Page {
+    pub queue_ends: Vec<(TopicName, QueueId, QueueOffset)>,
+    /// An end of the log behind all messages that the ends count.
+    pub log_end: PhysicalOffset,
+    pub has_more: bool,
+}
+
+impl Body for Page {}
+
+impl Page {
+    /// The page that begins with the queue number `from`.
+    pub fn of(store: &Store, from: usize) -> Self {
+        let mut all = store.queue_ends();
+        all.order();
+        let has_more = all.len().saturating_sub(from) > PAGE_LEN;
+        let queue_ends = all.into_iter().skip(from).take(PAGE_LEN).collect();
+        Self { queue_ends, log_end: store.max_physical_offset(), has_more }
+    }
+}

@@ -1,0 +1,430 @@
+//! Relays the connection of one client to the leader of the group, whichever member that is.
+//!
+//! The client keeps its connection when the leader changes. The relay remembers the last heartbeat and
+//! the requests without an answer, and sends them to the next leader. Resetting the connection instead
+//! would fail these requests, and a Java consumer pauses after a failed pull. After an unplanned change,
+//! a send that was stored but not answered is stored again, as it would be by a retry of the client.
+//!
+//! The leader checks each request with the signature and the address of the client.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::{BufMut, BytesMut};
+use md5::Digest as _;
+use parking_lot::Mutex;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
+use tokio::sync::{Notify, watch};
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::clients::relay::verbatim;
+use crate::engine::broker::operations::presence;
+use crate::engine::broker::parts::membership::{GroupPlace, Master};
+use crate::engine::broker::parts::room::{Room, Taken};
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::broker::peers::group::master::{BEGIN_RELAY, END_RELAY};
+use crate::engine::consensus::transport::CLIENT_ADDRESS;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::connection::{Connection, Router};
+use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::remoting::http;
+use crate::engine::remoting::http::HttpStream;
+use crate::engine::util::generics::{SortIndirect, spawn};
+
+/// Longest heartbeat that is remembered, in bytes.
+const MAX_HEARTBEAT: usize = 256 << 10;
+/// A connection that reaches no leader for this long is reset, so that the client tries another member.
+const NO_LEADER: Duration = Duration::from_secs(5);
+/// Age from which a request that does not wait for messages is not repeated: its client has given up.
+const GIVEN_UP: Duration = Duration::from_secs(5);
+/// Longest wait for the open answers before a planned change or a stop.
+const LAST_ANSWERS: Duration = Duration::from_secs(1);
+/// Time without requests after which a stopping member resets a connection.
+const QUIET: Duration = Duration::from_millis(2);
+/// Pause before the relay connects to the same leader again.
+const PAUSE: Duration = Duration::from_millis(50);
+/// Bytes that wait for the leader, above which the relay takes no further requests.
+const MAX_UNSENT: usize = 1 << 20;
+const READ_LEN: usize = 16 << 10;
+
+/// A request of the client.
+struct Asked {
+    frame: Frame,
+    since: Instant,
+    _room: Taken,
+}
+
+impl Asked {
+    /// Whether the request may wait for messages, so that its answer is not awaited before a change.
+    fn is_poll(&self) -> bool {
+        use RequestCode::{Notification, PopMessage, PullMessage};
+        matches!(self.frame.request_code(), PullMessage | PopMessage | Notification)
+    }
+}
+
+#[derive(Default)]
+struct Inbox {
+    /// Whether this member serves the requests itself.
+    is_local: bool,
+    heartbeat: Option<Frame>,
+    requests: Vec<Asked>,
+    /// Encoded answers of the client to questions of the leader.
+    answers: Vec<u8>,
+}
+
+/// A connection on `groupListenPort`, shared by its router and its relay.
+pub struct Client {
+    connection: Arc<Connection>,
+    inbox: Mutex<Inbox>,
+    /// Notified when the inbox has grown, or the connection has ended.
+    pub news: Notify,
+}
+
+impl Client {
+    pub fn new(connection: Arc<Connection>, is_local: bool) -> Arc<Self> {
+        let inbox = Mutex::new(Inbox { is_local, ..Inbox::default() });
+        Arc::new(Self { connection, inbox, news: Notify::new() })
+    }
+
+    /// Takes `frames` for the relay, with memory from `room`. Returns false if this member serves them.
+    pub fn take(&self, room: &Room, frames: &mut Vec<Frame>) -> bool {
+        let mut inbox = self.inbox.lock();
+        for frame in frames.iter() {
+            match frame.request_code() {
+                RequestCode::HeartBeat => {
+                    inbox.heartbeat = (frame.wire_len() <= MAX_HEARTBEAT).then(|| frame.detached());
+                }
+                RequestCode::UnregisterClient => inbox.heartbeat = None,
+                _ => {}
+            }
+        }
+        if inbox.is_local {
+            return false;
+        }
+        for frame in frames.drain(..) {
+            match room.take(frame.wire_len()) {
+                _ if matches!(frame.code, BEGIN_RELAY | END_RELAY) => {
+                    self.connection.reply(&frame, &Reply::not_supported(frame.code));
+                }
+                Some(_room) => inbox.requests.push(Asked {
+                    frame: frame.detached(),
+                    since: Instant::now(),
+                    _room,
+                }),
+                // Java clients take any refusal of this query for a group without an offset.
+                None if frame.request_code() == RequestCode::QueryConsumerOffset => {}
+                None => self.connection.reply(&frame, &busy(OVERLOAD)),
+            }
+        }
+        self.news.notify_one();
+        true
+    }
+}
+
+/// The connection to the leader.
+struct Upstream {
+    reader: ReadHalf<Box<dyn HttpStream>>,
+    writer: WriteHalf<Box<dyn HttpStream>>,
+    input: BytesMut,
+    unsent: BytesMut,
+    is_flushed: bool,
+}
+
+impl Upstream {
+    fn push(&mut self, frame: &Frame) {
+        let bytes = frame.clone().into_bytes();
+        // A frame has at most 16 MiB.
+        self.unsent.put_u32(bytes.len() as u32);
+        self.unsent.extend_from_slice(&bytes);
+    }
+
+    /// Reads or writes once. Reads only while `client` takes its answers. Can be cancelled.
+    async fn transfer(&mut self, client: &Connection) -> io::Result<()> {
+        let Self { reader, writer, input, unsent, is_flushed } = self;
+        let reading = async {
+            client.until_room().await;
+            input.reserve(READ_LEN);
+            match reader.read_buf(input).await? {
+                0 => Err(io::ErrorKind::UnexpectedEof.into()),
+                _ => Ok(()),
+            }
+        };
+        let has_work = !unsent.is_empty() || !*is_flushed;
+        let writing = async {
+            while !unsent.is_empty() {
+                *is_flushed = false;
+                if writer.write_buf(unsent).await? == 0 {
+                    return Err(io::ErrorKind::WriteZero.into());
+                }
+            }
+            writer.flush().await.map(|()| *is_flushed = true)
+        };
+        tokio::select! {
+            read = reading => read,
+            written = writing, if has_work => written,
+        }
+    }
+
+    fn next_frame(&mut self) -> io::Result<Option<Frame>> {
+        Frame::take(&mut self.input).map_err(io::Error::other)
+    }
+}
+
+/// The task of one connection.
+pub struct Relay {
+    broker: Arc<Broker>,
+    group: GroupPlace,
+    local: Arc<dyn Router>,
+    client: Arc<Client>,
+    /// The requests that a leader has yet to answer, by their opaque numbers, each with its place in
+    /// their order.
+    open: HashMap<i32, (u64, Asked)>,
+    taken: u64,
+}
+
+impl Relay {
+    pub fn new(
+        broker: Arc<Broker>,
+        group: GroupPlace,
+        local: Arc<dyn Router>,
+        client: Arc<Client>,
+    ) -> Self {
+        Self { broker, group, local, client, open: HashMap::new(), taken: 0 }
+    }
+
+    /// Runs until the client has left, or `leaves` is true.
+    pub async fn run(mut self, mut leaves: watch::Receiver<bool>) {
+        let (client, mut master) = (self.client.clone(), self.group.master.subscribe());
+        let mut served = Instant::now();
+        loop {
+            let now = master.borrow_and_update().clone();
+            if now == Master::Here {
+                self.serve_here();
+            } else if self.stop_serving_here() {
+                served = Instant::now();
+            }
+            if let Some(address) = now.address()
+                && let Some(upstream) = self.connect(address, master.clone()).await
+            {
+                let ended = self.relay(upstream, (&mut master, &mut leaves)).await;
+                served = Instant::now();
+                match ended {
+                    Ok(()) if !*leaves.borrow() && !client.connection.is_closed() => continue,
+                    Ok(()) => {}
+                    Err(error) => {
+                        tracing::debug!(address, %error, "the connection to the leader has ended")
+                    }
+                }
+            }
+            if client.connection.is_closed() {
+                return;
+            }
+            if *leaves.borrow() || (now != Master::Here && served.elapsed() > NO_LEADER) {
+                return self.reset();
+            }
+            tokio::select! {
+                _ = master.changed() => {}
+                _ = leaves.changed() => {}
+                () = client.news.notified(), if now == Master::Here => {}
+                () = tokio::time::sleep(PAUSE), if now != Master::Here => {}
+            }
+        }
+    }
+
+    /// The open requests that are still worth an answer, in their order.
+    fn take_open(&mut self) -> Vec<Asked> {
+        let mut open: Vec<_> = self.open.drain().map(|(_, asked)| asked).collect();
+        open.order_by_key(|(number, _)| *number);
+        let open = open.into_iter().map(|(_, asked)| asked);
+        open.filter(|asked| asked.is_poll() || asked.since.elapsed() < GIVEN_UP).collect()
+    }
+
+    /// Lets this member serve the connection, beginning with the open requests.
+    fn serve_here(&mut self) {
+        let (mut waiting, client) = (self.take_open(), self.client.clone());
+        // Locked to the end, so that later requests do not overtake these.
+        let mut inbox = client.inbox.lock();
+        if std::mem::replace(&mut inbox.is_local, true) {
+            return;
+        }
+        waiting.append(&mut inbox.requests);
+        let heartbeat = inbox.heartbeat.clone().map(Frame::into_oneway);
+        let mut frames =
+            heartbeat.into_iter().chain(waiting.into_iter().map(|asked| asked.frame)).collect();
+        self.local.handle(&client.connection, &mut frames);
+        if !frames.is_empty() {
+            // The client does not read its answers.
+            client.connection.reset();
+        }
+    }
+
+    /// Takes the connection from this member, with its held pulls. Returns whether this member had it.
+    fn stop_serving_here(&mut self) -> bool {
+        let (broker, client) = (&self.broker, &self.client);
+        let mut inbox = client.inbox.lock();
+        if !std::mem::take(&mut inbox.is_local) {
+            return false;
+        }
+        let held = broker.long_polls.take_of(client.connection.id()).into_iter();
+        let since = Instant::now();
+        inbox.requests.extend(held.map(|pull| Asked {
+            frame: pull.frame,
+            since,
+            _room: pull.room,
+        }));
+        drop(inbox);
+        presence::leave(broker, &client.connection);
+        true
+    }
+
+    /// Opens a connection on which the leader takes this member for the client. Gives up when the
+    /// leader changes.
+    async fn connect(
+        &self,
+        address: &str,
+        mut master: watch::Receiver<Master>,
+    ) -> Option<Upstream> {
+        let connecting = async {
+            let (reader, writer) =
+                split(http::dial(address, self.broker.registration.tls()).await?);
+            let mut begin = Request::bare(RequestCode::Unknown(BEGIN_RELAY));
+            begin.fields.set(CLIENT_ADDRESS, self.client.connection.peer().to_string());
+            let unsent = BytesMut::from(&*self.group.keys.sign(&begin).encode(0, false));
+            let mut upstream =
+                Upstream { reader, writer, input: BytesMut::new(), unsent, is_flushed: true };
+            // Until the leader has agreed, it would check requests with the address of this member.
+            loop {
+                match upstream.next_frame()? {
+                    None => upstream.transfer(&self.client.connection).await?,
+                    Some(answer) if answer.response_code() == ResponseCode::Success => {
+                        return Ok(upstream);
+                    }
+                    Some(answer) => {
+                        return Err(io::Error::other(answer.remark.unwrap_or_default()));
+                    }
+                }
+            }
+        };
+        let connected: io::Result<Upstream> = tokio::select! {
+            connected = tokio::time::timeout(NO_LEADER, connecting) => connected.ok()?,
+            _ = master.changed() => return None,
+        };
+        connected
+            .inspect_err(|error| tracing::debug!(address, %error, "cannot relay to the leader"))
+            .ok()
+    }
+
+    fn send(&mut self, upstream: &mut Upstream, asked: Asked) {
+        upstream.push(&asked.frame);
+        if !asked.frame.is_oneway() {
+            self.taken += 1;
+            self.open.insert(asked.frame.opaque, (self.taken, asked));
+        }
+    }
+
+    /// Relays until the leader changes, this member stops, or the client has left.
+    async fn relay(
+        &mut self,
+        mut upstream: Upstream,
+        (master, leaves): (&mut watch::Receiver<Master>, &mut watch::Receiver<bool>),
+    ) -> io::Result<()> {
+        let client = self.client.clone();
+        let heartbeat = client.inbox.lock().heartbeat.clone();
+        heartbeat.inspect(|heartbeat| upstream.push(heartbeat));
+        self.take_open().into_iter().for_each(|asked| self.send(&mut upstream, asked));
+        let (mut is_replaced, mut ends_at, mut last_use) = (false, None, Instant::now());
+        loop {
+            let has_left = client.connection.is_closed();
+            if !is_replaced && (has_left || upstream.unsent.len() < MAX_UNSENT) {
+                let mut inbox = client.inbox.lock();
+                upstream.unsent.extend(std::mem::take(&mut inbox.answers));
+                let requests = std::mem::take(&mut inbox.requests);
+                drop(inbox);
+                requests.into_iter().for_each(|asked| self.send(&mut upstream, asked));
+            }
+            if has_left {
+                return say_goodbye(upstream).await;
+            }
+            if is_replaced || *leaves.borrow() {
+                let ends_at = *ends_at.get_or_insert_with(|| Instant::now() + LAST_ANSWERS);
+                let is_done = self.open.values().all(|(_, asked)| asked.is_poll())
+                    && upstream.unsent.is_empty();
+                if Instant::now() >= ends_at
+                    || (is_done && (is_replaced || last_use.elapsed() >= QUIET))
+                {
+                    return Ok(());
+                }
+            }
+            tokio::select! {
+                transferred = upstream.transfer(&client.connection) => {
+                    transferred?;
+                    last_use = Instant::now();
+                }
+                () = client.news.notified() => last_use = Instant::now(),
+                _ = leaves.changed() => {}
+                () = tokio::time::sleep(QUIET), if ends_at.is_some() => {}
+                _ = master.changed(), if !is_replaced => match self.group.member.transferred_term() {
+                    Some(_) => is_replaced = true,
+                    None => return Ok(()),
+                },
+            }
+            while let Some(frame) = upstream.next_frame()? {
+                self.pass_down(frame);
+            }
+        }
+    }
+
+    /// Passes a frame of the leader to the client.
+    fn pass_down(&mut self, frame: Frame) {
+        let client = self.client.clone();
+        if frame.is_response() {
+            if self.open.remove(&frame.opaque).is_some() {
+                client.connection.pass_on(frame);
+            }
+        } else if frame.is_oneway() {
+            client.connection.pass_on(frame);
+        } else if let Ok(fields) = frame.fields().to_list() {
+            let (code, language) = (frame.request_code(), frame.language);
+            let question = Request { code, fields, body: frame.body_bytes(), language };
+            spawn(async move {
+                // Without an answer, the leader reports its own timeout.
+                let Ok(answer) = client.connection.call(&question, 2 * NO_LEADER).await else {
+                    return;
+                };
+                verbatim(&answer).encode(&frame, &mut client.inbox.lock().answers);
+                client.news.notify_one();
+            });
+        }
+    }
+
+    /// Resets the connection. After the code for flow control, Java consumers pull again within 20 ms,
+    /// and not after seconds as after a failed pull.
+    fn reset(mut self) {
+        self.stop_serving_here();
+        let mut waiting = self.take_open();
+        waiting.append(&mut self.client.inbox.lock().requests);
+        let moved = Reply::refuse(
+            ResponseCode::FlowControl,
+            "this member of the group does not serve any more",
+        );
+        for asked in waiting.iter().filter(|asked| asked.is_poll()) {
+            self.client.connection.reply(&asked.frame, &moved);
+        }
+        self.client.connection.reset();
+    }
+}
+
+/// Sends the last requests of a client that has left, and lets the leader remove it from its groups.
+async fn say_goodbye(mut upstream: Upstream) -> io::Result<()> {
+    upstream.unsent.extend(Request::bare(RequestCode::Unknown(END_RELAY)).encode(0, true));
+    let ending = async {
+        upstream.writer.write_all_buf(&mut upstream.unsent).await?;
+        upstream.writer.shutdown().await?;
+        // Closing with unread answers would reset the connection, and could drop these requests.
+        tokio::io::copy(&mut upstream.reader, &mut tokio::io::sink()).await.map(drop)
+    };
+    tokio::time::timeout(LAST_ANSWERS, ending).await?
+}

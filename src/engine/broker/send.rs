@@ -1,0 +1,163 @@
+//! Handles the send requests (request codes 10, 310 and 320). Requests that were read together are
+//! stored together and answered with one write.
+
+use std::sync::Arc;
+
+use md5::Digest as _;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::operations::blocking::run_blocking_group;
+use crate::engine::broker::operations::send::Sends;
+use crate::engine::broker::operations::send::checks::{
+    NotAccepted, Outgoing, create_topics, prepare,
+};
+use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
+use crate::engine::protocol::headers::messages::send::SendMessageHeader;
+use crate::engine::protocol::message::record::OffsetMessageIds;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::version::Language;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{FLAG_RESPONSE, Frame, Head, HeaderForm, Reply};
+
+/// What the answer to a send request repeats.
+#[derive(Clone, Copy)]
+struct Asked {
+    form: HeaderForm,
+    opaque: i32,
+    is_oneway: bool,
+}
+
+/// Writes the answers to a connection.
+#[derive(Clone)]
+struct Answers {
+    broker: Arc<Broker>,
+    connection: Arc<Connection>,
+}
+
+/// The sends that were read together, until they are submitted to the append thread.
+pub struct SendGroup<'b> {
+    broker: &'b Arc<Broker>,
+    connection: &'b Arc<Connection>,
+    sends: Sends<'b, Asked>,
+    /// Sends that need a new topic or group.
+    unprepared: Vec<Frame>,
+}
+
+/// SEND_MESSAGE (10, 310), SEND_BATCH_MESSAGE (320): adds a send to those that were read together
+/// with it. A refused send is answered at once. Sends that need a new topic or group are stored by a
+/// blocking thread, which creates them first.
+pub fn add(group: &mut SendGroup<'_>, request: Frame) {
+    let (broker, connection) = (group.broker, group.connection);
+    match group.add(&request) {
+        Ok(()) if group.sends.is_large() => {
+            std::mem::replace(group, SendGroup::new(broker, connection, &[])).submit();
+        }
+        Ok(()) => {}
+        Err(NotAccepted::Refused(refusal)) => connection.reply(&request, &refusal),
+        Err(NotAccepted::Unprepared) => group.unprepared.push(request),
+    }
+}
+
+/// Decodes a send request.
+pub fn outgoing<'f>(connection: &Connection, request: &'f Frame) -> Result<Outgoing<'f>, Reply> {
+    let (header, code): (SendMessageHeader<'f>, _) = (request.header()?, request.request_code());
+    let is_single = matches!(code, RequestCode::SendMessage | RequestCode::SendMessageV2);
+    Ok(Outgoing {
+        // The C++ client sends batches with the code of single messages.
+        is_batch: header.batch || code == RequestCode::SendBatchMessage,
+        header,
+        body: request.body(),
+        retrying_version: is_single.then_some(request.version),
+        producer: connection.peer(),
+    })
+}
+
+fn prepare_and_send(broker: &Arc<Broker>, connection: &Arc<Connection>, requests: Vec<Frame>) {
+    create_topics(broker.announcer(), requests.iter().filter_map(|request| request.header().ok()));
+    let mut group = SendGroup::new(broker, connection, &requests);
+    for request in requests {
+        let prepared = outgoing(connection, &request)
+            .and_then(|send| prepare(broker.announcer(), &broker.groups, &send));
+        match prepared.map_err(NotAccepted::Refused).and_then(|()| group.add(&request)) {
+            Ok(()) => {}
+            Err(NotAccepted::Refused(refusal)) => connection.reply(&request, &refusal),
+            Err(NotAccepted::Unprepared) => {
+                let remark = "the topic was deleted while it was being created";
+                connection.reply(&request, &Reply::refuse(ResponseCode::TopicNotExist, remark));
+            }
+        }
+    }
+    group.submit();
+}
+
+impl<'b> SendGroup<'b> {
+    /// Creates an empty group for the sends in `frames`, which were read from `connection`.
+    pub fn new(broker: &'b Arc<Broker>, connection: &'b Arc<Connection>, frames: &[Frame]) -> Self {
+        let expected = (frames.len(), frames.iter().map(Frame::wire_len).sum());
+        Self { broker, connection, sends: Sends::new(broker, expected), unprepared: Vec::new() }
+    }
+
+    fn add(&mut self, request: &Frame) -> Result<(), NotAccepted> {
+        let is_oneway = request.is_oneway();
+        let asked = Asked { form: request.form, opaque: request.opaque, is_oneway };
+        self.sends.add(outgoing(self.connection, request)?, asked, !is_oneway)
+    }
+
+    /// Submits the group to the append thread, and the sends that need a new topic to a blocking
+    /// thread.
+    pub fn submit(self) {
+        let Self { broker, connection, sends, unprepared } = self;
+        if !unprepared.is_empty() {
+            run_blocking_group(broker, connection, unprepared, prepare_and_send);
+        }
+        sends.submit(|| Answers { broker: broker.clone(), connection: connection.clone() });
+    }
+}
+
+impl Producer for Answers {
+    type Request = Asked;
+
+    fn answer(&self, when: When, all: impl FnOnce(Answer<'_, Asked>)) {
+        let (config, ids) = (self.broker.config(), &self.broker.message_ids);
+        let fill = |out: &mut Vec<u8>| {
+            all(&mut |asked, result| match result {
+                _ if asked.is_oneway => {}
+                Ok(stored) => write_stored(out, (&config, ids), asked, &stored),
+                Err(refusal) => {
+                    let form = if refusal.always_json { HeaderForm::Json } else { asked.form };
+                    refusal.encode_for(form, asked.opaque, out);
+                }
+            });
+        };
+        match when {
+            When::Now => self.connection.write(fill),
+            When::Soon => self.connection.write_later(fill),
+        }
+    }
+}
+
+fn write_stored(
+    out: &mut Vec<u8>,
+    (config, ids): (&BrokerConfig, &OffsetMessageIds),
+    asked: &Asked,
+    stored: &Stored<'_>,
+) {
+    let (Asked { form, opaque, .. }, code) = (*asked, stored.code.code());
+    let head =
+        Head { form, code, opaque, flag: FLAG_RESPONSE, remark: None, language: Language::Java };
+    let queue_offset = stored.messages.first().map_or(0, |first| first.queue_offset.0);
+    let ids = ids.joined(stored.messages.iter().map(|message| message.physical_offset));
+    head.write(
+        out,
+        Some(&|sink| {
+            sink.text("msgId", &ids);
+            sink.number("queueId", i64::from(stored.queue_id.0));
+            sink.number("queueOffset", queue_offset);
+            sink.text("MSG_REGION", &config.region_id);
+            sink.text("TRACE_ON", if config.trace_on { "true" } else { "false" });
+        }),
+        0,
+    );
+}
