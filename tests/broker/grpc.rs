@@ -1,118 +1,34 @@
 //! Sends calls to the gRPC service that no SDK sends, or only by mistake: each gets a status that tells
 //! what is wrong, and nothing is stored or lost.
 
-use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
 
 use futures_util::stream;
-use hyper::Uri;
-use hyper::body::Incoming;
-use hyper::client::conn::http2::{self, SendRequest};
-use hyper::http::uri::PathAndQuery;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper::client::conn::http2;
 use rmq::engine::protocol::bodies::Body as _;
 use rmq::engine::protocol::bodies::groups::running_info::{
     ConsumerRunningInfo, DirectConsumeOutcome, DirectConsumeResult,
 };
 use rmq::engine::protocol::grpc::definition::{
-    ClientType, Code, Digest, DigestType, Message, MessageQueue, Resource, Role, Settings, Status,
+    ClientType, Code, Digest, DigestType, Message, MessageQueue, Role, Settings, Status,
     Subscription, SubscriptionEntry, SystemProperties,
 };
 use rmq::engine::protocol::grpc::service::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, Command, HeartbeatRequest,
-    ReceiveMessageRequest, ReceiveMessageResponse, Received, SendMessageRequest,
-    SendMessageResponse, StatusResponse, TelemetryCommand, ThreadStackTrace, VerifyMessageResult,
+    ReceiveMessageRequest, ReceiveMessageResponse, Received, StatusResponse, TelemetryCommand,
+    ThreadStackTrace, VerifyMessageResult,
 };
 use rmq::engine::protocol::headers::clients::{
     ConsumeMessageDirectlyHeader, ConsumerRunningInfoHeader,
 };
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tonic::Streaming;
-use tonic::body::Body;
-use tonic::client::{Grpc, GrpcService};
 use tonic_prost::ProstCodec;
 
+use crate::broker::grpc_client::{Client, code, message, path, resource};
 use crate::broker::support::{Peer, TestBroker};
-
-struct Client {
-    sender: SendRequest<Body>,
-    id: Option<&'static str>,
-}
-
-impl Client {
-    async fn connect(broker: &TestBroker, id: Option<&'static str>) -> Self {
-        let stream = TokioIo::new(TcpStream::connect(&broker.address).await.unwrap());
-        let (sender, connection) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
-        tokio::spawn(connection);
-        Self { sender, id }
-    }
-
-    fn grpc(&self) -> Grpc<impl GrpcService<Body, ResponseBody = Incoming, Error = hyper::Error>> {
-        let sender = self.sender.clone();
-        let send = move |request: hyper::Request<Body>| sender.clone().send_request(request);
-        Grpc::with_origin(tower::service_fn(send), Uri::from_static("http://127.0.0.1"))
-    }
-
-    fn request<Q>(&self, request: Q) -> tonic::Request<Q> {
-        let mut request = tonic::Request::new(request);
-        if let Some(id) = self.id {
-            request.metadata_mut().insert("x-mq-client-id", id.parse().unwrap());
-        }
-        request
-    }
-
-    /// Makes a call. Returns all parts of the answer.
-    async fn call<Q, A>(
-        &self,
-        name: &str,
-        request: Q,
-        timeout: Option<Duration>,
-    ) -> Result<Vec<A>, tonic::Status>
-    where
-        Q: prost::Message + 'static,
-        A: prost::Message + Default + 'static,
-    {
-        let mut request = self.request(request);
-        if let Some(timeout) = timeout {
-            request.set_timeout(timeout);
-        }
-        let codec = ProstCodec::<Q, A>::default();
-        let answer = self.grpc().server_streaming(request, path(name), codec).await?;
-        let (mut answer, mut parts) = (answer.into_inner(), Vec::new());
-        while let Some(part) = answer.message().await? {
-            parts.push(part);
-        }
-        Ok(parts)
-    }
-
-    async fn send(&self, messages: Vec<Message>) -> Code {
-        let answer = self.call("SendMessage", SendMessageRequest { messages }, None).await;
-        let [answer]: [SendMessageResponse; 1] = answer.unwrap().try_into().unwrap();
-        code(answer.status)
-    }
-}
-
-fn path(name: &str) -> PathAndQuery {
-    PathAndQuery::try_from(format!("/apache.rocketmq.v2.MessagingService/{name}")).unwrap()
-}
-
-fn code(status: Option<Status>) -> Code {
-    Code::try_from(status.unwrap().code).unwrap()
-}
-
-fn resource(name: &str) -> Option<Resource> {
-    Some(Resource { name: name.to_owned(), ..Resource::default() })
-}
-
-fn message(topic: &str) -> Message {
-    let system_properties =
-        Some(SystemProperties { message_id: "01".to_owned(), ..SystemProperties::default() });
-    let body = "body".into();
-    Message { topic: resource(topic), user_properties: HashMap::new(), system_properties, body }
-}
 
 fn in_two_years() -> prost_types::Timestamp {
     (SystemTime::now() + Duration::from_secs(2 * 365 * 24 * 3600)).into()

@@ -518,3 +518,19 @@ async fn a_log_that_is_no_copy_is_left_as_it_is() {
     assert_eq!(slave.broker.store.max_physical_offset().0, end);
     slave.broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promoted_slave_continues_a_queue_whose_messages_it_never_had() {
+    let (namesrv, roots) = (start_namesrv().await, [(); 2].map(|()| tempfile::tempdir().unwrap()));
+    let common = format!("namesrvAddr={}\n", namesrv.local_addr());
+    let master = TestBroker::start(roots[0].path(), &common).await;
+    (0..10).for_each(|_| _ = master.store("Quiet", 0, b"old", ""));
+    (0..3).for_each(|_| _ = master.store("Busy", 0, &[0; 600_000], ""));
+    let slave = TestBroker::start(roots[1].path(), &format!("{common}{SLAVE}")).await;
+    let end = || slave.broker.store.max_offset("Quiet", QueueId(0)).0;
+    until("the slave knows the end", || end() == 10).await;
+    assert!(slave.stored("Quiet", 0).is_empty());
+    let promoted = slave.restart(roots[1].path(), "").await;
+    assert_eq!(promoted.store("Quiet", 0, b"new", "").queue_offset.0, 10);
+    assert_eq!(promoted.stored("Quiet", 0)[0].body, "new");
+}

@@ -228,6 +228,12 @@ impl Raw {
         self.write(&request.encode(opaque, false)).await;
     }
 
+    /// Closes the connection, and waits until the broker has noticed it.
+    pub async fn leave(mut self) {
+        self.0.shutdown().await.unwrap();
+        while self.next().await.is_some() {}
+    }
+
     pub async fn frame(&mut self) -> Frame {
         self.next().await.expect("the broker closed the connection")
     }

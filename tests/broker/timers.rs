@@ -1,5 +1,16 @@
 //! Tests messages that are delivered at a time that their producer has set.
 
+use crate::broker::support::Peer;
+use crate::store::disk::Hook;
+use crate::store::disk::MemDisk;
+use crate::store::disk::Op;
+use crate::store::disk::Verdict;
+use crate::support::waiting::in_task;
+use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
+use rmq::engine::store::Disk;
+use rmq::engine::store::DiskSpace;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rmq::engine::protocol::headers::messages::recall::RecallMessageHeader;
@@ -135,4 +146,43 @@ async fn a_waiting_message_outlives_its_log_file() {
     assert_eq!(delivered.iter().filter(|(id, _)| id == "waiting").count(), 1);
     assert!(delivered.last().unwrap().1 >= due);
     broker.broker.stop().await;
+}
+
+/// A disk of 64 MiB that is otherwise empty.
+struct SmallDisk;
+
+impl Hook for SmallDisk {
+    fn before(&self, _: &MemDisk, _: Op, _: &Path) -> Verdict {
+        Verdict::Go
+    }
+
+    fn space(&self) -> DiskSpace {
+        DiskSpace { used: 0, available: 64 << 20 }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn timers_are_refused_when_those_that_wait_take_two_fifths_of_the_disk() {
+    let (root, disk) = (tempfile::tempdir().unwrap(), MemDisk::new(false));
+    disk.set_hook(Arc::new(SmallDisk));
+    let broker =
+        TestBroker::start_with(&(Arc::new(disk) as Arc<dyn Disk>), root.path(), "", None).await;
+    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    let peer = Peer::new(&broker.address);
+    let send = async |properties: &str| {
+        let properties = Some(properties.into());
+        let header =
+            SendMessageHeader { topic: "T".into(), properties, ..SendMessageHeader::default() };
+        peer.call(Request::short(RequestCode::SendMessageV2, &header).with_body(vec![0; 1_000_000]))
+            .await
+    };
+    // Two fifths are 26.8 messages.
+    for waiting in 1..=27 {
+        assert_eq!(send("TIMER_DELAY_SEC\u{1}3600").await.code, 0, "message {waiting}");
+        in_task::until("the timer is counted", || broker.broker.timers.waiting() == waiting).await;
+    }
+    let refusal = send("TIMER_DELAY_SEC\u{1}3600").await;
+    assert_eq!(refusal.code, 14);
+    assert!(refusal.remark.unwrap().contains("40% of the disk"));
+    assert_eq!(send("").await.code, 0);
 }

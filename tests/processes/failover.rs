@@ -39,7 +39,9 @@ const NAME: &str = "group";
 pub struct Group {
     home: tempfile::TempDir,
     pub namesrv: String,
-    ports: Vec<u16>,
+    pub ports: Vec<u16>,
+    /// Further settings of the member with this home directory and this port.
+    more: fn(&Path, u16) -> Vec<String>,
     peers: String,
     brokers: Vec<Option<NodeProcess>>,
     _names: NodeProcess,
@@ -47,6 +49,10 @@ pub struct Group {
 
 impl Group {
     pub fn start() -> Self {
+        Self::start_with(|_, _| Vec::new())
+    }
+
+    pub fn start_with(more: fn(&Path, u16) -> Vec<String>) -> Self {
         let home = tempfile::tempdir().unwrap();
         let [port, ports @ ..] = free_ports::<4>();
         let mut names = node_process::name_server(&home.path().join("names"), port);
@@ -57,6 +63,7 @@ impl Group {
             home,
             namesrv: format!("127.0.0.1:{port}"),
             ports: ports.to_vec(),
+            more,
             peers: peers.join(";"),
             brokers: vec![None, None, None],
             _names: names,
@@ -81,15 +88,19 @@ impl Group {
         eventually("a leader is registered", || find().filter(|found| Some(found) != old))
     }
 
+    /// The folder with the store of `member`.
+    pub fn store_of(&self, member: usize) -> std::path::PathBuf {
+        self.home.path().join(format!("n{member}/store"))
+    }
+
     /// New members vote only when they have caught up.
-    fn until_all_vote(&self) {
+    pub fn until_all_vote(&self) {
         for member in 0..3 {
-            let store = self.home.path().join(format!("n{member}/store"));
-            until("all members vote", || node_process::votes(&store));
+            until("all members vote", || node_process::votes(&self.store_of(member)));
         }
     }
 
-    fn signal(&self, port: u16, signal: Signal) {
+    pub fn signal(&self, port: u16, signal: Signal) {
         let member = self.ports.iter().position(|known| *known == port).unwrap();
         let pid = self.brokers[member].as_ref().unwrap().0.id().cast_signed();
         kill(Pid::from_raw(pid), signal).unwrap();
@@ -107,6 +118,7 @@ impl Group {
             format!("dLegerSelfId=n{member}"),
             "mappedFileSizeCommitLog=1048576".to_owned(),
         ];
+        let settings = [&settings[..], &(self.more)(&home, self.ports[member])].concat();
         let store = home.join("store");
         let mut command =
             node_process::broker(&home, self.ports[member], Path::new(&store), &settings);
@@ -139,7 +151,7 @@ struct Sent {
     stop: AtomicBool,
 }
 
-fn message(queue: i32, body: &str) -> Request {
+pub fn message(queue: i32, body: &str) -> Request {
     let header = SendMessageHeader {
         producer_group: "P".into(),
         topic: "Failover".into(),

@@ -15,3 +15,4 @@ mod ordinary_client;
 mod pops;
 #[path = "../support/mod.rs"]
 mod support;
+mod takeover;

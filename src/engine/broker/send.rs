@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::operations::blocking::run_blocking_group;

@@ -217,11 +217,6 @@ impl Frame {
         self.bytes
     }
 
-    /// Makes a handler in this process treat the request as one that has no answer.
-    pub(crate) fn into_oneway(self) -> Self {
-        Self { flag: self.flag | FLAG_ONEWAY, ..self }
-    }
-
     /// Copies only what is needed for an answer. For requests that are answered later.
     pub fn for_answer(&self) -> Self {
         Self {

@@ -1,5 +1,11 @@
 //! Plays the steps of a history as requests to the broker, and tells the model what happened.
 
+use crate::broker::grpc_client;
+use rmq::engine::protocol::grpc::definition::Code;
+use rmq::engine::protocol::headers::messages::recall::RecallMessageHeader;
+use rmq::engine::protocol::message::batch::BatchMessage;
+use rmq::engine::protocol::message::recall_handle::RecallHandle;
+use rmq::engine::util::java_hash::string_hash;
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
@@ -33,7 +39,7 @@ use super::machine::{Clock, Machine};
 use super::steps::{GROUPS, Group, Kind, Step, Stop, TOPICS, WANTED_TAG};
 use crate::broker::java_store::place_of;
 use crate::broker::replication::{SLAVE, caught_up, start_namesrv};
-use crate::broker::support::{Peer, consumer};
+use crate::broker::support::{Peer, Raw, consumer};
 use crate::support::waiting::in_task::until;
 
 /// Milliseconds for which a received message is invisible, and the delay of the only level.
@@ -51,6 +57,8 @@ pub struct History {
     queues: BTreeMap<&'static str, i32>,
     /// All transactions, also decided ones, each with the number of its message.
     transactions: Vec<(usize, EndTransactionHeader)>,
+    /// All timer messages, each with its number and its time.
+    timers: Vec<(usize, TimestampMs)>,
     /// Deliveries that are not acknowledged, also those that have expired.
     handles: Vec<(Group, usize, AckMessageHeader)>,
     patience: Duration,
@@ -60,13 +68,26 @@ fn number_of(message: &ReceivedMessage) -> usize {
     std::str::from_utf8(&message.body).unwrap().trim().parse().unwrap()
 }
 
+fn pop_header(group: Group, topic: &str, max: i32) -> PopMessageHeader<'_> {
+    PopMessageHeader {
+        consumer_group: group.name().into(),
+        topic: topic.into(),
+        queue_id: QueueId(-1),
+        max_msg_nums: max,
+        invisible_time: MINUTE,
+        expression: (group == Group::Filtered).then_some(WANTED_TAG.into()),
+        order: Some(group == Group::Ordered),
+        ..PopMessageHeader::default()
+    }
+}
+
 impl History {
     pub async fn begin(port: u16, patience: Duration) -> Self {
         let (clock, namesrv) = (Clock::new(), start_namesrv().await);
         let role = format!("namesrvAddr={}\n", namesrv.local_addr());
         let machine = Machine::start(&clock, port, role).await;
         let (latest, queues) = (clock.now(), TOPICS.map(|topic| (topic, 2)).into());
-        let (slave, expected, transactions, handles) = Default::default();
+        let (slave, expected, transactions, timers, handles) = Default::default();
         Self {
             clock,
             machine,
@@ -76,6 +97,7 @@ impl History {
             latest,
             queues,
             transactions,
+            timers,
             handles,
             patience,
         }
@@ -157,6 +179,8 @@ impl History {
             }
             Step::Decide { transaction, commit } => self.decide(transaction, commit).await,
             Step::Receive { group, topic, max } => drop(self.receive(group, topic, max).await?),
+            Step::Recall { timer } => self.recall(timer).await?,
+            Step::Vanish { group, topic } => self.vanish(group, topic).await?,
             Step::Acknowledge { handle } => self.acknowledge(handle).await,
             Step::Pull { topic, queue } => self.pull(topic, self.queue(topic, queue)).await?,
             Step::Reset { group, topic, to_end } => self.reset(group, topic, to_end).await?,
@@ -266,10 +290,12 @@ impl History {
         add("UNIQ_KEY", &number.to_string());
         add("__SHARDINGKEY", &message.key.to_string());
         let fate = match kind {
-            Kind::Plain => Fate::Due(TimestampMs(0), TimestampMs(0)),
+            Kind::Grpc => return self.send_grpc(message).await,
+            Kind::Plain | Kind::Batch => Fate::Due(TimestampMs(0), TimestampMs(0)),
             Kind::Timer(seconds) => {
                 let due = TimestampMs(now.0 + seconds * 1000);
                 add("TIMER_DELIVER_MS", &due.to_string());
+                self.timers.push((number, due));
                 Fate::Due(due, due)
             }
             // When the clock is set back, a level delivers early, or after its earlier messages.
@@ -283,7 +309,13 @@ impl History {
                 Fate::Undecided
             }
         };
+        let mut body = format!("{number:500}").into_bytes();
+        if kind == Kind::Batch {
+            let (alone, properties) = (mem::take(&mut body), &mem::take(&mut text));
+            BatchMessage { flag: 0, body: &alone, properties }.encode(&mut body).unwrap();
+        }
         let header = SendMessageHeader {
+            batch: kind == Kind::Batch,
             producer_group: "P".into(),
             topic: message.topic.into(),
             queue_id: message.queue,
@@ -292,7 +324,7 @@ impl History {
             ..SendMessageHeader::default()
         };
         let request = Request::short(RequestCode::SendMessageV2, &header);
-        match self.confirmed(request.with_body(format!("{number:500}"))).await {
+        match self.confirmed(request.with_body(body)).await {
             Ok(answer) => {
                 message.fate = fate;
                 let reply: SendMessageReply = answer.header().unwrap();
@@ -309,6 +341,51 @@ impl History {
             Err(refusal) => return Err(refusal),
         }
         self.expected.0.push(message);
+        Ok(())
+    }
+
+    async fn send_grpc(&mut self, mut message: Message) -> Result<(), Finding> {
+        let (number, key) = (self.expected.0.len(), message.key.to_string());
+        message.queue = QueueId(string_hash(&key) % self.queues[message.topic]);
+        let mut sent = grpc_client::message(message.topic);
+        sent.body = format!("{number:500}").into();
+        let system = sent.system_properties.as_mut().unwrap();
+        (system.tag, system.message_group) = (Some(message.tag.to_owned()), Some(key));
+        let client = grpc_client::Client::connect(&self.machine.running, Some("producer")).await;
+        match client.send(vec![sent]).await {
+            Code::Ok => message.fate = Fate::Due(TimestampMs(0), TimestampMs(0)),
+            _ if self.machine.is_full() => {}
+            code => return Err(format!("refused with {code:?}")),
+        }
+        self.expected.0.push(message);
+        Ok(())
+    }
+
+    async fn recall(&mut self, timer: u8) -> Result<(), Finding> {
+        let index = usize::from(timer).checked_rem(self.timers.len());
+        // After the clock was set back, the broker confirms the recall of a delivered message.
+        let waiting = index.map(|index| self.timers[index]).filter(|(_, due)| *due > self.latest);
+        let Some((number, due)) = waiting else { return Ok(()) };
+        let topic = self.expected.0[number].topic;
+        let recall_handle =
+            RecallHandle::new(topic, "broker-a", due, &number.to_string()).to_string();
+        let header =
+            RecallMessageHeader { producer_group: "P".into(), topic: topic.into(), recall_handle };
+        match self.confirmed(Request::new(RequestCode::RecallMessage, &header)).await {
+            Ok(_) => self.expected.0[number].fate = Fate::Never,
+            Err(_) if self.machine.is_full() => {}
+            Err(refusal) => return Err(refusal),
+        }
+        Ok(())
+    }
+
+    /// Whatever the consumer has received before it left is still owed to its group.
+    async fn vanish(&mut self, group: Group, topic: &str) -> Result<(), Finding> {
+        while self.receive(group, topic, 32).await? > 0 {}
+        let header = PopMessageHeader { poll_time: MINUTE, ..pop_header(group, topic, 32) };
+        let mut consumer = Raw::connect(&self.machine.running.address).await;
+        consumer.send(&Request::new(RequestCode::PopMessage, &header), 1).await;
+        consumer.leave().await;
         Ok(())
     }
 
@@ -331,16 +408,7 @@ impl History {
 
     /// Returns the number of received messages.
     async fn receive(&mut self, group: Group, topic: &str, max: i32) -> Result<usize, Finding> {
-        let header = PopMessageHeader {
-            consumer_group: group.name().into(),
-            topic: topic.into(),
-            queue_id: QueueId(-1),
-            max_msg_nums: max,
-            invisible_time: MINUTE,
-            expression: (group == Group::Filtered).then_some(WANTED_TAG.into()),
-            order: Some(group == Group::Ordered),
-            ..PopMessageHeader::default()
-        };
+        let header = pop_header(group, topic, max);
         let answer = self.machine.peer.call(Request::new(RequestCode::PopMessage, &header)).await;
         if ![0, 210].contains(&answer.code) {
             return Err(format!("refused with code {}: {:?}", answer.code, answer.remark));

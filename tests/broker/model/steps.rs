@@ -29,6 +29,10 @@ impl Group {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Plain,
+    /// A batch with one message, in the request for single messages.
+    Batch,
+    /// Over gRPC, where the key decides the queue.
+    Grpc,
     /// Due in this many seconds.
     Timer(i64),
     /// Delayed by the only level, one minute.
@@ -58,6 +62,15 @@ pub enum Step {
     Decide {
         transaction: u8,
         commit: bool,
+    },
+    /// Recalls a timer message.
+    Recall {
+        timer: u8,
+    },
+    /// A consumer waits for messages, and its connection ends.
+    Vanish {
+        group: Group,
+        topic: &'static str,
     },
     Receive {
         group: Group,
@@ -132,10 +145,15 @@ fn step(random: &mut StdRng) -> Step {
             queue: number,
             tag: one_of(random, &[WANTED_TAG, WANTED_TAG, "BB", "C"]),
             key: random.random_range(0..2),
-            kind: one_of(random, &[Plain, Plain, Plain, Timer(30), Timer(400), Level, Half]),
+            kind: one_of(
+                random,
+                &[Plain, Kind::Batch, Kind::Grpc, Timer(30), Timer(400), Level, Half],
+            ),
         },
         34..40 => Step::Decide { transaction: number, commit: coin },
-        40..57 => Step::Receive { group, topic, max: one_of(random, &[1, 3, 32]) },
+        40 | 41 => Step::Recall { timer: number },
+        42 => Step::Vanish { group, topic },
+        43..57 => Step::Receive { group, topic, max: one_of(random, &[1, 3, 32]) },
         57..72 => Step::Acknowledge { handle: number },
         72..75 => Step::Pull { topic, queue: number },
         75..77 => Step::Reset { group, topic, to_end: coin },

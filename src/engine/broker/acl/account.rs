@@ -4,7 +4,6 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 
-use md5::Digest as _;
 use serde_yaml_ng::Value;
 
 use super::permission::{Permission, split};

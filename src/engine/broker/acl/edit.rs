@@ -8,7 +8,6 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use md5::Digest as _;
 use serde_yaml_ng::{Mapping, Value};
 
 use super::account::{

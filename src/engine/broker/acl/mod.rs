@@ -25,7 +25,6 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use md5::Digest as _;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 

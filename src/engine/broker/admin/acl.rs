@@ -4,8 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Acl;
 use crate::engine::broker::acl::edit::EditError;

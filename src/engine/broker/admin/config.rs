@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::live::ChangeError;
 use crate::engine::broker::config::{BrokerConfig, startable};

@@ -4,8 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use super::stats::{MAX_ROWS, consume_stats, queues_of, too_many_rows};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;

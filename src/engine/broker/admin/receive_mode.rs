@@ -6,8 +6,6 @@
 
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use super::check_master;
 use crate::engine::broker::Broker;
 use crate::engine::broker::peers::group::settings::confirm;

@@ -6,8 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use md5::Digest as _;
-
 use super::{check_master, check_queues};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;

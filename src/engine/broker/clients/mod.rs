@@ -8,8 +8,6 @@ pub mod reset_offsets;
 use std::sync::Arc;
 use std::time::Instant;
 
-use md5::Digest as _;
-
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::filters::compile;
 use crate::engine::broker::operations::caller::Caller;

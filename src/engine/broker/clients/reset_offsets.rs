@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use md5::Digest as _;
 use tokio::task::JoinSet;
 
 use crate::engine::broker::Broker;

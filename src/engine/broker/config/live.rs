@@ -10,7 +10,6 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
-use md5::Digest as _;
 use tokio::sync::watch;
 
 use super::rules::{ConfigError, Overruled};

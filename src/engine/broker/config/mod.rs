@@ -13,8 +13,6 @@ pub(super) mod startable;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use md5::Digest as _;
-
 use crate::engine::protocol::delay_level::DEFAULT_DELAY_LEVELS;
 use crate::engine::remoting::tls::TlsSettings;
 use crate::engine::util::addresses::AddressList;

@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use md5::Digest as _;
-
 use super::{BrokerConfig, BrokerRole, FlushDiskType};
 use crate::engine::protocol::delay_level::{DelayLevelError, DelayLevels};
 use crate::engine::store::{CleaningRules, FlushMode, StoreConfig, share_of_memory};

@@ -5,8 +5,6 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 
-use md5::Digest as _;
-
 use super::BrokerConfig;
 use crate::engine::broker::acl::AclError;
 use crate::engine::remoting::tls::TlsError;

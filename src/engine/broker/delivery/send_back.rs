@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use md5::Digest as _;
 use rand::RngExt;
 
 use crate::engine::broker::Broker;

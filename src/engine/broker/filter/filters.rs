@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use md5::Digest as _;
 use parking_lot::{Mutex, RwLock};
 
 use super::bloom::Bloom;

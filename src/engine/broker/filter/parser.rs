@@ -5,8 +5,6 @@
 
 use std::cmp::Ordering;
 
-use md5::Digest as _;
-
 use super::expression::{Constant, Node, Order, compare};
 use super::lexer::{Keyword, Lexer, Token};
 use crate::engine::util::generics::SortIndirect;

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use super::caller::Call;
 use super::forward;
 use super::forward::Passed;

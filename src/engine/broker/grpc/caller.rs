@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::HeaderMap;
-use md5::Digest as _;
 
 use super::forward::origin::Origin;
 use super::session::{Introduction, Session};

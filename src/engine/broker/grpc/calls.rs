@@ -7,7 +7,6 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::CONTENT_TYPE;
 use hyper::{Request, Response, StatusCode};
-use md5::Digest as _;
 use prost::Message;
 use tonic::body::Body;
 use tonic::server::Grpc;

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use prost::Message as _;
 
 use super::caller::Call;

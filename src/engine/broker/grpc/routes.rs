@@ -1,7 +1,5 @@
 //! Tells clients which brokers have the queues of a topic, and which queues they consume.
 
-use md5::Digest as _;
-
 use super::caller::Call;
 use super::status::{ok, status};
 use crate::engine::broker::config::BrokerConfig;
@@ -20,9 +18,7 @@ use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::version::Language;
-
-/// The SDKs that take a list of addresses, and use the first one that they can connect to.
-const TAKE_LISTS: [Language; 3] = [Language::Java, Language::Python, Language::Cpp];
+use crate::engine::util::generics::SortIndirect;
 
 /// The name of a topic or group, with its namespace as clients of RocketMQ 4 write it.
 pub fn full_name(resource: Option<&Resource>) -> String {
@@ -89,21 +85,28 @@ impl Route {
             )?,
         };
         let (config, is_alone) = (call.broker.config(), route.broker_datas.len() == 1);
-        let takes_lists = TAKE_LISTS.contains(&call.session.member().language);
+        // The SDKs that are built on gRPC's C core would send a whole list as `:authority`, which is
+        // invalid there.
+        let takes_lists = call.session.member().language == Language::Java;
+        let group =
+            call.broker.group.get().filter(|_| takes_lists && config.group_address.is_none());
         let queues = route.queue_datas.iter().filter_map(|data| {
             let broker = route.broker(&data.broker_name)?;
             let is_own = *broker.broker_name == *config.broker_name;
-            let is_stable = is_own && config.group_address.is_some();
-            let has_failover = !is_own || config.enable_dleger_commit_log;
-            let members = members(broker, takes_lists && has_failover && !is_stable);
+            let members = members(broker, group.is_some());
             // Clients reach a single broker at the address that they know already, also behind a
-            // gateway. Those that know a part of its members get all of them.
-            let are_members = |known: &Endpoints| {
-                let all = members.iter().flat_map(|members| &members.addresses);
-                all.clone().count() > 1 && all.into_iter().any(|one| known.addresses.contains(one))
+            // gateway. Those that know a member of its group, even a dead one, get all live ones.
+            let is_member = |known: &Address| {
+                let is_live = members.as_ref().is_some_and(|live| live.addresses.contains(known));
+                group.is_some_and(|group| {
+                    is_live || known.host.parse().is_ok_and(|ip| group.addresses.has(ip))
+                })
             };
             let known = asked.clone().filter(|known| {
-                is_alone && is_own && !known.addresses.is_empty() && !are_members(known)
+                is_alone
+                    && is_own
+                    && !known.addresses.is_empty()
+                    && !known.addresses.iter().any(is_member)
             });
             let endpoints = known.or(members);
             let name = broker.broker_name.to_string();
@@ -165,8 +168,8 @@ fn accepted_types(topic: Option<TopicType>) -> Vec<i32> {
     accepted.iter().map(|kind| (*kind).into()).collect()
 }
 
-/// The address of the master of `broker`, or of another member if it has no master now. With `all`, the
-/// other members follow, unless it has a host name: clients take only one of these.
+/// The address of the master of `broker`, or of another member if it has no master now. With `all`, those
+/// of all members, unless they have host names: clients take only one of these.
 fn members(broker: &BrokerData, all: bool) -> Option<Endpoints> {
     let mut members = broker.broker_addrs.values().filter_map(|address| endpoints(address));
     let mut first = members.next()?;
@@ -174,6 +177,8 @@ fn members(broker: &BrokerData, all: bool) -> Option<Endpoints> {
     if all && scheme != i32::from(AddressScheme::DomainName) {
         let others = members.filter(|other| other.scheme == scheme);
         first.addresses.extend(others.flat_map(|other| other.addresses));
+        // Clients treat another order as another broker.
+        first.addresses.order_by(|a, b| (&a.host, a.port).cmp(&(&b.host, b.port)));
     }
     Some(first)
 }

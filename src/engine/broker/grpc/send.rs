@@ -228,7 +228,6 @@ fn body(body: Bytes, system: &SystemProperties, max: usize) -> Result<Bytes, Sta
 }
 
 fn check_digest(body: &[u8], system: &SystemProperties) -> Result<(), Status> {
-    use md5::Digest as _;
     let Some(digest) = &system.body_digest else { return Ok(()) };
     let actual = match DigestType::try_from(digest.r#type) {
         Ok(DigestType::Crc32) => upper_hex(&crc32fast::hash(body).to_be_bytes()),

@@ -8,7 +8,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 

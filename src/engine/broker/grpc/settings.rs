@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use md5::Digest as _;
 use prost_types::Duration;
 
 use super::caller::Call;

@@ -3,7 +3,6 @@
 //! message (309).
 
 use bytes::Bytes;
-use md5::Digest as _;
 use tokio::sync::mpsc::Receiver;
 
 use super::caller::Call;

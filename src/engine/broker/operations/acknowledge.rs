@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use super::receive::{LONGEST_INVISIBLE_MS, not_serving};
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::live::LiveConfig;

@@ -4,8 +4,6 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use crate::engine::broker::acl::{Acl, Permission};
 use crate::engine::broker::parts::appends::hidden_messages::real_topic;
 use crate::engine::protocol::message::record::Record;

@@ -5,8 +5,6 @@
 
 use std::ops::DerefMut;
 
-use md5::Digest as _;
-
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::parts::appends::hidden_messages::{Detour, units_from};

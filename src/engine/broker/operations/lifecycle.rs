@@ -4,8 +4,6 @@
 
 use std::time::Duration;
 
-use md5::Digest as _;
-
 use super::save_progress;
 use crate::engine::broker::Broker;
 use crate::engine::protocol::names::{GroupName, TopicName};

@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use md5::Digest as _;
 
 use super::half_messages::{HALF_QUEUE, check_progress, load_ledger};
 use crate::engine::broker::Broker;

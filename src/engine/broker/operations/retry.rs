@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use super::caller::{Caller, Refusal};
 use super::send::checks::{DEAD_LETTER_QUEUE, group_not_exist};
 use crate::engine::broker::Broker;

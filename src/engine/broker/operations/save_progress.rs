@@ -8,7 +8,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use md5::Digest as _;
 use tokio::sync::watch;
 
 use crate::engine::broker::Broker;

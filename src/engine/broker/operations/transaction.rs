@@ -6,8 +6,6 @@
 
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use super::caller::{Caller, Refusal};
 use super::half_messages::{DONE_TAG, HALF_QUEUE, real_place};
 use super::send::checks::message_illegal;

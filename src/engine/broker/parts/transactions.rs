@@ -9,7 +9,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use md5::Digest as _;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use crate::engine::protocol::message::record::Record;

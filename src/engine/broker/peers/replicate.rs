@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use md5::Digest as _;
 use tokio::sync::watch;
 
 use crate::engine::broker::Broker;

@@ -19,7 +19,6 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use md5::Digest as _;
 use tokio::sync::watch;
 
 use super::queue_ends;

@@ -8,7 +8,6 @@ pub mod query;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use md5::Digest as _;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Permission;

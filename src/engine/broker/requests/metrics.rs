@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use md5::Digest as _;
-
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::producers::Producers;

@@ -7,13 +7,15 @@
 //!
 //! The leader checks each request with the signature and the address of the client.
 
+use crate::engine::broker::clients;
+use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::operations::caller::Refusal;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, BytesMut};
-use md5::Digest as _;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 use tokio::sync::{Notify, watch};
@@ -168,6 +170,18 @@ impl Upstream {
         }
     }
 
+    /// Waits for the answer to the only open request. Passes notifications on to `client`.
+    async fn next_answer(&mut self, client: &Connection) -> io::Result<Frame> {
+        loop {
+            match self.next_frame()? {
+                None => self.transfer(client).await?,
+                Some(frame) if frame.is_response() => return Ok(frame),
+                Some(frame) if frame.is_oneway() => client.pass_on(frame),
+                Some(_) => {}
+            }
+        }
+    }
+
     fn next_frame(&mut self) -> io::Result<Option<Frame>> {
         Frame::take(&mut self.input).map_err(io::Error::other)
     }
@@ -202,6 +216,7 @@ impl Relay {
         loop {
             let now = master.borrow_and_update().clone();
             if now == Master::Here {
+                self.repeat_heartbeat_here().await;
                 self.serve_here();
             } else if self.stop_serving_here() {
                 served = Instant::now();
@@ -242,6 +257,25 @@ impl Relay {
         open.filter(|asked| asked.is_poll() || asked.since.elapsed() < GIVEN_UP).collect()
     }
 
+    /// Registers the client with this member, before that serves its pulls.
+    async fn repeat_heartbeat_here(&self) {
+        let heartbeat = {
+            let inbox = self.client.inbox.lock();
+            inbox.heartbeat.clone().filter(|_| !inbox.is_local)
+        };
+        let (Some(heartbeat), connection) = (heartbeat, self.client.connection.clone()) else {
+            return;
+        };
+        let registering = blocking(&self.broker, move |broker| {
+            if let Some(acl) = &broker.acl {
+                acl.check(&heartbeat, connection.peer().ip()).map_err(Refusal::Forbidden)?;
+            }
+            Ok(clients::heartbeat(broker, &connection, &heartbeat)?)
+        });
+        // The client learns of a refusal with its next heartbeat.
+        drop(registering.await);
+    }
+
     /// Lets this member serve the connection, beginning with the open requests.
     fn serve_here(&mut self) {
         let (mut waiting, client) = (self.take_open(), self.client.clone());
@@ -251,9 +285,7 @@ impl Relay {
             return;
         }
         waiting.append(&mut inbox.requests);
-        let heartbeat = inbox.heartbeat.clone().map(Frame::into_oneway);
-        let mut frames =
-            heartbeat.into_iter().chain(waiting.into_iter().map(|asked| asked.frame)).collect();
+        let mut frames = waiting.into_iter().map(|asked| asked.frame).collect();
         self.local.handle(&client.connection, &mut frames);
         if !frames.is_empty() {
             // The client does not read its answers.
@@ -296,17 +328,17 @@ impl Relay {
             let mut upstream =
                 Upstream { reader, writer, input: BytesMut::new(), unsent, is_flushed: true };
             // Until the leader has agreed, it would check requests with the address of this member.
-            loop {
-                match upstream.next_frame()? {
-                    None => upstream.transfer(&self.client.connection).await?,
-                    Some(answer) if answer.response_code() == ResponseCode::Success => {
-                        return Ok(upstream);
-                    }
-                    Some(answer) => {
-                        return Err(io::Error::other(answer.remark.unwrap_or_default()));
-                    }
-                }
+            let answer = upstream.next_answer(&self.client.connection).await?;
+            if answer.response_code() != ResponseCode::Success {
+                return Err(io::Error::other(answer.remark.unwrap_or_default()));
             }
+            // Pulls must not overtake the subscriptions that they rely on.
+            let heartbeat = self.client.inbox.lock().heartbeat.clone();
+            if let Some(heartbeat) = heartbeat.filter(|heartbeat| !heartbeat.is_oneway()) {
+                upstream.push(&heartbeat);
+                upstream.next_answer(&self.client.connection).await?;
+            }
+            Ok(upstream)
         };
         let connected: io::Result<Upstream> = tokio::select! {
             connected = tokio::time::timeout(NO_LEADER, connecting) => connected.ok()?,
@@ -332,8 +364,6 @@ impl Relay {
         (master, leaves): (&mut watch::Receiver<Master>, &mut watch::Receiver<bool>),
     ) -> io::Result<()> {
         let client = self.client.clone();
-        let heartbeat = client.inbox.lock().heartbeat.clone();
-        heartbeat.inspect(|heartbeat| upstream.push(heartbeat));
         self.take_open().into_iter().for_each(|asked| self.send(&mut upstream, asked));
         let (mut is_replaced, mut ends_at, mut last_use) = (false, None, Instant::now());
         loop {

@@ -7,8 +7,6 @@
 
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use crate::engine::broker::clients::{order_lock, relay, reset_offsets};
 use crate::engine::broker::delivery::timer::recall;
 use crate::engine::broker::delivery::{

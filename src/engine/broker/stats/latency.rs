@@ -6,7 +6,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use md5::Digest as _;
 use parking_lot::Mutex;
 
 /// Width in ms and number of the fine buckets: steps of 1 up to 20, 2 up to 50, 5 up to 100, 10 up

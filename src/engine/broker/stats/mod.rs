@@ -13,7 +13,6 @@ pub mod latency;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use parking_lot::Mutex;
 
 use self::broker_rates::{Rates, Sample};

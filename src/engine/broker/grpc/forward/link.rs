@@ -15,7 +15,6 @@ use hyper::client::conn::http2;
 use hyper::client::conn::http2::SendRequest;
 use hyper::{HeaderMap, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use md5::Digest as _;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::{mpsc, watch};

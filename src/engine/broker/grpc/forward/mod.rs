@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 use futures_util::TryFutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use hyper::HeaderMap;
-use md5::Digest as _;
 use prost::Message;
 use tokio::sync::watch;
 

@@ -12,8 +12,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
-
 use self::take::{BURIAL_MS, Take, Taken};
 use super::read_checks::{NotServed, check, create_group, read_limits};
 use super::retry::bury;

@@ -4,7 +4,6 @@
 //! and the cursor then notes the deliveries if the plan still holds.
 
 use bytes::Bytes;
-use md5::Digest as _;
 
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::parts::catalog::offsets::Offsets;

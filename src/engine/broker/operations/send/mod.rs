@@ -9,7 +9,6 @@ pub mod results;
 use std::sync::Arc;
 use std::time::Instant;
 
-use md5::Digest as _;
 use smallvec::SmallVec;
 
 use self::checks::{Accepted, NotAccepted, Outgoing, accept, common_fields, message_illegal};

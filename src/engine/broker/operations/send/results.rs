@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use smallvec::SmallVec;
 
 use super::checks::common_fields;

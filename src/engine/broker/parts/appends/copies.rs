@@ -1,7 +1,5 @@
 //! Stores the copies with which hidden messages reach their real queues.
 
-use md5::Digest as _;
-
 use super::{NotPut, Puts};
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::{Record, RecordError};

@@ -9,7 +9,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 

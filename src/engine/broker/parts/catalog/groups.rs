@@ -7,8 +7,6 @@
 use std::io;
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use super::settings::{Settings, Snapshot};
 use super::versioned_table::VersionedTable;
 use crate::engine::broker::config::BrokerConfig;

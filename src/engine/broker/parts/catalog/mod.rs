@@ -14,8 +14,6 @@ pub mod wake;
 use std::io;
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use self::settings::{Settings, Snapshot};
 use self::system_topics::{PERM_READ_WRITE, SystemTopics, plain_topic};
 use self::versioned_table::VersionedTable;

@@ -12,7 +12,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use md5::Digest as _;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 

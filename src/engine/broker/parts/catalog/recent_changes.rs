@@ -12,8 +12,6 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use md5::Digest as _;
-
 use super::settings::{Listed, Settings, Snapshot};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::data_version::DataVersion;

@@ -18,7 +18,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use md5::Digest as _;
 use parking_lot::{Mutex, RwLock};
 
 use super::recent_changes::RecentChanges;

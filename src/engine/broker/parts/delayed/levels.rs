@@ -10,7 +10,6 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use md5::Digest as _;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

@@ -8,7 +8,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use serde::{Deserialize, Serialize};
 
 use super::levels::Delay;

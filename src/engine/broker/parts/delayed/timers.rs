@@ -9,7 +9,6 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use md5::Digest as _;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -55,7 +54,7 @@ impl Timers {
 
     /// Number of messages that wait for their delivery time.
     pub fn waiting(&self) -> usize {
-        self.waiting.load(Ordering::Relaxed)
+        self.waiting.load(Ordering::Acquire)
     }
 
     /// Drops the state of the delivery, because another master may have changed the log. Blocks.
@@ -65,12 +64,12 @@ impl Timers {
 
     /// Publishes the figures of `state` for threads that must not wait for its lock. Blocks.
     pub(in crate::engine::broker) fn publish(&self, store: &Store, state: Option<&State>) {
-        self.waiting.store(state.map_or(0, State::waiting), Ordering::Relaxed);
         let bytes = state.map_or(0, State::waiting_bytes);
         let total = || store.commit_log_space().map_or(0, |space| space.total());
         let is_full = bytes > store.log_file_size().min(1 << 20)
             && (1..bytes * 100 / DISK_PERCENT).contains(&total());
         self.is_full.store(is_full, Ordering::Relaxed);
+        self.waiting.store(state.map_or(0, State::waiting), Ordering::Release);
     }
 
     /// Refuses a new timer message if the waiting ones have reached their share of the disk.

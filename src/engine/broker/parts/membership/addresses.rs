@@ -29,10 +29,15 @@ pub struct MemberAddresses {
 }
 
 impl MemberAddresses {
+    /// Whether `ip` is known as the address of a member.
+    pub fn has(&self, ip: IpAddr) -> bool {
+        self.resolved.lock().values().any(|known| known.contains(&ip))
+    }
+
     /// Whether `caller` is a member. If not, the names are resolved again for its next request: a member
     /// may have moved.
     pub fn contains(&self, caller: IpAddr) -> bool {
-        let is_member = self.resolved.lock().values().any(|known| known.contains(&caller));
+        let is_member = self.has(caller);
         if !is_member {
             self.unknown_caller.notify_one();
         }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use md5::Digest as _;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
 

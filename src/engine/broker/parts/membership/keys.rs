@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use md5::Digest as _;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,6 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use parking_lot::{Mutex, RwLock};
 
 use super::members::{Member, Members};

@@ -7,7 +7,6 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use parking_lot::Mutex;
 
 use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue};

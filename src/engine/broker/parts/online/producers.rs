@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use parking_lot::RwLock;
 
 use super::members::{Member, Members};

@@ -10,7 +10,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use md5::Digest as _;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::protocol::names::{ClientId, QueueOffset};

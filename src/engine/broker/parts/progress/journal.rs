@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
-use md5::Digest as _;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

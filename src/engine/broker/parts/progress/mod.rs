@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
-use md5::Digest as _;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 

@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use md5::Digest as _;
 use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinSet};
 

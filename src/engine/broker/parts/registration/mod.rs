@@ -16,7 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use md5::Digest as _;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;

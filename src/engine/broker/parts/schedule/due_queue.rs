@@ -12,7 +12,6 @@ use std::io::{BufReader, BufWriter, Read, Seek, Write};
 use std::path::PathBuf;
 
 use bytes::{Buf, BufMut};
-use md5::Digest as _;
 
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::util::clock::TimestampMs;

@@ -10,7 +10,6 @@ use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 
-use md5::Digest as _;
 use serde::{Deserialize, Serialize};
 
 use super::due_queue::{DueQueue, Entry};

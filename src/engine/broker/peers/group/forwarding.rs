@@ -11,8 +11,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use md5::Digest as _;
-
 use crate::engine::broker::Broker;
 use crate::engine::broker::clients::relay::verbatim;
 use crate::engine::broker::parts::membership::GroupPlace;

@@ -10,7 +10,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use md5::Digest as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -12,7 +12,6 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 use futures_util::future::BoxFuture;
-use md5::Digest as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::UnboundedSender;
 

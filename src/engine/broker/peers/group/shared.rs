@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Instant;
 
-use md5::Digest as _;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::broker::Broker;

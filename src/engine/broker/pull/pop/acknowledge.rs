@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use md5::Digest as _;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::broker::Broker;

@@ -5,8 +5,6 @@ use std::future::ready;
 use std::ops::Range;
 use std::sync::Arc;
 
-use md5::Digest as _;
-
 use super::deadline;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use md5::Digest as _;
 
 use super::LONGEST_WAIT;
 use crate::engine::broker::Broker;

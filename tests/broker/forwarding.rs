@@ -1,0 +1,232 @@
+//! Sends gRPC calls to another broker than the one that they are for.
+
+use std::time::{Duration, SystemTime};
+
+use rmq::engine::protocol::grpc::definition::{
+    Broker, Code, Message, MessageQueue, MessageType, SystemProperties,
+};
+use rmq::engine::protocol::grpc::service::{
+    AckMessageEntry, AckMessageRequest, AckMessageResponse, EndTransactionRequest,
+    QueryRouteRequest, QueryRouteResponse, RecallMessageRequest, RecallMessageResponse,
+    ReceiveMessageRequest, ReceiveMessageResponse, Received, SendMessageRequest,
+    SendMessageResponse, StatusResponse, TransactionResolution,
+};
+use rmq::engine::protocol::headers::messages::pop::AckMessageHeader;
+use rmq::engine::protocol::names::{QueueId, QueueOffset};
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::Request;
+use tokio::net::TcpSocket;
+
+use crate::broker::grpc_client::{Client, code, message, resource};
+use crate::broker::replication::{SLAVE, start_namesrv};
+use crate::broker::support::{Peer, TestBroker};
+use crate::support::waiting::Wait;
+use crate::support::waiting::in_task::until;
+
+/// `broker-a` and a second broker with the `second` settings, both with the topic `T` and a client.
+struct Pair {
+    brokers: [TestBroker; 2],
+    clients: [Client; 2],
+    _kept: Box<dyn std::any::Any>,
+}
+
+impl Pair {
+    async fn start(second: &str) -> Self {
+        let (namesrv, roots) =
+            (start_namesrv().await, [(); 2].map(|()| tempfile::tempdir().unwrap()));
+        let common = format!("namesrvAddr={}\n", namesrv.local_addr());
+        let a = TestBroker::start(roots[0].path(), &common).await;
+        let b = TestBroker::start(roots[1].path(), &format!("{common}{second}")).await;
+        for broker in [&a, &b].into_iter().filter(|one| !one.broker.config().is_slave()) {
+            broker.broker.topics.create_if_absent("T", 1, 6, 0);
+        }
+        let clients = [Client::connect(&a, Some("c")).await, Client::connect(&b, Some("c")).await];
+        let masters = if second == SLAVE { 1 } else { 2 };
+        for (client, broker) in clients.iter().zip([&a, &b]) {
+            until("the broker is registered", || {
+                broker.broker.registration.status().values().any(|is| *is)
+            })
+            .await;
+            let (mut wait, request) =
+                (Wait::begin(), QueryRouteRequest { topic: resource("T"), endpoints: None });
+            while client
+                .ask::<_, QueryRouteResponse>("QueryRoute", request.clone())
+                .await
+                .message_queues
+                .len()
+                < masters
+            {
+                wait.sleep("the route is complete").await;
+            }
+        }
+        Self { brokers: [a, b], clients, _kept: Box::new((namesrv, roots)) }
+    }
+
+    async fn of_masters() -> Self {
+        Self::start("brokerName=broker-b\n").await
+    }
+
+    fn committed(&self, broker: usize) -> Option<i64> {
+        self.brokers[broker].broker.offsets.get("G", "T", QueueId(0)).map(|offset| offset.0)
+    }
+}
+
+fn with(body: &str, change: impl FnOnce(&mut SystemProperties)) -> Message {
+    let mut message = Message { body: body.to_owned().into(), ..message("T") };
+    change(message.system_properties.as_mut().unwrap());
+    message
+}
+
+async fn receive(client: &Client, broker: &str) -> Vec<Message> {
+    let broker = Some(Broker { name: broker.to_owned(), ..Broker::default() });
+    let request = ReceiveMessageRequest {
+        group: resource("G"),
+        message_queue: Some(MessageQueue {
+            topic: resource("T"),
+            broker,
+            ..MessageQueue::default()
+        }),
+        batch_size: 32,
+        auto_renew: true,
+        ..ReceiveMessageRequest::default()
+    };
+    let parts: Vec<ReceiveMessageResponse> =
+        client.call("ReceiveMessage", request, None).await.unwrap();
+    let messages = parts.into_iter().filter_map(|part| match part.content? {
+        Received::Message(message) => Some(*message),
+        _ => None,
+    });
+    messages.collect()
+}
+
+fn handle_of(message: &Message) -> String {
+    message.system_properties.clone().unwrap().receipt_handle.unwrap()
+}
+
+async fn acknowledge(client: &Client, messages: &[&Message]) -> Code {
+    let entry = |message: &&Message| AckMessageEntry {
+        receipt_handle: handle_of(message),
+        message_id: "01".into(),
+    };
+    let request = AckMessageRequest {
+        group: resource("G"),
+        topic: resource("T"),
+        entries: messages.iter().map(entry).collect(),
+    };
+    code(client.ask::<_, AckMessageResponse>("AckMessage", request).await.status)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receipt_handle_acts_on_the_broker_that_it_names() {
+    let pair = Pair::of_masters().await;
+    let [a, b] = &pair.clients;
+    assert_eq!(a.send(vec![with("of a", |_| ())]).await, Code::Ok);
+    assert_eq!(b.send(vec![with("of b", |_| ())]).await, Code::Ok);
+    let (of_a, of_b) =
+        (receive(a, "broker-a").await.remove(0), receive(a, "broker-b").await.remove(0));
+    assert_eq!([&of_a.body, &of_b.body], ["of a", "of b"]);
+
+    let header = AckMessageHeader {
+        consumer_group: "G".into(),
+        topic: "T".into(),
+        queue_id: QueueId(0),
+        extra_info: handle_of(&of_a).replace("broker-a", "broker-b"),
+        offset: QueueOffset(0),
+    };
+    let answer = Peer::new(&pair.brokers[0].address)
+        .call(Request::new(RequestCode::AckMessage, &header))
+        .await;
+    assert_eq!(answer.remark.as_deref(), Some("the receipt handle is of another broker"));
+
+    assert_eq!(acknowledge(a, &[&of_b]).await, Code::Ok);
+    assert_eq!([pair.committed(0), pair.committed(1)], [Some(0), Some(1)]);
+    assert_eq!(acknowledge(b, &[&of_b, &of_a]).await, Code::Ok);
+    assert_eq!([pair.committed(0), pair.committed(1)], [Some(1), Some(1)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recalls_and_commits_reach_the_broker_that_has_the_message() {
+    let pair = Pair::of_masters().await;
+    let [a, b] = &pair.clients;
+    let due = Some((SystemTime::now() + Duration::from_secs(3600)).into());
+    let half = with("half", |system| system.message_type = MessageType::Transaction.into());
+    let messages = vec![with("timer", |system| system.delivery_timestamp = due), half];
+    let sent: SendMessageResponse = b.ask("SendMessage", SendMessageRequest { messages }).await;
+
+    let request = RecallMessageRequest {
+        topic: resource("T"),
+        recall_handle: sent.entries[0].recall_handle.clone(),
+    };
+    let recalled: RecallMessageResponse = a.ask("RecallMessage", request).await;
+    assert_eq!((code(recalled.status), &*recalled.message_id), (Code::Ok, "01"));
+    let request = EndTransactionRequest {
+        topic: resource("T"),
+        transaction_id: sent.entries[1].transaction_id.clone(),
+        resolution: TransactionResolution::Commit.into(),
+        ..EndTransactionRequest::default()
+    };
+    assert_eq!(code(a.ask::<_, StatusResponse>("EndTransaction", request).await.status), Code::Ok);
+    assert_eq!(pair.brokers[1].stored("T", 0)[0].body, "half");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_group_has_one_broker_once_earlier_messages_are_consumed() {
+    let pair = Pair::of_masters().await;
+    let send_to = async |entry: usize| {
+        for group in (0..20).map(|n| format!("order-{n}")) {
+            let message = with(&group, |system| system.message_group = Some(group.clone()));
+            assert_eq!(pair.clients[entry].send(vec![message]).await, Code::Ok);
+        }
+    };
+    pair.brokers[0].store("T", 0, b"from an earlier release", "");
+    send_to(0).await;
+    assert_eq!(pair.brokers.each_ref().map(|broker| broker.stored("T", 0).len()), [21, 0]);
+
+    pair.brokers[0].broker.offsets.commit("G", "T", QueueId(0), QueueOffset(21));
+    send_to(0).await;
+    send_to(1).await;
+    let placed = [pair.brokers[0].stored("T", 0).split_off(21), pair.brokers[1].stored("T", 0)];
+    assert_eq!(placed[0].len() + placed[1].len(), 40);
+    for messages in placed {
+        let bodies: Vec<_> = messages.into_iter().map(|message| message.body).collect();
+        let (first, second) = bodies.split_at(bodies.len() / 2);
+        assert!(!first.is_empty() && first == second, "{bodies:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_passes_calls_on_with_the_address_of_the_client() {
+    let pair = Pair::start(SLAVE).await;
+    let socket = TcpSocket::new_v4().unwrap();
+    let stream = socket.connect(pair.brokers[1].address.parse().unwrap()).await.unwrap();
+    let own = stream.local_addr().unwrap();
+    let client = Client::over(stream, Some("other")).await;
+    assert_eq!(client.send(vec![message("T")]).await, Code::Ok);
+    assert_eq!(pair.brokers[0].stored("T", 0)[0].born_host, own);
+    let received = receive(&client, "broker-a").await;
+    assert_eq!(acknowledge(&client, &[&received[0]]).await, Code::Ok);
+    assert_eq!(pair.committed(0), Some(1));
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_client_id_nor_a_header_gives_the_rights_of_a_white_listed_address() {
+    let root = tempfile::tempdir().unwrap();
+    std::fs::create_dir(root.path().join("conf")).unwrap();
+    let rules = "globalWhiteRemoteAddresses: [127.0.0.1]\n";
+    std::fs::write(root.path().join("conf/plain_acl.yml"), rules).unwrap();
+    let settings = format!("aclEnable=true\nrocketmqHome={}\n", root.path().display());
+    let broker = TestBroker::start(&root.path().join("store"), &settings).await;
+    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    assert_eq!(Client::connect(&broker, Some("c")).await.send(vec![message("T")]).await, Code::Ok);
+
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+    let mut stranger =
+        Client::over(socket.connect(broker.address.parse().unwrap()).await.unwrap(), Some("c"))
+            .await;
+    assert_eq!(stranger.send(vec![message("T")]).await, Code::Forbidden);
+    stranger.headers.push(("x-rmq-origin", "127.0.0.1:1 127.0.0.1:2 1 false"));
+    assert_eq!(stranger.send(vec![message("T")]).await, Code::Forbidden);
+    assert_eq!(broker.stored("T", 0).len(), 1);
+}

@@ -1,0 +1,292 @@
+//! What the next leader of a group knows, and what clients of `groupAddress` notice of the change.
+//!
+//! A busy machine can cause elections at any time, so requests are repeated until a leader confirms them.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use nix::sys::signal::Signal;
+use rmq::engine::protocol::bodies::Body;
+use rmq::engine::protocol::bodies::groups::heartbeat::{
+    ConsumerData, HeartbeatData, SubscriptionData,
+};
+use rmq::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq::engine::protocol::headers::acl::UpdateAclConfigHeader;
+use rmq::engine::protocol::headers::members::{ChangeMembersHeader, TransferLeaderHeader};
+use rmq::engine::protocol::headers::messages::pull::PullMessageHeader;
+use rmq::engine::protocol::headers::offsets::{
+    OffsetReply, QueryConsumerOffsetHeader, TopicQueueHeader, UpdateConsumerOffsetHeader,
+};
+use rmq::engine::protocol::message::received::decode_records;
+use rmq::engine::protocol::message::sys_flag;
+use rmq::engine::protocol::names::{MessageQueue, QueueId, QueueOffset};
+use rmq::engine::protocol::request::signature::Credentials;
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::client::Client;
+use rmq::engine::remoting::connection::NoRequests;
+use rmq::engine::remoting::frame::{Frame, Request};
+use tokio::runtime::Runtime;
+
+use crate::failover::{Group, message};
+use crate::support::connection::Peer;
+use crate::support::waiting::{PATIENCE, eventually, until, until_ok};
+
+/// Sends requests to the members of a group.
+struct Caller {
+    runtime: Runtime,
+    client: Arc<Client>,
+    ports: Vec<u16>,
+}
+
+impl Caller {
+    fn of(group: &Group, secret: Option<&str>) -> Self {
+        group.until_all_vote();
+        let account = secret.map(|secret| Credentials::new("administrator", secret));
+        let client = Client::signing(Arc::new(NoRequests), account);
+        Self { runtime: Runtime::new().unwrap(), client, ports: group.ports.clone() }
+    }
+
+    fn call(&self, port: u16, request: &Request) -> Option<Frame> {
+        self.runtime
+            .block_on(self.client.call(&format!("127.0.0.1:{port}"), request, PATIENCE))
+            .ok()
+    }
+
+    fn has_text(&self, port: u16, code: RequestCode, text: &str) -> bool {
+        let answer = self.call(port, &Request::bare(code));
+        answer.is_some_and(|answer| String::from_utf8_lossy(answer.body()).contains(text))
+    }
+
+    /// The port of the member that is the master.
+    fn leader(&self) -> u16 {
+        let leads = |port: &u16| self.has_text(*port, RequestCode::GetBrokerConfig, "brokerId=0\n");
+        eventually("a member leads", || self.ports.iter().copied().find(leads))
+    }
+
+    /// Repeats `request` until a leader confirms it.
+    fn confirmed(&self, request: &Request) -> Frame {
+        until_ok(|| match self.call(self.leader(), request) {
+            Some(answer) if answer.code == 0 => Ok(answer),
+            answer => Err(format!("{:?}", answer.map(|answer| answer.remark))),
+        })
+    }
+
+    fn follower(&self) -> u16 {
+        let leader = self.leader();
+        self.ports.iter().copied().find(|port| *port != leader).unwrap()
+    }
+
+    fn name_of(&self, port: u16) -> String {
+        format!("n{}", self.ports.iter().position(|known| *known == port).unwrap())
+    }
+
+    fn transfer_to(&self, port: u16) {
+        let header = TransferLeaderHeader { transferee_id: Some(self.name_of(port)) };
+        until("the member leads", || {
+            self.confirmed(&Request::new(RequestCode::TransferLeader, &header));
+            self.leader() == port
+        });
+    }
+}
+
+fn lock(client: &str) -> Request {
+    let queue = MessageQueue {
+        topic: "Failover".into(),
+        broker_name: "group".into(),
+        queue_id: QueueId(0),
+    };
+    let body =
+        LockBatchBody { client_id: client.into(), consumer_group: "G".into(), mq_set: vec![queue] };
+    Request::bare(RequestCode::LockBatchMq).with_body(body.encode())
+}
+
+fn offset_in(answer: &Frame) -> i64 {
+    answer.header::<OffsetReply>().unwrap().offset.unwrap().0
+}
+
+#[test]
+fn locks_and_moved_offsets_survive_the_death_of_the_leader() {
+    let mut group = Group::start();
+    let caller = Caller::of(&group, None);
+    (0..5).for_each(|_| drop(caller.confirmed(&message(0, "x"))));
+    let locked = |client| {
+        LockBatchReply::decode(caller.confirmed(&lock(client)).body()).unwrap().lock_ok_mq_set.len()
+    };
+    assert_eq!(locked("first"), 1);
+    let (consumer_group, topic, queue_id) = ("G".into(), "Failover".into(), QueueId(0));
+    let query = QueryConsumerOffsetHeader { consumer_group, topic, queue_id };
+    let QueryConsumerOffsetHeader { consumer_group, topic, .. } = query.clone();
+    let commit = UpdateConsumerOffsetHeader {
+        consumer_group,
+        topic,
+        queue_id,
+        commit_offset: QueueOffset(3),
+    };
+    let mut port = caller.leader();
+    caller.confirmed(&Request::new(RequestCode::UpdateConsumerOffset, &commit));
+    for _ in 0..2 {
+        let member = group.kill(port);
+        assert_eq!([locked("second"), locked("first")], [0, 1]);
+        let committed = caller.confirmed(&Request::new(RequestCode::QueryConsumerOffset, &query));
+        assert_eq!(offset_in(&committed), 3);
+        group.run(member);
+        caller.transfer_to(port);
+        assert_eq!(locked("second"), 0);
+        port = caller.leader();
+    }
+}
+
+#[test]
+fn a_late_member_continues_the_queues_whose_messages_are_deleted() {
+    let mut group = Group::start_with(|_, _| vec!["fileReservedTime=0".to_owned()]);
+    let caller = Caller::of(&group, None);
+    caller.confirmed(&message(1, "quiet"));
+    (0..4).for_each(|_| drop(caller.confirmed(&message(0, "busy").with_body(vec![0; 600_000]))));
+    let queue = TopicQueueHeader { topic: "Failover".into(), queue_id: QueueId(1) };
+    let end = offset_in(&caller.confirmed(&Request::new(RequestCode::GetMaxOffset, &queue)));
+    for (member, port) in group.ports.iter().enumerate() {
+        until("the entries of the first file are removed", || {
+            caller.call(*port, &Request::bare(RequestCode::DeleteExpiredCommitLog));
+            let state = std::fs::read(group.store_of(member).join("group/state.json")).unwrap();
+            serde_json::from_slice::<serde_json::Value>(&state).unwrap()["removed_end"].as_i64()
+                > Some(0)
+        });
+    }
+    let late = caller.follower();
+    let member = group.kill(late);
+    std::fs::remove_dir_all(group.store_of(member)).unwrap();
+    group.run(member);
+    group.until_all_vote();
+    caller.transfer_to(late);
+    let sent = caller.confirmed(&message(1, "new"));
+    let offset: i64 = sent.fields().get("queueOffset").unwrap().unwrap().parse().unwrap();
+    assert!(end > 0 && offset >= end, "{offset} after {end}");
+}
+
+#[test]
+fn the_removal_of_a_member_that_the_majority_needs_is_refused() {
+    let mut group = Group::start();
+    let caller = Caller::of(&group, None);
+    let dead = caller.follower();
+    group.kill(dead);
+    let silent = format!("\"groupMembersSilent\":\"{}\"", caller.name_of(dead));
+    let refusal = eventually("a leader refuses the removal", || {
+        let leader = caller.leader();
+        caller.has_text(leader, RequestCode::GetBrokerRuntimeInfo, &silent).then_some(())?;
+        let alive = caller.ports.iter().find(|port| ![dead, leader].contains(port))?;
+        let header =
+            ChangeMembersHeader { remove: Some(caller.name_of(*alive)), ..Default::default() };
+        let answer =
+            caller.call(leader, &Request::new(RequestCode::ChangeGroupMembers, &header))?;
+        (answer.code != 14).then(|| answer.remark.unwrap_or_default())
+    });
+    assert!(refusal.contains("for a majority"), "{refusal}");
+    caller.confirmed(&message(0, "x"));
+}
+
+fn with_accounts(home: &Path, _: u16) -> Vec<String> {
+    let file = home.join("conf/plain_acl.yml");
+    if !file.exists() {
+        std::fs::create_dir_all(home.join("conf")).unwrap();
+        let accounts =
+            "accounts:\n- {accessKey: administrator, secretKey: first-secret, admin: true}\n";
+        std::fs::write(file, accounts).unwrap();
+    }
+    vec!["aclEnable=true".to_owned(), format!("rocketmqHome={}", home.display())]
+}
+
+#[test]
+fn a_new_secret_reaches_a_member_that_was_down() {
+    let mut group = Group::start_with(with_accounts);
+    let (old, new) =
+        (Caller::of(&group, Some("first-secret")), Caller::of(&group, Some("second-secret")));
+    let down = old.follower();
+    let member = group.kill(down);
+    let header = UpdateAclConfigHeader {
+        access_key: "administrator".into(),
+        secret_key: Some("second-secret".into()),
+        admin: true,
+        ..Default::default()
+    };
+    until("the running members have the new secret", || {
+        let is_changed = |port: &u16| {
+            old.call(*port, &Request::new(RequestCode::UpdateAndCreateAclConfig, &header));
+            new.has_text(*port, RequestCode::GetBrokerConfig, "brokerId")
+        };
+        group.ports.iter().filter(|port| **port != down).filter(|port| is_changed(port)).count()
+            == 2
+    });
+    new.confirmed(&message(0, "x"));
+    group.run(member);
+    new.transfer_to(down);
+    new.confirmed(&message(0, "y"));
+}
+
+/// Every member names its own port as the address of the group: the test has no load balancer.
+fn with_stable_port(_: &Path, port: u16) -> Vec<String> {
+    vec![format!("groupAddress=127.0.0.1:{}", port - 1), format!("groupListenPort={}", port - 1)]
+}
+
+/// A pull that relies on the subscription in a heartbeat.
+fn pull(offset: i64) -> Request {
+    let header = PullMessageHeader {
+        consumer_group: "G".into(),
+        topic: "Failover".into(),
+        queue_id: QueueId(2),
+        queue_offset: QueueOffset(offset),
+        max_msg_nums: 1,
+        sys_flag: sys_flag::PULL_SUSPEND,
+        suspend_timeout_millis: 120_000,
+        ..PullMessageHeader::default()
+    };
+    Request::new(RequestCode::PullMessage, &header)
+}
+
+/// The next answer on the connection.
+fn answer(peer: &mut Peer) -> std::io::Result<Frame> {
+    std::iter::repeat_with(|| peer.frame())
+        .find(|frame| frame.as_ref().map_or(true, Frame::is_response))
+        .unwrap()
+}
+
+#[test]
+fn a_pull_at_the_address_of_the_group_outlives_the_leader_and_is_released_by_a_stop() {
+    let mut group = Group::start_with(with_stable_port);
+    let caller = Caller::of(&group, None);
+    caller.confirmed(&message(0, "creates the topic"));
+    let leader = caller.leader();
+    let entry = caller.ports.iter().copied().find(|port| *port != leader).unwrap();
+    let subscription = SubscriptionData::by_tags(&"Failover".into(), "*", 1).unwrap();
+    let consumer = ConsumerData {
+        group_name: "G".into(),
+        subscription_data_set: vec![subscription],
+        ..Default::default()
+    };
+    let data = HeartbeatData {
+        client_id: "c".into(),
+        consumer_data_set: vec![consumer],
+        ..Default::default()
+    };
+    let mut peer = Peer::local(entry - 1);
+    peer.write(&Request::bare(RequestCode::HeartBeat).with_body(data.encode()).encode(1, false))
+        .unwrap();
+    assert_eq!(answer(&mut peer).unwrap().code, 0);
+    peer.write(&pull(0).encode(2, false)).unwrap();
+
+    let member = group.kill(leader);
+    caller.confirmed(&message(2, "after the failover"));
+    let pulled = answer(&mut peer).unwrap();
+    assert_eq!((pulled.opaque, pulled.code), (2, 0), "{:?}", pulled.remark);
+    assert_eq!(decode_records(pulled.body_bytes()).0[0].body, "after the failover");
+
+    group.run(member);
+    let queue = TopicQueueHeader { topic: "Failover".into(), queue_id: QueueId(2) };
+    let end = Request::new(RequestCode::GetMaxOffset, &queue);
+    peer.write(&pull(offset_in(&caller.confirmed(&end))).encode(3, false)).unwrap();
+    peer.write(&end.encode(4, false)).unwrap();
+    assert_eq!(answer(&mut peer).unwrap().opaque, 4);
+    group.signal(entry, Signal::SIGTERM);
+    let released = answer(&mut peer).unwrap();
+    assert_eq!((released.opaque, released.code), (3, 215));
+    assert_eq!(answer(&mut peer).unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+}
