@@ -55,6 +55,25 @@ spec:
   ports:
     - {name: client, port: 10911, targetPort: client}
 ---
+# The stable address of a group (groupAddress): any member that is ready
+apiVersion: v1
+kind: Service
+metadata:
+  name: rmq-broker-0
+  labels:
+    app.kubernetes.io/name: rmq
+    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/component: broker
+spec:
+  selector:
+    app.kubernetes.io/name: rmq
+    app.kubernetes.io/instance: rmq
+    set: rmq-broker-0
+  ports:
+    - {name: client, port: 10911, targetPort: group}
+    - {name: second, port: 10909, targetPort: group}
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -231,7 +250,7 @@ spec:
             capabilities: {drop: [ALL]}
           args:
             - console
-            - --bind=0.0.0.0
+            - "--bind=::"
             - --host=rmq-console
             - --host=rmq-console.default
             - --host=rmq-console.default.svc
@@ -352,6 +371,12 @@ spec:
             - "drainSeconds=35"
             - --set
             - "enableDLegerCommitLog=true"
+            - --set
+            - "groupAddress=rmq-broker-0.$(POD_NAMESPACE).svc:10911"
+            - --set
+            - "groupDrainSeconds=35"
+            - --set
+            - "groupListenPort=10913"
           env:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
@@ -368,6 +393,7 @@ spec:
             - {name: client, containerPort: 10911}
             - {name: second, containerPort: 10909}
             - {name: replication, containerPort: 10912}
+            - {name: group, containerPort: 10913}
           
           startupProbe:
             httpGet: {"path":"/healthz","port":"client"}

@@ -14,7 +14,7 @@ spec:
     matchLabels:
       app.kubernetes.io/name: rmq
       app.kubernetes.io/instance: rmq
-      set: rmq-broker
+      app.kubernetes.io/component: broker
 
 ---
 apiVersion: policy/v1
@@ -271,7 +271,7 @@ spec:
             capabilities: {drop: [ALL]}
           args:
             - console
-            - --bind=0.0.0.0
+            - "--bind=::"
             - --host=rmq-console
             - --host=rmq-console.default
             - --host=rmq-console.default.svc

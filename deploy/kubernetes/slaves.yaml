@@ -14,23 +14,7 @@ spec:
     matchLabels:
       app.kubernetes.io/name: rmq
       app.kubernetes.io/instance: rmq
-      set: rmq-broker
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: rmq-broker-slave1
-  labels:
-    app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.0"
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
-      set: rmq-broker-slave1
+      app.kubernetes.io/component: broker
 
 ---
 apiVersion: policy/v1
@@ -387,7 +371,7 @@ spec:
             capabilities: {drop: [ALL]}
           args:
             - console
-            - --bind=0.0.0.0
+            - "--bind=::"
             - --host=rmq-console
             - --host=rmq-console.default
             - --host=rmq-console.default.svc

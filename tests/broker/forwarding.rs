@@ -206,6 +206,9 @@ async fn a_slave_passes_calls_on_with_the_address_of_the_client() {
     let received = receive(&client, "broker-a").await;
     assert_eq!(acknowledge(&client, &[&received[0]]).await, Code::Ok);
     assert_eq!(pair.committed(0), Some(1));
+    for one in pair.brokers.iter().rev() {
+        one.broker.stop().await;
+    }
 }
 
 #[cfg(target_os = "linux")]

@@ -206,6 +206,8 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
     assert_eq!(ours.remove("bindAddress").as_deref(), Some("127.0.0.1"));
     assert_eq!(ours.remove("monitorEnable").as_deref(), Some("true"));
     assert_eq!(ours.remove("drainSeconds").as_deref(), Some("0"));
+    assert_eq!(ours.remove("groupDrainSeconds").as_deref(), Some("35"));
+    assert_eq!(ours.remove("groupListenPort").as_deref(), Some("0"));
     // Keys of Apache 5; in 4.9 they are system properties.
     assert_eq!(ours.remove("diskSpaceWarningLevelRatio").as_deref(), Some("90"));
     assert_eq!(ours.remove("diskSpaceCleanForciblyRatio").as_deref(), Some("85"));

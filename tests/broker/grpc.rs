@@ -4,7 +4,6 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::stream;
-use hyper::client::conn::http2;
 use rmq::engine::protocol::bodies::Body as _;
 use rmq::engine::protocol::bodies::groups::running_info::{
     ConsumerRunningInfo, DirectConsumeOutcome, DirectConsumeResult,

@@ -45,6 +45,7 @@ const SEEN_ELSEWHERE: &[(&str, &str)] = &[
 const READ_WHERE_USED: &[(&str, &str)] = &[
     ("filterDataCleanTimeSpan", "start.rs, each time that filters are saved"),
     ("forceRegister", "register.rs, each period"),
+    ("groupDrainSeconds", "drain.rs, at the stop"),
     ("registerBrokerTimeoutMills", "register.rs, each registration"),
     ("waitTimeMillsInHeartbeatQueue", "blocking.rs, as waitTimeMillsInSendQueue"),
     ("waitTimeMillsInPullQueue", "blocking.rs, as waitTimeMillsInSendQueue"),

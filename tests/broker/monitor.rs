@@ -100,9 +100,8 @@ async fn the_pages_tell_whether_a_broker_is_ready_and_can_be_switched_off() {
     assert!(status("/readyz").await.starts_with("HTTP/1.1 503 "));
     let off = properties::parse("monitorEnable=false");
     broker.broker.live_config.change(&off, |_| Ok(()), |_| ()).unwrap();
-    for path in ["/healthz", "/readyz", "/metrics"] {
-        let head = status(path).await;
-        assert!(!head.contains("text/plain"), "{path}: {head}");
-    }
+    assert!(status("/metrics").await.starts_with("HTTP/1.1 404 "));
+    assert!(status("/healthz").await.starts_with("HTTP/1.1 200 "));
+    assert!(status("/readyz").await.starts_with("HTTP/1.1 503 "));
     broker.broker.stop().await;
 }

@@ -1,28 +1,28 @@
 //! Tests messages that are delivered at a time that their producer has set.
 
-use crate::broker::support::Peer;
-use crate::store::disk::Hook;
-use crate::store::disk::MemDisk;
-use crate::store::disk::Op;
-use crate::store::disk::Verdict;
-use crate::support::waiting::in_task;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::store::Disk;
-use rmq::engine::store::DiskSpace;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rmq::engine::protocol::headers::messages::recall::RecallMessageHeader;
+use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
 use rmq::engine::protocol::message::recall_handle::RecallHandle;
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
+use rmq::engine::store::Disk;
+use rmq::engine::store::DiskSpace;
 use rmq::engine::store::Moment;
 use rmq::engine::util::clock::TimestampMs;
 
 use crate::broker::delays::message;
+use crate::broker::support::Peer;
 use crate::broker::support::{Raw, TestBroker};
+use crate::store::disk::Hook;
+use crate::store::disk::MemDisk;
+use crate::store::disk::Op;
+use crate::store::disk::Verdict;
+use crate::support::waiting::in_task;
 use crate::support::waiting::in_task::until;
 
 const HOUR: i64 = 3_600_000;

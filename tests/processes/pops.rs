@@ -36,7 +36,7 @@ const INVISIBLE: i64 = 1000;
 const HOUR: i64 = 3_600_000;
 
 fn start(root: &Path, port: u16) -> NodeProcess {
-    let settings = ["brokerName=broker-a", "mappedFileSizeCommitLog=1048576"];
+    let settings = ["brokerName=group", "mappedFileSizeCommitLog=1048576"];
     let mut command = node_process::broker(root, port, &root.join("store"), &settings);
     let command = command.env("RMQ_LOG", "error").stdout(Stdio::null());
     NodeProcess::spawn(command).listening(port)
@@ -75,7 +75,7 @@ fn receive(peer: &mut Peer, topic: &str, max: i32, invisible_time: i64) -> Vec<(
     let (messages, error) = decode_records(answer.body_bytes());
     assert!(error.is_none());
     let received = messages.into_iter().map(|message| {
-        let handle = reply.handle_of(&message, "broker-a");
+        let handle = reply.handle_of(&message, "group");
         // Clients build handles without the last part.
         let handle = ReceiptHandle { physical_offset: None, ..handle };
         let header = AckMessageHeader {

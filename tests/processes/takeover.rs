@@ -2,16 +2,19 @@
 //!
 //! A busy machine can cause elections at any time, so requests are repeated until a leader confirms them.
 
+use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
 
 use nix::sys::signal::Signal;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::groups::heartbeat::{
-    ConsumerData, HeartbeatData, SubscriptionData,
+    ConsumeType, ConsumerData, HeartbeatData, MessageModel, SubscriptionData,
 };
 use rmq::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq::engine::protocol::bodies::lists::ConsumerList;
 use rmq::engine::protocol::headers::acl::UpdateAclConfigHeader;
+use rmq::engine::protocol::headers::clients::ConsumerGroupHeader;
 use rmq::engine::protocol::headers::members::{ChangeMembersHeader, TransferLeaderHeader};
 use rmq::engine::protocol::headers::messages::pull::PullMessageHeader;
 use rmq::engine::protocol::headers::offsets::{
@@ -22,6 +25,7 @@ use rmq::engine::protocol::message::sys_flag;
 use rmq::engine::protocol::names::{MessageQueue, QueueId, QueueOffset};
 use rmq::engine::protocol::request::signature::Credentials;
 use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::protocol::version::Language;
 use rmq::engine::remoting::client::Client;
 use rmq::engine::remoting::connection::NoRequests;
 use rmq::engine::remoting::frame::{Frame, Request};
@@ -249,16 +253,13 @@ fn answer(peer: &mut Peer) -> std::io::Result<Frame> {
         .unwrap()
 }
 
-#[test]
-fn a_pull_at_the_address_of_the_group_outlives_the_leader_and_is_released_by_a_stop() {
-    let mut group = Group::start_with(with_stable_port);
-    let caller = Caller::of(&group, None);
-    caller.confirmed(&message(0, "creates the topic"));
-    let leader = caller.leader();
-    let entry = caller.ports.iter().copied().find(|port| *port != leader).unwrap();
+/// Joins the group `G` at `port` as the Java push consumer `c`.
+fn push_consumer(port: u16) -> Peer {
     let subscription = SubscriptionData::by_tags(&"Failover".into(), "*", 1).unwrap();
     let consumer = ConsumerData {
         group_name: "G".into(),
+        consume_type: ConsumeType::Passively,
+        message_model: MessageModel::Clustering,
         subscription_data_set: vec![subscription],
         ..Default::default()
     };
@@ -267,10 +268,54 @@ fn a_pull_at_the_address_of_the_group_outlives_the_leader_and_is_released_by_a_s
         consumer_data_set: vec![consumer],
         ..Default::default()
     };
-    let mut peer = Peer::local(entry - 1);
-    peer.write(&Request::bare(RequestCode::HeartBeat).with_body(data.encode()).encode(1, false))
-        .unwrap();
+    let heartbeat = Request::bare(RequestCode::HeartBeat).with_body(data.encode());
+    until("the port is open", || TcpStream::connect(("127.0.0.1", port)).is_ok());
+    let mut peer = Peer::local(port);
+    peer.write(&Request { language: Language::Java, ..heartbeat }.encode(1, false)).unwrap();
     assert_eq!(answer(&mut peer).unwrap().code, 0);
+    peer
+}
+
+#[test]
+fn a_consumer_whose_member_has_died_is_made_to_rebalance() {
+    let mut group = Group::start_with(with_stable_port);
+    let caller = Caller::of(&group, None);
+    let header = ConsumerGroupHeader { consumer_group: "G".into() };
+    let list = Request::new(RequestCode::GetConsumerListByGroup, &header);
+    let listed = || ConsumerList::decode(caller.confirmed(&list).body()).unwrap().consumer_id_list;
+    for kills_leader in [false, true] {
+        let entry = if kills_leader { caller.leader() } else { caller.follower() };
+        let _lost = push_consumer(entry - 1);
+        let other = eventually("a follower", || {
+            let leader = caller.leader();
+            caller.ports.iter().copied().find(|port| ![entry, leader].contains(port))
+        });
+        let mut direct = push_consumer(other);
+        // The lock is confirmed after the entry with the consumer.
+        caller.confirmed(&lock("c"));
+        let member = group.kill(entry);
+        until("the consumer has an alias", || listed() == ["c!".into()]);
+        for _ in 0..3 {
+            assert_eq!(
+                direct.frame().unwrap().request_code(),
+                RequestCode::NotifyConsumerIdsChanged
+            );
+        }
+        let _back = push_consumer(other - 1);
+        until("the consumer has its id again", || listed() == ["c".into()]);
+        group.run(member);
+        group.until_all_vote();
+    }
+}
+
+#[test]
+fn a_pull_at_the_address_of_the_group_outlives_the_leader_and_is_released_by_a_stop() {
+    let mut group = Group::start_with(with_stable_port);
+    let caller = Caller::of(&group, None);
+    caller.confirmed(&message(0, "creates the topic"));
+    let leader = caller.leader();
+    let entry = caller.ports.iter().copied().find(|port| *port != leader).unwrap();
+    let mut peer = push_consumer(entry - 1);
     peer.write(&pull(0).encode(2, false)).unwrap();
 
     let member = group.kill(leader);

@@ -1,6 +1,7 @@
 image:
   repository: rmq
   tag: ""                # default: appVersion of the chart
+  digest: ""             # such as sha256:0123...; pins the image
   pullPolicy: IfNotPresent
 imagePullSecrets: []     # such as [{name: registry}]
 
@@ -19,7 +20,7 @@ brokers:
   replicas: 2
   # masters:  each message is on one broker
   # slaves:   slaves copy each master; consumers read from them while the master is down
-  # failover: groups of brokers, which elect a new leader in about a second
+  # failover: groups of brokers, which elect a new leader when theirs fails
   mode: masters
   copies: null           # brokers that have each message; default: 2 with slaves, 3 with failover
   config: {}             # settings of the brokers, such as {flushDiskType: SYNC_FLUSH, fileReservedTime: 48}

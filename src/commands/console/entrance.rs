@@ -161,7 +161,8 @@ pub async fn sign_in(
     // Two slashes would lead to another server.
     let next = Some(field("next")).filter(|next| next.starts_with('/') && !next.starts_with("//"));
     let next = next.filter(|next| !next.contains('\\')).unwrap_or("/");
-    match site.access.sign_in(Some(peer.ip()), field("name"), field("secret")).await {
+    match site.access.sign_in(Some(peer.ip().to_canonical()), field("name"), field("secret")).await
+    {
         Ok(cookie) => {
             // The browser replaces its cookie, and could not end the previous login any more.
             site.access.sign_out(&headers);

@@ -44,11 +44,14 @@ use crate::engine::node::host::allocator;
 use crate::engine::node::http::{Answering, Arrival, HttpService, boxed, serve_port};
 use crate::engine::node::{CONSOLE_PORT, state_dir};
 use crate::engine::util::addresses::Ends;
+use crate::engine::util::addresses::listening::{bindable, listen};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::spawn_blocking;
 
 /// Time before the first figures are recorded. New brokers need it to register.
 const FIRST_SAMPLE: Duration = Duration::from_secs(5);
+/// Connections that the kernel queues.
+const BACKLOG: u32 = 1024;
 /// Number of samples after which the history is saved.
 const SAVED_EVERY: u64 = 20;
 
@@ -92,8 +95,8 @@ impl Console {
             || self.new_passwords;
         cli.serve(async {
             let mut stopping = Stopping::listen()?;
-            let address = SocketAddr::new(self.bind, self.port);
-            let listener = TcpListener::bind(address).await.map_err(|error| {
+            let address = SocketAddr::new(bindable(self.bind), self.port);
+            let listener = listen(address, BACKLOG).map_err(|error| {
                 CommandError::new(Kind::Failed, format!("cannot listen on {address}"))
                     .because(error)
                     .hint("choose another port with --port")

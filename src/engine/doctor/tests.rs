@@ -294,6 +294,30 @@ fn members_of_a_group_that_do_not_answer() {
 }
 
 #[test]
+fn a_group_without_a_leader() {
+    let mut facts = healthy();
+    facts.brokers[0].told = Err(silent("down"));
+    facts.brokers.push(broker(at("a", 3, "10.0.0.9:10911")));
+    for (place, member) in [(1, "n1"), (3, "n2")] {
+        figure(&mut facts, place, "groupMember", member);
+        figure(&mut facts, place, "groupTerm", "2");
+        figure(&mut facts, place, "groupMembers", "n0,n1,n2");
+    }
+    let of_groups = |facts: &Facts| {
+        let mut all = findings(facts, |_| true);
+        all.retain(|finding| finding.code.starts_with("group-no-"));
+        all
+    };
+    let [waiting] = &of_groups(&facts)[..] else { panic!("one finding") };
+    assert_eq!(waiting.code, "group-no-leader");
+    assert!(waiting.fix.contains("`rmq cluster recover a`"), "{waiting:?}");
+    facts.brokers.pop();
+    let [lost] = &of_groups(&facts)[..] else { panic!("one finding") };
+    assert_eq!(lost.code, "group-no-majority");
+    assert_eq!(lost.found, "1 of 3 members answer, and none of them leads");
+}
+
+#[test]
 fn topics_with_odd_queues() {
     let odd = |read, write| {
         let mut facts = healthy();

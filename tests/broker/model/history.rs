@@ -1,11 +1,5 @@
 //! Plays the steps of a history as requests to the broker, and tells the model what happened.
 
-use crate::broker::grpc_client;
-use rmq::engine::protocol::grpc::definition::Code;
-use rmq::engine::protocol::headers::messages::recall::RecallMessageHeader;
-use rmq::engine::protocol::message::batch::BatchMessage;
-use rmq::engine::protocol::message::recall_handle::RecallHandle;
-use rmq::engine::util::java_hash::string_hash;
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
@@ -14,6 +8,7 @@ use std::time::{Duration, Instant};
 use rmq::engine::namesrv::Running;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::stats::ConsumeStats;
+use rmq::engine::protocol::grpc::definition::Code;
 use rmq::engine::protocol::headers::groups::{
     DeleteSubscriptionGroupHeader, GetConsumeStatsHeader,
 };
@@ -21,22 +16,27 @@ use rmq::engine::protocol::headers::messages::pop::{
     AckMessageHeader, PopMessageHeader, PopMessageReply,
 };
 use rmq::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq::engine::protocol::headers::messages::recall::RecallMessageHeader;
 use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
 use rmq::engine::protocol::headers::messages::transaction::EndTransactionHeader;
 use rmq::engine::protocol::headers::offsets::{ResetOffsetHeader, UpdateConsumerOffsetHeader};
 use rmq::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
+use rmq::engine::protocol::message::batch::BatchMessage;
 use rmq::engine::protocol::message::properties::push_property;
+use rmq::engine::protocol::message::recall_handle::RecallHandle;
 use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
 use rmq::engine::protocol::message::sys_flag;
 use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::util::clock::TimestampMs;
+use rmq::engine::util::java_hash::string_hash;
 
 use super::Finding;
 use super::expected::{Expected, Fate, Message};
 use super::machine::{Clock, Machine};
 use super::steps::{GROUPS, Group, Kind, Step, Stop, TOPICS, WANTED_TAG};
+use crate::broker::grpc_client;
 use crate::broker::java_store::place_of;
 use crate::broker::replication::{SLAVE, caught_up, start_namesrv};
 use crate::broker::support::{Peer, Raw, consumer};

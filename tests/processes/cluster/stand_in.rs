@@ -93,7 +93,7 @@ async fn broker(config: &Path) {
         config: Some(config),
         console: None,
     });
-    if get(BEHAVIOUR) == "stubborn" {
+    while get(BEHAVIOUR) == "stubborn" {
         signals.next().await;
     }
     signals.next().await;

@@ -11,7 +11,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{- define "rmq.labels" -}}
 {{ include "rmq.selector" . }}
-app.kubernetes.io/version: {{ .Values.image.tag | default .Chart.AppVersion | quote }}
+app.kubernetes.io/version: {{ .Values.image.tag | splitList "@" | first | default .Chart.AppVersion | replace "+" "_" | trunc 63 | trimAll "-_." | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- with .Values.labels }}
@@ -19,8 +19,15 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 {{- end }}
 
+{{/* The digest can be given in image.digest, or after an @ in image.tag or image.repository. */}}
 {{- define "rmq.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- $image := .Values.image -}}
+{{- $repository := splitList "@" $image.repository -}}
+{{- $tag := splitList "@" $image.tag -}}
+{{- $digests := concat (list $image.digest) (rest $tag) (rest $repository) | compact | uniq -}}
+{{- if gt (len $digests) 1 }}{{ fail "image: the digests in digest, tag and repository differ" }}{{ end -}}
+{{- $name := first $tag | default (ternary .Chart.AppVersion "" (empty $digests)) -}}
+{{ first $repository }}{{ with $name }}:{{ . }}{{ end }}{{ range $digests }}@{{ . }}{{ end }}
 {{- end }}
 
 {{/* Addresses of all name servers, for pods with the variable POD_NAMESPACE. Each name server has its own service, whose address stays when the pod is replaced. */}}
@@ -46,6 +53,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
     {{- $peers := list -}}
     {{- range $i := until $copies }}{{ $peers = append $peers (printf "n%d-%s-%d.%s:40911" $i $set $i $name) }}{{ end -}}
     {{- $settings := dict "brokerName" (printf "broker-%d" $group) "enableDLegerCommitLog" true "dLegerSelfId" "n$(POD_INDEX)" "dLegerPeers" (join ";" $peers) -}}
+    {{- $settings = merge $settings (dict "groupAddress" (printf "%s.$(POD_NAMESPACE).svc:10911" $set) "groupListenPort" 10913) -}}
     {{- $sets = append $sets (dict "name" $set "replicas" $copies "services" $copies "settings" $settings "port" (add $tens $group)) -}}
   {{- end -}}
 {{- else -}}
@@ -202,6 +210,23 @@ volumeClaimTemplates:
       {{- end }}
       resources: {requests: {storage: {{ .persistence.size }}}}
 {{- end }}
+{{- end }}
+
+{{/* Lets Kubernetes evict only one of the selected pods at a time. */}}
+{{- define "rmq.budget" }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ .name }}
+  labels:
+    {{- include "rmq.labels" .root | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- include "rmq.selector" .root | nindent 6 }}
+      {{- toYaml .selector | nindent 6 }}
 {{- end }}
 
 {{/* A service for one pod. Its address stays when the pod is replaced, and also works before the pod is ready. */}}

@@ -2,6 +2,7 @@
 {{- $external := .Values.external }}
 {{- if and $external.enabled (not $external.host) }}{{ fail "external.host: set the address under which clients outside the cluster reach the brokers" }}{{ end }}
 {{- $sets := include "rmq.brokerSets" . | fromYamlArray }}
+{{- $hasGroups := eq .Values.brokers.mode "failover" }}
 # Names of the pods, also before they are ready; endpoint for gRPC clients of RocketMQ 5
 apiVersion: v1
 kind: Service
@@ -20,6 +21,24 @@ spec:
   ports:
     - {name: client, port: 10911, targetPort: client}
 {{ range $set := $sets }}
+{{- if $hasGroups }}
+---
+# The stable address of a group (groupAddress): any member that is ready
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $set.name }}
+  labels:
+    {{- include "rmq.labels" $ | nindent 4 }}
+    app.kubernetes.io/component: broker
+spec:
+  selector:
+    {{- include "rmq.selector" $ | nindent 4 }}
+    set: {{ $set.name }}
+  ports:
+    - {name: client, port: 10911, targetPort: group}
+    - {name: second, port: 10909, targetPort: group}
+{{ end }}
 {{- range $i := until (int $set.services) }}
 {{- $pod := printf "%s-%d" $set.name $i }}
 {{- include "rmq.podService" (dict "root" $ "component" "broker" "pod" $pod "ports" (dict "client" 10911 "second" 10909 "replication" 10912)) }}
@@ -30,6 +49,7 @@ spec:
 {{- end }}
 {{- range $set := $sets }}
 {{- $address := dict "brokerIP1" "$(POD_NAME).$(POD_NAMESPACE).svc" "brokerIP2" "$(POD_NAME).$(POD_NAMESPACE).svc" "drainSeconds" $.Values.brokers.drainSeconds }}
+{{- if $hasGroups }}{{ $_ := set $address "groupDrainSeconds" $.Values.brokers.drainSeconds }}{{ end }}
 {{- if $external.enabled }}
 {{- $_ := set $address "advertise" (printf ":9877=%s:%d$(POD_INDEX)" $external.host (int $set.port)) }}
 {{- end }}
@@ -47,7 +67,7 @@ spec:
   serviceName: {{ $name }}
   replicas: {{ $set.replicas }}
   podManagementPolicy: Parallel
-  {{- if eq $.Values.brokers.mode "failover" }}
+  {{- if $hasGroups }}
   minReadySeconds: 30 # until DNS caches have the new address of the pod, and the other members reach it
   {{- end }}
   selector:
@@ -84,6 +104,9 @@ spec:
             - {name: client, containerPort: 10911}
             - {name: second, containerPort: 10909}
             - {name: replication, containerPort: 10912}
+            {{- if $hasGroups }}
+            - {name: group, containerPort: 10913}
+            {{- end }}
           {{- include "rmq.probes" (dict "root" $ "config" $config) | nindent 10 }}
           resources:
             {{- toYaml $.Values.brokers.resources | nindent 12 }}
@@ -100,17 +123,11 @@ spec:
   {{- with include "rmq.claim" (dict "root" $ "persistence" $.Values.brokers.persistence) | trim }}
   {{- . | nindent 2 }}
   {{- end }}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: {{ $set.name }}
-  labels:
-    {{- include "rmq.labels" $ | nindent 4 }}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      {{- include "rmq.selector" $ | nindent 6 }}
-      set: {{ $set.name }}
+{{- if $hasGroups }}
+{{- include "rmq.budget" (dict "root" $ "name" $set.name "selector" (dict "set" $set.name)) }}
+{{- end }}
+{{- end }}
+{{- if not $hasGroups }}
+{{- /* One budget for all, so that a master and its slave are not evicted together. */}}
+{{- include "rmq.budget" (dict "root" $ "name" $name "selector" (dict "app.kubernetes.io/component" "broker")) }}
 {{- end }}

@@ -61,7 +61,7 @@ spec:
           {{- include "rmq.containerSpec" . | nindent 10 }}
           args:
             - console
-            - --bind=0.0.0.0
+            - "--bind=::"
             {{- range $hosts }}
             - --host={{ . }}
             {{- end }}

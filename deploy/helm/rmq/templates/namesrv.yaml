@@ -86,16 +86,4 @@ spec:
   {{- with include "rmq.claim" (dict "root" . "persistence" .Values.namesrv.persistence) | trim }}
   {{- . | nindent 2 }}
   {{- end }}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: {{ $name }}
-  labels:
-    {{- include "rmq.labels" . | nindent 4 }}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      {{- include "rmq.selector" . | nindent 6 }}
-      app.kubernetes.io/component: namesrv
+{{- include "rmq.budget" (dict "root" . "name" $name "selector" (dict "app.kubernetes.io/component" "namesrv")) }}

@@ -99,7 +99,11 @@ pub fn consumer_list(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let ConsumerGroupHeader { consumer_group: group } = request.header()?;
-    let consumer_id_list = broker.consumers.client_ids(&group);
+    let mut consumer_id_list = broker.consumers.client_ids(&group);
+    if let Some(place) = broker.group.get() {
+        let listed = |id| place.cut_off.listed(&group, id, Instant::now());
+        consumer_id_list = consumer_id_list.into_iter().map(listed).collect();
+    }
     let reply = if consumer_id_list.is_empty() {
         tracing::debug!(%group, "no consumer for this group");
         let remark = format!("no consumer for this group, {group}");

@@ -54,7 +54,7 @@ const MAX_GROUP_LEN: usize = 64;
 /// SendMessage.
 pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessageResponse, Status> {
     let Some(first) = request.messages.first() else {
-        return Err(status(Code::BadRequest, "the request has no message"));
+        return Err(status(Code::TopicNotFound, "the request has no message"));
     };
     if request.messages.iter().any(|message| message.topic != first.topic) {
         return Err(status(Code::BadRequest, "the messages have different topics"));

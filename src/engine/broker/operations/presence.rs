@@ -52,6 +52,9 @@ pub fn join(
             && settings.is_none_or(|settings| settings.notify_consumer_ids_changed_enable);
         // Filters come first, so that no pull with the new subscription uses the old expression.
         broker.filters.register(&group.group_name, &group.subscription_data_set, now);
+        if let Some(place) = broker.group.get() {
+            place.cut_off.heard(&group.group_name, &member.client_id, Instant::now());
+        }
         broker.consumers.register(member.clone(), group, room, notify);
     }
     for group in producers {

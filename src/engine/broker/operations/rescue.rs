@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::half_messages::{HALF_QUEUE, check_progress, load_ledger};
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::appends::copies::store_each;
-use crate::engine::broker::parts::appends::hidden_messages::{real_topic, units_from};
+use crate::engine::broker::parts::appends::hidden_messages::{INDEXING, real_topic, units_from};
 use crate::engine::broker::parts::appends::{Appender, NotPut, Puts};
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::delayed::levels::{Delay, queue_of};
@@ -242,7 +242,8 @@ impl Rescue<'_> {
             }
             drop(ledger);
             state.save(self.appender, self.delay)?;
-            if !store.flush_log() {
+            // A round of deliveries must see a message and the note about its recall together.
+            if !store.flush_log() || !store.wait_for_dispatch(INDEXING) {
                 return Err(NotPut::Unknown.into());
             }
             store.rescued().remove(name)?;

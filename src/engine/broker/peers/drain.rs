@@ -70,6 +70,10 @@ async fn leave_group(group: &GroupPlace, config: &BrokerConfig, until: Instant) 
         let mut master = group.master.subscribe();
         drop(tokio::time::timeout(NO_LEADER, master.wait_for(|now| *now != Master::Here)).await);
     }
+    // Before a balancer notices the stop: it would close the connections with their requests open.
+    if *group.master.borrow() != Master::Here {
+        group.sends_away.send_replace(true);
+    }
     tokio::time::sleep_until(if has_led { noticed.max(until) } else { noticed }).await;
     let limit = Duration::from_secs(config.group_drain_seconds.max(0).unsigned_abs().into());
     let is_needed = || {

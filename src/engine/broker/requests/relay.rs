@@ -7,9 +7,6 @@
 //!
 //! The leader checks each request with the signature and the address of the client.
 
-use crate::engine::broker::clients;
-use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::operations::caller::Refusal;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
@@ -21,12 +18,17 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 use tokio::sync::{Notify, watch};
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::clients;
 use crate::engine::broker::clients::relay::verbatim;
+use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::operations::caller::Refusal;
 use crate::engine::broker::operations::presence;
 use crate::engine::broker::parts::membership::{GroupPlace, Master};
 use crate::engine::broker::parts::room::{Room, Taken};
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
-use crate::engine::broker::peers::group::master::{BEGIN_RELAY, END_RELAY};
+use crate::engine::broker::peers::group::master::{
+    BEGIN_RELAY, END_RELAY, MOVE_RELAY, RELAYING_MEMBER,
+};
 use crate::engine::consensus::transport::CLIENT_ADDRESS;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
@@ -108,7 +110,7 @@ impl Client {
         }
         for frame in frames.drain(..) {
             match room.take(frame.wire_len()) {
-                _ if matches!(frame.code, BEGIN_RELAY | END_RELAY) => {
+                _ if matches!(frame.code, BEGIN_RELAY | END_RELAY | MOVE_RELAY) => {
                     self.connection.reply(&frame, &Reply::not_supported(frame.code));
                 }
                 Some(_room) => inbox.requests.push(Asked {
@@ -197,6 +199,7 @@ pub struct Relay {
     /// their order.
     open: HashMap<i32, (u64, Asked)>,
     taken: u64,
+    is_reset: bool,
 }
 
 impl Relay {
@@ -206,13 +209,17 @@ impl Relay {
         local: Arc<dyn Router>,
         client: Arc<Client>,
     ) -> Self {
-        Self { broker, group, local, client, open: HashMap::new(), taken: 0 }
+        Self { broker, group, local, client, open: HashMap::new(), taken: 0, is_reset: false }
     }
 
     /// Runs until the client has left, or `leaves` is true.
     pub async fn run(mut self, mut leaves: watch::Receiver<bool>) {
         let (client, mut master) = (self.client.clone(), self.group.master.subscribe());
-        let mut served = Instant::now();
+        let (mut served, mut leaving_since) = (Instant::now(), None);
+        // A member that stops still waits a moment for the next leader, so that no request is dropped.
+        let mut is_late = |leaves: bool| {
+            leaves && leaving_since.get_or_insert_with(Instant::now).elapsed() >= LAST_ANSWERS / 2
+        };
         loop {
             let now = master.borrow_and_update().clone();
             if now == Master::Here {
@@ -227,7 +234,10 @@ impl Relay {
                 let ended = self.relay(upstream, (&mut master, &mut leaves)).await;
                 served = Instant::now();
                 match ended {
-                    Ok(()) if !*leaves.borrow() && !client.connection.is_closed() => continue,
+                    _ if self.is_reset => return,
+                    Ok(()) if !is_late(*leaves.borrow()) && !client.connection.is_closed() => {
+                        continue;
+                    }
                     Ok(()) => {}
                     Err(error) => {
                         tracing::debug!(address, %error, "the connection to the leader has ended")
@@ -237,7 +247,11 @@ impl Relay {
             if client.connection.is_closed() {
                 return;
             }
-            if *leaves.borrow() || (now != Master::Here && served.elapsed() > NO_LEADER) {
+            let gives_up = match now {
+                Master::Here => *leaves.borrow(),
+                _ => is_late(*leaves.borrow()) || served.elapsed() > NO_LEADER,
+            };
+            if gives_up {
                 return self.reset();
             }
             tokio::select! {
@@ -324,6 +338,7 @@ impl Relay {
                 split(http::dial(address, self.broker.registration.tls()).await?);
             let mut begin = Request::bare(RequestCode::Unknown(BEGIN_RELAY));
             begin.fields.set(CLIENT_ADDRESS, self.client.connection.peer().to_string());
+            begin.fields.set(RELAYING_MEMBER, self.group.member.storage.member.to_string());
             let unsent = BytesMut::from(&*self.group.keys.sign(&begin).encode(0, false));
             let mut upstream =
                 Upstream { reader, writer, input: BytesMut::new(), unsent, is_flushed: true };
@@ -376,15 +391,22 @@ impl Relay {
                 requests.into_iter().for_each(|asked| self.send(&mut upstream, asked));
             }
             if has_left {
-                return say_goodbye(upstream).await;
+                // While this member stops, it is the balancer that has closed the connection.
+                return if *leaves.borrow() {
+                    Ok(())
+                } else {
+                    say_goodbye(upstream, END_RELAY).await
+                };
             }
             if is_replaced || *leaves.borrow() {
                 let ends_at = *ends_at.get_or_insert_with(|| Instant::now() + LAST_ANSWERS);
                 let is_done = self.open.values().all(|(_, asked)| asked.is_poll())
                     && upstream.unsent.is_empty();
-                if Instant::now() >= ends_at
-                    || (is_done && (is_replaced || last_use.elapsed() >= QUIET))
-                {
+                if is_done && !is_replaced && last_use.elapsed() >= QUIET {
+                    self.reset();
+                    return say_goodbye(upstream, MOVE_RELAY).await;
+                }
+                if Instant::now() >= ends_at || (is_done && is_replaced) {
                     return Ok(());
                 }
             }
@@ -432,7 +454,7 @@ impl Relay {
 
     /// Resets the connection. After the code for flow control, Java consumers pull again within 20 ms,
     /// and not after seconds as after a failed pull.
-    fn reset(mut self) {
+    fn reset(&mut self) {
         self.stop_serving_here();
         let mut waiting = self.take_open();
         waiting.append(&mut self.client.inbox.lock().requests);
@@ -444,12 +466,13 @@ impl Relay {
             self.client.connection.reply(&asked.frame, &moved);
         }
         self.client.connection.reset();
+        self.is_reset = true;
     }
 }
 
-/// Sends the last requests of a client that has left, and lets the leader remove it from its groups.
-async fn say_goodbye(mut upstream: Upstream) -> io::Result<()> {
-    upstream.unsent.extend(Request::bare(RequestCode::Unknown(END_RELAY)).encode(0, true));
+/// Sends the last requests of a client, and then `code`, which tells the leader why the connection ends.
+async fn say_goodbye(mut upstream: Upstream, code: i32) -> io::Result<()> {
+    upstream.unsent.extend(Request::bare(RequestCode::Unknown(code)).encode(0, true));
     let ending = async {
         upstream.writer.write_all_buf(&mut upstream.unsent).await?;
         upstream.writer.shutdown().await?;

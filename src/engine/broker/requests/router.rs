@@ -16,8 +16,8 @@ use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::caller::Refusal;
 use crate::engine::broker::operations::presence;
 use crate::engine::broker::parts::membership::GroupPlace;
-use crate::engine::broker::peers::group::master::{BEGIN_RELAY, END_RELAY};
-use crate::engine::broker::peers::group::{master, requests as members};
+use crate::engine::broker::peers::group::master::{BEGIN_RELAY, END_RELAY, MOVE_RELAY};
+use crate::engine::broker::peers::group::{master, requests as members, wake_consumers};
 use crate::engine::broker::pull::{pop, query};
 use crate::engine::broker::send::SendGroup;
 use crate::engine::broker::topics::offsets;
@@ -161,9 +161,16 @@ impl BrokerRouter {
     fn is_for_group(&self, group: &GroupPlace, connection: &Connection, request: &Frame) -> bool {
         let broker = &self.broker;
         let reply = match (self.port, request.code) {
+            (Port::Group, wake_consumers::WAKE) => {
+                Some(wake_consumers::answer(&broker.consumers, request))
+            }
             (Port::Group, _) => master::answer(group, &broker.config(), request),
             (Port::Main, BEGIN_RELAY) => {
                 Some(master::begin_relay(group, connection, request).into())
+            }
+            (Port::Main, MOVE_RELAY) if connection.is_relayed() => {
+                group.cut_off.relays.lock().remove(&connection.id());
+                Some(Reply::success())
             }
             (Port::Main, END_RELAY) if connection.is_relayed() => {
                 presence::leave(broker, connection);
@@ -222,9 +229,13 @@ impl Router for BrokerRouter {
     }
 
     fn closed(&self, connection: &Arc<Connection>) {
-        clients::closed(&self.broker, connection);
         if let Some(group) = self.broker.group.get() {
             group.history.lock().users.remove(&connection.id());
+            let was_relayed = group.cut_off.relays.lock().remove(&connection.id()).is_some();
+            if was_relayed && !self.broker.config().is_slave() {
+                wake_consumers::note_lost(&self.broker.consumers, &group.cut_off, connection.id());
+            }
         }
+        clients::closed(&self.broker, connection);
     }
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
 
 use super::relay::{Client, Relay};
 use crate::engine::broker::Broker;
@@ -28,25 +27,17 @@ pub struct StableRouter {
     /// The router of `listenPort`.
     local: Arc<dyn Router>,
     clients: Mutex<HashMap<u64, Arc<Client>>>,
-    /// Set when this member stops. Each relay has a receiver.
-    leaves: watch::Sender<bool>,
 }
 
 impl StableRouter {
     pub fn new(broker: Arc<Broker>, group: GroupPlace, local: Arc<dyn Router>) -> Arc<Self> {
-        Arc::new(Self {
-            broker,
-            group,
-            local,
-            clients: Mutex::default(),
-            leaves: watch::Sender::new(false),
-        })
+        Arc::new(Self { broker, group, local, clients: Mutex::default() })
     }
 
     /// Resets each connection at a moment when it has no open request but pulls.
     pub async fn leave(&self) {
-        self.leaves.send_replace(true);
-        drop(tokio::time::timeout(LEAVING, self.leaves.closed()).await);
+        self.group.sends_away.send_replace(true);
+        drop(tokio::time::timeout(LEAVING, self.group.sends_away.closed()).await);
     }
 
     fn client(&self, connection: &Arc<Connection>) -> Arc<Client> {
@@ -56,7 +47,10 @@ impl StableRouter {
             let client = Client::new(connection.clone(), is_local);
             let (broker, group, local) =
                 (self.broker.clone(), self.group.clone(), self.local.clone());
-            spawn(Relay::new(broker, group, local, client.clone()).run(self.leaves.subscribe()));
+            spawn(
+                Relay::new(broker, group, local, client.clone())
+                    .run(self.group.sends_away.subscribe()),
+            );
             client
         };
         clients.entry(connection.id()).or_insert_with(new).clone()

@@ -350,7 +350,13 @@ impl Broker {
             Err(error) => (None, Err(error)),
         };
         let serving = Serving { servers, stable, replication_port, tasks, finishing, role, stop };
-        *self.stopping.lock() = Some(Box::pin(self.clone().stop_serving(serving)));
+        // A strong reference would keep a broker alive that is dropped without a stop.
+        let broker = Arc::downgrade(self);
+        *self.stopping.lock() = Some(Box::pin(async move {
+            if let Some(broker) = broker.upgrade() {
+                broker.stop_serving(serving).await;
+            }
+        }));
         opened
     }
 

@@ -1,9 +1,12 @@
 //! Checks whether slaves have the same messages as their masters.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::bytes;
 use crate::engine::admin::cluster::group_place;
 use crate::engine::doctor::facts::{Facts, Told};
 use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::names::BrokerName;
 
 /// A slave that is this many bytes behind does not count for a `SYNC_MASTER`
 /// (`haSlaveFallbehindMax`).
@@ -78,4 +81,33 @@ pub(in crate::engine::doctor) fn members_silent(facts: &Facts) -> Vec<Hit> {
         hits.push(hit.with("MEMBER", &group.silent[0]));
     }
     hits
+}
+
+pub(in crate::engine::doctor) fn no_leader(facts: &Facts) -> Vec<Hit> {
+    leaderless(facts, true)
+}
+
+pub(in crate::engine::doctor) fn no_majority(facts: &Facts) -> Vec<Hit> {
+    leaderless(facts, false)
+}
+
+/// Finds the groups of which no leader answers, and of which a majority does or does not answer.
+fn leaderless(facts: &Facts, has_majority: bool) -> Vec<Hit> {
+    let mut groups: BTreeMap<&BrokerName, (BTreeSet<String>, usize)> = BTreeMap::new();
+    for (broker, told) in facts.told() {
+        if let Some(place) = group_place(&told.figures.0) {
+            let (answering, all) = groups.entry(&broker.at.name).or_default();
+            answering.insert(place.member);
+            *all = place.members.len().max(*all);
+        }
+    }
+    for (leader, _) in facts.masters() {
+        groups.remove(&leader.at.name);
+    }
+    groups.retain(|_, (answering, all)| (answering.len() > *all / 2) == has_majority);
+    let hit = |(name, (answering, all)): (&BrokerName, (BTreeSet<String>, usize))| {
+        let found = format!("{} of {all} members answer, and none of them leads", answering.len());
+        Hit::new(Severity::Error, name, found).with("BROKER", name)
+    };
+    groups.into_iter().map(hit).collect()
 }

@@ -2,6 +2,7 @@
 
 pub mod addresses;
 pub mod changes;
+pub mod cut_off;
 pub mod keys;
 
 use std::collections::HashSet;
@@ -14,6 +15,7 @@ use tokio::sync::watch;
 
 use self::addresses::MemberAddresses;
 use self::changes::Changes;
+use self::cut_off::CutOff;
 use self::keys::MemberKeys;
 use crate::engine::consensus::leader::Leadership;
 use crate::engine::consensus::member::Member;
@@ -59,6 +61,9 @@ pub struct GroupPlace {
     pub(in crate::engine::broker) addresses: Arc<MemberAddresses>,
     pub(in crate::engine::broker) master: watch::Sender<Master>,
     pub(in crate::engine::broker) history: Arc<Mutex<History>>,
+    pub(in crate::engine::broker) cut_off: Arc<CutOff>,
+    /// Set when the clients of `groupListenPort` should move to other members. Each relay has a receiver.
+    pub(in crate::engine::broker) sends_away: watch::Sender<bool>,
     /// Held while this member hands over, so that it does so once at a time.
     pub(in crate::engine::broker) handing_over: Arc<tokio::sync::Mutex<()>>,
     pub(in crate::engine::broker) held: Arc<HeldRequests>,

@@ -121,6 +121,24 @@ impl Consumers {
         }
     }
 
+    /// The groups that have a member on `connection`, each with its client id.
+    pub(in crate::engine::broker) fn on_connection(
+        &self,
+        connection: u64,
+    ) -> Vec<(GroupName, ClientId)> {
+        let groups = self.groups.read();
+        let found = groups.iter().filter_map(|(name, group)| {
+            Some((name.clone(), group.members.get(connection)?.client_id.clone()))
+        });
+        found.collect()
+    }
+
+    /// Asks `client` to rebalance, on each of its connections.
+    pub(in crate::engine::broker) fn notify(&self, group: &GroupName, client: &ClientId) {
+        let own = self.members(group).into_iter().filter(|member| member.client_id == *client);
+        notify_members(group, &own.map(|member| member.connection).collect::<Vec<_>>());
+    }
+
     /// Reserves memory for the subscriptions of a heartbeat. `None` if those of the online groups
     /// leave too little.
     pub fn room_for(&self, groups: &[ConsumerData]) -> Option<Arc<Taken>> {

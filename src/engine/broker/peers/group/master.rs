@@ -21,8 +21,12 @@ use crate::engine::remoting::frame::{Frame, Reply, Request};
 const ASK_MASTER: i32 = 51_102;
 /// Request code on the port for clients: all further requests are those of the named client.
 pub const BEGIN_RELAY: i32 = 51_103;
+/// Field of [`BEGIN_RELAY`] with the number of the member that relays.
+pub const RELAYING_MEMBER: &str = "member";
 /// Request code on a relayed connection: the client has left.
 pub const END_RELAY: i32 = 51_104;
+/// Request code on a relayed connection: the client has all answers, and moves to another member.
+pub const MOVE_RELAY: i32 = 51_106;
 /// Timeout for the answer of the leader.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// Shortest and longest pause before the leader is asked again.
@@ -122,5 +126,8 @@ pub fn begin_relay(
     let client = request.fields().get(CLIENT_ADDRESS)?.and_then(|address| address.parse().ok());
     connection
         .relay_for(client.ok_or_else(|| refuse("the address of the client is missing".into()))?);
+    if let Some(member) = request.fields().get(RELAYING_MEMBER)?.and_then(|id| id.parse().ok()) {
+        place.cut_off.relays.lock().insert(connection.id(), member);
+    }
     Ok(Reply::success())
 }

@@ -7,6 +7,7 @@ mod role;
 pub mod settings;
 pub(in crate::engine::broker) mod shared;
 pub mod thread;
+pub(in crate::engine::broker) mod wake_consumers;
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -99,6 +100,9 @@ impl Membership {
         drop(broker.group.set(place.clone()));
         let role = role::keep(broker.clone(), place.clone(), follower_id, stop.subscribe());
         tasks.spawn(boxed(master::watch(broker.clone(), place.clone())));
+        if broker.config().group_address.is_some() {
+            tasks.spawn(boxed(wake_consumers::run(broker.clone(), place.clone())));
+        }
         Ok(Self { _thread: thread, place, server, tasks, role: spawn(role), stop })
     }
 
@@ -188,6 +192,8 @@ impl Joining {
             addresses: members,
             master: watch::Sender::default(),
             history: Arc::default(),
+            cut_off: Arc::default(),
+            sends_away: watch::Sender::default(),
             handing_over: Arc::default(),
             held,
             runtime,

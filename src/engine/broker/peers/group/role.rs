@@ -34,7 +34,7 @@ pub async fn keep(
     follower_id: i64,
     mut stop: watch::Receiver<bool>,
 ) {
-    let GroupPlace { member, mut leadership, changes, .. } = place;
+    let GroupPlace { member, mut leadership, changes, cut_off, .. } = place;
     let (mut was_leader, mut others, mut registration_due) = (false, None, None);
     let mut tasks = RoleTasks::start(&broker);
     loop {
@@ -47,6 +47,11 @@ pub async fn keep(
                 // A panic is already reported.
                 drop(spawn_blocking(move || lifecycle::become_master(&leader)).await);
                 shared::inherit(&broker, &changes);
+                if broker.config().group_address.is_some() && member.transferred_term().is_none() {
+                    for group in changes.consumers.lock().iter() {
+                        cut_off.add(group, |_| true, Instant::now().into_std());
+                    }
+                }
                 take_role(&broker, BrokerRole::SyncMaster, MASTER_ID);
             } else {
                 // The tasks of a master may wait for the disk.
