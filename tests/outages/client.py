@@ -3,7 +3,16 @@ import os
 import sys
 import time
 
-from rocketmq import ClientConfiguration, ConsumeResult, Credentials, FilterExpression, Message, MessageListener, Producer, PushConsumer
+from rocketmq import (
+    ClientConfiguration,
+    ConsumeResult,
+    Credentials,
+    FilterExpression,
+    Message,
+    MessageListener,
+    Producer,
+    PushConsumer,
+)
 
 TOPIC = "python-plain"
 
@@ -31,6 +40,6 @@ while True:
         producer.send(message)
         report("sent", number)
         number += 1
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001 - the SDK passes on errors of gRPC and of its own
         report("failed", number)
         print(int(time.time() * 1000), error, file=sys.stderr, flush=True)
