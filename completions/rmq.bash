@@ -1,34 +1,33 @@
+# Completion of rmq for bash. The script asks rmq for the candidates.
+_rmq_complete() {
+    # bash splits words at `:` and `=`. Join the pieces that have no space between them.
+    local rest=${COMP_LINE:0:COMP_POINT} words=() last=-1 at piece
+    for ((at = 0; at <= COMP_CWORD; at++)); do
+        if [[ $at == 0 || $rest == [[:space:]]* ]]; then
+            rest=${rest#"${rest%%[![:space:]]*}"}
+            last=$((last + 1))
+        fi
+        piece=${COMP_WORDS[at]}
+        [[ $at == "$COMP_CWORD" ]] && piece=$rest
+        rest=${rest:${#piece}}
+        words[last]+=${piece//[\"\'\\]/}
+    done
 
-_clap_complete_rmq() {
-    local IFS=$'\013'
-    local _CLAP_COMPLETE_INDEX=${COMP_CWORD}
-    local _CLAP_COMPLETE_COMP_TYPE=${COMP_TYPE}
-    if compopt +o nospace 2> /dev/null; then
-        local _CLAP_COMPLETE_SPACE=false
-    else
-        local _CLAP_COMPLETE_SPACE=true
+    # bash replaces only the last piece of the word, which it passes as $2.
+    local kept=${words[last]%"${2//[\"\'\\]/}"} candidate
+    COMPREPLY=()
+    while IFS= read -r candidate || [[ $candidate ]]; do
+        candidate=${candidate#"$kept"}
+        # Names come from the cluster, and must not become commands of the shell.
+        [[ $candidate == *[![:alnum:]_./:=,%@+~-]* && $piece != [\"\']* ]] &&
+            printf -v candidate %q "$candidate"
+        COMPREPLY+=("$candidate")
+    done < <(RMQ_COMPLETE=bash _CLAP_IFS=$'\n' _CLAP_COMPLETE_INDEX=$last rmq -- "${words[@]}")
+
+    if [[ ${COMPREPLY[0]-} == *[=/:] ]]; then
+        compopt -o nospace 2>/dev/null
     fi
-    local words=("${COMP_WORDS[@]}")
-    if [[ "${BASH_VERSINFO[0]}" -ge 4 ]]; then
-        words[COMP_CWORD]="$2"
-    fi
-    COMPREPLY=( $( \
-        _CLAP_IFS="$IFS" \
-        _CLAP_COMPLETE_INDEX="$_CLAP_COMPLETE_INDEX" \
-        _CLAP_COMPLETE_COMP_TYPE="$_CLAP_COMPLETE_COMP_TYPE" \
-        _CLAP_COMPLETE_SPACE="$_CLAP_COMPLETE_SPACE" \
-        RMQ_COMPLETE="bash" \
-        "rmq" -- "${words[@]}" \
-    ) )
-    if [[ $? != 0 ]]; then
-        unset COMPREPLY
-    elif [[ $_CLAP_COMPLETE_SPACE == false ]] && [[ "${COMPREPLY-}" =~ [=/:]$ ]]; then
-        compopt -o nospace
-    fi
+    return 0
 }
-if [[ "${BASH_VERSINFO[0]}" -eq 4 && "${BASH_VERSINFO[1]}" -ge 4 || "${BASH_VERSINFO[0]}" -gt 4 ]]; then
-    complete -o nospace -o bashdefault -o nosort -F _clap_complete_rmq rmq
-else
-    complete -o nospace -o bashdefault -F _clap_complete_rmq rmq
-fi
-
+complete -o bashdefault -o nosort -F _rmq_complete rmq 2>/dev/null ||
+    complete -o bashdefault -F _rmq_complete rmq

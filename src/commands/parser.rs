@@ -8,8 +8,11 @@ use super::cli::command::{Command, JsonForm};
 use super::cli::common_args::GlobalArgs;
 use super::cli::error::{CommandError, CommandResult, Kind};
 use super::cli::invocation::Cli;
+use super::cli::values::Start;
 use super::output::selection::ViewArgs;
+use super::output::{self, fitting::wrapped};
 use super::shell::live;
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
 /// Version, commit and target, for `rmq --version`. Manual pages and `-V` have only the version.
@@ -96,7 +99,20 @@ pub const fn view<C: Command>(path: &'static str, mqadmin: &'static str) -> Row 
 }
 
 fn run<C: Command>(matches: &ArgMatches, cli: &Cli) -> CommandResult {
+    show_times(matches, cli);
     C::from_arg_matches(matches).map_err(|error| CommandError::usage(error.to_string()))?.run(cli)
+}
+
+/// Shows how the times in the options were understood.
+fn show_times(matches: &ArgMatches, cli: &Cli) {
+    for id in matches.ids().map(clap::Id::as_str) {
+        if let (Ok(Some(time)), _) | (_, Ok(Some(Start::At(time)))) =
+            (matches.try_get_one::<TimestampMs>(id), matches.try_get_one::<Start>(id))
+        {
+            let time = time.local_text("%Y-%m-%d %H:%M:%S%.3f %:z");
+            cli.out.note(&format!("--{} is {time}", id.replace('_', "-")));
+        }
+    }
 }
 
 impl Row {
@@ -126,7 +142,7 @@ impl Row {
             Help::Short => {
                 self.examples.first().map_or_else(String::new, |e| format!("Example: {e}"))
             }
-            Help::Full => self.full_text(&parser),
+            Help::Full => self.full_text(),
         };
         if self.is_view {
             parser =
@@ -148,26 +164,35 @@ impl Row {
         format!("Examples:\n  {}", self.examples.join("\n  "))
     }
 
-    /// Returns the help text below the options: description, examples and exit codes.
-    fn full_text(&self, parser: &clap::Command) -> String {
+    /// Returns the paragraphs that describe the command, without its headline.
+    pub(crate) fn description(&self) -> String {
+        let parser = (self.augment)(clap::Command::new(self.path));
         // The first paragraph of the doc comment is the headline of the help text.
         let doc = parser.get_long_about().map(ToString::to_string).unwrap_or_default();
         let description = doc.split_once("\n\n").map_or("", |(_, rest)| rest);
-        let exits = format!("Exit codes: {}", exit_codes(self.exits));
+        format!("{description}\n\n{}", self.more_help).trim_matches('\n').to_owned()
+    }
+
+    /// Returns the exit codes with their meanings, in ascending order.
+    pub(crate) fn exit_codes(&self) -> Vec<(u8, &'static str)> {
+        let mut codes = vec![(0, "done"), (Kind::Usage.exit_code(), Kind::Usage.meaning())];
+        codes.extend(self.exits.iter().map(|kind| (kind.exit_code(), kind.meaning())));
+        codes.order_by_key(|(code, _)| *code);
+        codes
+    }
+
+    /// Returns the help text below the options: description, examples and exit codes.
+    fn full_text(&self) -> String {
+        let codes =
+            self.exit_codes().into_iter().map(|(code, meaning)| format!("{code} {meaning}"));
+        let exits = format!("Exit codes: {}", codes.collect::<Vec<_>>().join(", "));
         let mqadmin = match self.mqadmin {
             "" => String::new(),
             names => format!("\nIn mqadmin: {names}"),
         };
-        let parts = [description, self.more_help, &self.examples_text(), &(exits + &mqadmin)];
+        let parts = [self.description(), self.examples_text(), exits + &mqadmin];
         parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n\n")
     }
-}
-
-fn exit_codes(exits: &[Kind]) -> String {
-    let mut codes = vec![(0, "done"), (Kind::Usage.exit_code(), Kind::Usage.meaning())];
-    codes.extend(exits.iter().map(|kind| (kind.exit_code(), kind.meaning())));
-    codes.order_by_key(|(code, _)| *code);
-    codes.iter().map(|(code, meaning)| format!("{code} {meaning}")).collect::<Vec<_>>().join(", ")
 }
 
 impl Table {
@@ -261,7 +286,9 @@ impl Table {
         if help == Help::Short {
             text.push_str(&format!("{head}Commands:{head:#}\n"));
             for (heading, rows) in self.sections {
-                text.push_str(&format!("  {heading:23}{}\n", first_words(rows).join(", ")));
+                let line = format!("  {heading:23}{}", first_words(rows).join(", "));
+                text.push_str(&wrapped(&line, 25, output::terminal_width().unwrap_or(MAX_WIDTH)));
+                text.push('\n');
             }
             return text + &format!("\n{head}Options:{head:#}\n{{options}}");
         }

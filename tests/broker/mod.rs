@@ -2,6 +2,7 @@
 //! answer like a broker of Apache RocketMQ 4.9.7 in the same state, and must enforce the additional
 //! rules and limits of rmq.
 
+mod account_files;
 mod acl;
 mod acl_others;
 mod cleaning;

@@ -197,3 +197,44 @@ fn an_account_of_the_cluster_can_sign_in_and_has_its_own_rights() {
     let (_, accounts) = console.ask(&request, "");
     assert!(accounts.contains("snap-reader"), "{accounts}");
 }
+
+#[test]
+fn downloads_open_in_a_spreadsheet() {
+    let world = World::with_cluster();
+    assert!(world.rmq(&["produce", "Sheet", "=1+1", "--tag", "订单"]).status.success());
+    let console = Console::open(&world, &[]);
+    let download = |path| console.get(path, &console.address, "*/*");
+    let (head, csv) = download("/topics/Sheet?panel=2&as=csv");
+    assert!(head.contains("filename=\"message-list.csv\""), "{head}");
+    assert!(csv.starts_with("\u{feff}topic,") && csv.contains(",订单,[],{},'=1+1,"), "{csv}");
+    let (head, _) = download("/topics/Missing?panel=2&as=csv");
+    assert!(head.starts_with("HTTP/1.1 404 "), "{head}");
+}
+
+#[test]
+fn times_are_read_in_the_zone_of_the_browser() {
+    let world = World::with_cluster();
+    assert!(world.rmq(&["topic", "create", "Zoned"]).status.success());
+    let console = Console::open(&world, &[]);
+    let page = console.html("/topics/Zoned?panel=4&from=2026/1/31+8:00&zone=Asia/Shanghai");
+    assert!(page.contains("--from is <time datetime=\"2026-01-31T00:00:00Z\">"), "{page}");
+}
+
+#[test]
+fn messages_are_sent_as_typed_and_edited_copies_keep_the_rest() {
+    let world = World::with_cluster();
+    std::fs::write(world.path().join("body"), b"\xff\0").unwrap();
+    let produce = "produce Edit --file body --tag old --key k --property a=b --queue 0 -o name";
+    let id = world.ok(produce);
+    let path = format!("/topics/Edit/messages/{}", id.trim());
+    until_ok(|| world.tried(&format!("message get {}", id.trim())));
+    let console = Console::open(&world, &[]);
+    let origin = format!("http://{}", console.address);
+    assert!(console.html(&format!("{path}?change=1")).contains("name=\"tag\" value=\"old\""));
+    console.post(&path, &origin, "change=1&tag=new&keys=&body=");
+    console.post("/topics/Edit", &origin, "change=0&tag=typed&keys=%25i&body=50%25i+%25%25");
+    let with_tag =
+        |tag| world.ok(&format!("consume Edit --exit-at-end --tag {tag} -f %v{{hex}}|%k|%h"));
+    assert_eq!(with_tag("new"), "ff00||{\"a\":\"b\"}\n");
+    assert_eq!(with_tag("typed"), "35302569202525|%i|{}\n");
+}

@@ -36,7 +36,8 @@ fn offered(world: &World, line: &str) -> Option<Vec<String>> {
     let script = r#"
         source <(rmq completions bash)
         COMP_LINE=$1
-        read -r -a COMP_WORDS <<< "$COMP_LINE"
+        spaced=${COMP_LINE//:/ : }
+        read -r -a COMP_WORDS <<< "${spaced//=/ = }"
         [[ $COMP_LINE == *' ' ]] && COMP_WORDS+=('')
         COMP_CWORD=$((${#COMP_WORDS[@]} - 1)) COMP_TYPE=9 COMP_POINT=${#COMP_LINE}
         function=$(complete -p rmq | sed 's/.*-F \([^ ]*\).*/\1/')
@@ -161,4 +162,25 @@ fn a_watched_view_follows_the_cluster_and_outlives_its_absence() {
     let ended = child.wait_with_output().expect("rmq ends");
     assert_eq!(ended.status.code(), Some(0));
     assert!(String::from_utf8_lossy(&ended.stderr).contains("no name server answered"));
+}
+
+#[test]
+fn bash_completes_values_also_after_a_colon_or_an_equals_sign() {
+    let world = World::with_cluster();
+    assert!(world.rmq(&["topic", "create", "Orders"]).status.success());
+    for (line, expected) in [
+        (format!("rmq -n {} topic route Ord", world.namesrv()).as_str(), &["Orders"][..]),
+        ("rmq up --topology 2m-2", &["2m-2s-async", "2m-2s-sync"]),
+        ("rmq up --topology=d", &["dledger"]),
+        ("rmq up --set flushDi", &["flushDiskType="]),
+        ("rmq broker config set flushDiskType=S", &["SYNC_FLUSH"]),
+        ("rmq topic create T --type f", &["fifo"]),
+        ("rmq topic perm T r", &["rw", "r"]),
+        ("rmq acl set a --topic T=P", &["PUB", r"PUB\|SUB"]),
+        ("rmq doctor --rule clock", &["clock-skew"]),
+        ("rmq logs b", &["broker-a"]),
+        ("rmq mqadmin topicR", &["topicRoute"]),
+    ] {
+        expect(expected, || offered(&world, line));
+    }
 }

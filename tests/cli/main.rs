@@ -14,6 +14,7 @@
 //! server, broker), `cluster/` runs against that cluster instead, for example to compare the
 //! snapshots with an Apache broker.
 
+mod answers;
 mod at_once;
 mod behaviour;
 mod bench;
@@ -22,6 +23,7 @@ mod console_access;
 mod doctor;
 mod endings;
 mod failover;
+mod files;
 mod json;
 mod json_schema;
 mod live;
@@ -37,6 +39,7 @@ mod standalone;
 mod store;
 #[path = "../support/mod.rs"]
 mod support;
+mod terminal;
 mod tls;
 mod unreadable;
 mod world;

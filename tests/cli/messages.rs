@@ -42,7 +42,7 @@ fn a_message_is_found_by_both_its_ids_and_sent_again() {
     assert_eq!(by_place, json(&world, &by_id));
     assert_eq!(by_place["body"], "hello");
     assert_eq!(by_place["tracks"], Value::Array(vec![]));
-    assert_eq!(world.rmq(&["message", "get", id]).status.code(), Some(3));
+    assert_eq!(by_place, json(&world, &["message", "get", id]));
     let shown = world.rmq(&["message", "get", place]);
     let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
     for part in [id, place, "broker-a:", "5 bytes", "hello"] {

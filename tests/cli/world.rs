@@ -157,6 +157,19 @@ impl World {
     pub fn rmq(&self, arguments: &[&str]) -> Output {
         self.command(arguments).output().expect("rmq can be started")
     }
+
+    /// Runs the words of `line`. Returns standard output, or standard error after a failure.
+    pub fn tried(&self, line: &str) -> Result<String, String> {
+        let output = self.rmq(&line.split(' ').collect::<Vec<_>>());
+        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+
+    /// Like [`World::tried`], for a command that must succeed.
+    #[track_caller]
+    pub fn ok(&self, line: &str) -> String {
+        self.tried(line).expect(line)
+    }
 }
 
 impl Drop for World {

@@ -17,7 +17,7 @@ use crate::engine::protocol::names::{GroupName, TopicName};
 ///
 /// Each row shows a topic and one of its consumer groups, or a topic without consumers. Rates are
 /// messages per second over the last minute. IN DAY and OUT DAY are the numbers of messages in the
-/// last 24 hours, or in the last hour or minute if a broker has not counted for longer yet.
+/// last 24 hours, or since the start of a broker.
 #[derive(Debug, clap::Args)]
 pub struct Stats {
     /// Show only this topic
@@ -104,6 +104,8 @@ fn flows(traffic: &TopicTraffic) -> Vec<FlowRow> {
 }
 
 impl View for FlowRow {
+    const SPARE: &'static [&'static str] = &["OUT DAY", "IN DAY"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("TOPIC", |r: &Self| r.topic.to_string()),

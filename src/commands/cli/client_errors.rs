@@ -4,6 +4,7 @@ use super::error::{CommandError, Kind};
 use crate::engine::client::error::{ClientError, Obstacle};
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
 use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::util::text::escaping::quoted;
 
 /// Hint for a request that access control refused.
 pub const WHO_SIGNS: &str =
@@ -90,10 +91,10 @@ fn hint(error: &ClientError) -> Option<String> {
             Some(group) => format!(
                 "no consumer of group {group} has been there; rmq mqadmin consumerProgress lists groups"
             ),
-            None => format!("rmq topic list, or rmq topic create {topic}"),
+            None => format!("rmq topic list, or rmq topic create {}", quoted(topic)),
         }),
         ClientError::NoCluster { .. } => Some("rmq cluster list".to_owned()),
-        ClientError::NoQueue { topic, .. } => Some(format!("rmq topic route {topic}")),
+        ClientError::NoQueue { topic, .. } => Some(format!("rmq topic route {}", quoted(topic))),
         error if error.is_unreachable() => Some(WHO_ANSWERS.to_owned()),
         error
             if error.is_refused() && error.response_code() != Some(ResponseCode::NoPermission) =>

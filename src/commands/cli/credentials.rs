@@ -2,12 +2,15 @@
 //! context, and then Apache's `conf/tools.yml`.
 
 use std::path::PathBuf;
+use std::sync::Once;
 
 use super::common_args::GlobalArgs;
 use super::error::{CommandError, CommandResult};
 use crate::commands::administration::context::Context;
 use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::util::yaml::scalar_text;
+use crate::engine::util::text::INPUT_LOG;
+use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
+use crate::engine::util::yaml::tree::Node;
 
 /// Returns the account that signs the requests of a command, or `None` if no account is configured.
 pub fn credentials(
@@ -53,15 +56,24 @@ fn from_tools_file() -> CommandResult<Option<Credentials>> {
         return Ok(None);
     };
     let path = PathBuf::from(home).join("conf/tools.yml");
-    let text = match std::fs::read_to_string(&path) {
+    let text = match read_text(&path, MAX_FILE_LEN) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => {
             return Err(CommandError::io(format!("reading {}", path.display()), &error));
         }
     };
-    let yaml: serde_yaml_ng::Value = serde_yaml_ng::from_str(&text)
-        .map_err(|_| CommandError::failed(format!("{} is not YAML", path.display())))?;
-    let key = |name| yaml.get(name).and_then(scalar_text).filter(|key| !key.trim().is_empty());
-    Ok(key("accessKey").zip(key("secretKey")).map(|(a, s)| Credentials::new(a, s)))
+    let yaml = Node::parse(&text).map_err(|problem| {
+        CommandError::failed(format!("{} is not YAML", path.display())).because(problem)
+    })?;
+    let key = |name| yaml.get(name).and_then(Node::text).filter(|key| !key.trim().is_empty());
+    let account = key("accessKey").zip(key("secretKey")).map(|(a, s)| Credentials::new(a, s));
+    if account.is_none() && yaml.entries().iter().any(|(_, value)| value.text().is_some()) {
+        static REPORTED: Once = Once::new();
+        let path = path.display();
+        REPORTED.call_once(|| {
+            tracing::warn!(target: INPUT_LOG, %path, "the file lacks accessKey or secretKey, so requests are not signed");
+        });
+    }
+    Ok(account)
 }

@@ -1,13 +1,17 @@
 //! Sets up logging to standard error.
 
 use tracing::level_filters::LevelFilter;
+use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use super::error::{CommandError, CommandResult};
 use super::invocation::Cli;
 use crate::commands::output;
+use crate::engine::util::text::INPUT_LOG;
+use crate::engine::util::text::escaping::one_line;
 
 /// Environment variable with the log level, such as `debug`, or `rmq::engine::client=trace` for one
 /// module.
@@ -24,14 +28,24 @@ pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
         (2, ..) => "debug".to_owned(),
         _ => "trace".to_owned(),
     };
+    let input = if cli.global.quiet { "error" } else { "warn" };
     // The Raft library warns of each request that does not reach another broker.
-    let directives = format!("openraft=error,{directives}");
+    let directives = format!("openraft=error,{INPUT_LOG}={input},{directives}");
     let filter: Targets = directives.parse().map_err(|error| {
         CommandError::usage(format!("{LOG_VARIABLE}=`{directives}` is no log level"))
             .because(error)
             .hint("write error, warn, info, debug or trace")
     })?;
+    // Values can be names that clients have chosen. They must not begin a line or control a terminal.
+    let fields = debug_fn(|line, field, value| {
+        let value = format!("{value:?}");
+        match field.name() {
+            "message" => write!(line, "{}", one_line(&value)),
+            name => write!(line, "{name}={}", one_line(&value)),
+        }
+    });
     tracing_subscriber::fmt()
+        .fmt_fields(fields.delimited(" "))
         .with_max_level(LevelFilter::TRACE)
         .with_writer(output::log_stream)
         .with_ansi(output::log_is_coloured(cli.global.color))

@@ -10,4 +10,5 @@ pub mod invocation;
 pub mod logging;
 pub mod stopping;
 pub mod target;
+pub(crate) mod times;
 pub mod values;

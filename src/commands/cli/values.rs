@@ -2,30 +2,20 @@
 
 use std::time::Duration;
 
-use jiff::civil::{Date, DateTime};
-use jiff::tz::TimeZone;
+use jiff::Zoned;
 
+use super::times::{self, Tense};
 use crate::engine::protocol::delay_level::DelayLevels;
 use crate::engine::util::clock::TimestampMs;
 
-/// A number with at least this many digits is a time in milliseconds since 1970.
-const EPOCH_MS_DIGITS: usize = 12;
-
-/// Parses a duration: `500ms`, `5s`, `2m`, `1h` or `3d`. A number without a unit is in seconds.
+/// Parses a duration: `500ms`, `5s`, `2m`, `1h30m` or `3d`. A number without a unit is in seconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("`{text}` is not a duration; write 500ms, 5s, 2m, 1h or 3d");
-    let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let unit_ms: u64 = match unit {
-        "ms" => 1,
-        "" | "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err(wrong()),
-    };
-    number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(wrong)
+    times::duration_with_units(text)
+        .or_else(|| {
+            times::duration_with_units(&format!("{text}s"))
+                .filter(|_| text.bytes().all(|b| b.is_ascii_digit()))
+        })
+        .ok_or_else(|| format!("`{text}` is not a duration; write 500ms, 5s, 2m, 1h30m or 3d"))
 }
 
 /// Returns the level of the default `messageDelayLevel` with this delay.
@@ -61,8 +51,7 @@ pub enum Start {
     Tail(i64),
 }
 
-/// Parses a start position: `first`, `last`, `+N`, `-N`, `@N`, `2026-01-31 12:00:00`, RFC 3339,
-/// epoch milliseconds, or `10m` for ten minutes ago.
+/// Parses a start position: `first`, `last`, `+N`, `-N`, `@N`, or a time as in [`time`].
 pub fn start(text: &str) -> Result<Start, String> {
     let number = |digits: &str| digits.parse::<i64>().ok().filter(|n| *n >= 0);
     match text {
@@ -78,49 +67,39 @@ pub fn start(text: &str) -> Result<Start, String> {
     let start = match (text.strip_prefix('+'), text.strip_prefix('-')) {
         (Some(digits), _) => number(digits).map(Start::Skip),
         (_, Some(digits)) => number(digits).map(Start::Tail),
-        _ => moment(text).map(Start::At),
+        _ => None,
     };
-    start.ok_or_else(|| {
-        format!(
+    start.map_or_else(|| time(text).map(Start::At), Ok).map_err(|problem| match is_like_time(text) {
+        true => problem,
+        false => format!(
             "`{text}` is no place to start; write first, last, +10, -10, @10, 10m or a date and time"
-        )
+        ),
     })
 }
 
-/// Parses a time: `2026-01-31 12:00:00`, RFC 3339, epoch milliseconds, or `10m` for ten minutes
-/// ago.
+/// Whether the error of [`time`] is more useful for `text` than a list of all positions.
+fn is_like_time(text: &str) -> bool {
+    text.chars().filter(char::is_ascii_digit).count() > 4
+}
+
+/// Parses a time that is expected in the past: `10m` for ten minutes ago, `yesterday`, a date and
+/// time with or without a zone, or epoch milliseconds.
 pub fn time(text: &str) -> Result<TimestampMs, String> {
-    moment(text)
-        .ok_or_else(|| format!("`{text}` is no time; write 10m, a date and time, or epoch ms"))
+    times::parse(text, Tense::Past, &Zoned::now())
+}
+
+/// Like [`time`], but `10m` means in ten minutes.
+pub(crate) fn future_time(text: &str) -> Result<TimestampMs, String> {
+    times::parse(text, Tense::Future, &Zoned::now())
 }
 
 /// Parses an end position: `last`, `@N`, or a time as in [`start`].
 pub fn end(text: &str) -> Result<Start, String> {
     match start(text) {
         Ok(end @ (Start::Last | Start::At(_) | Start::Offset(_))) => Ok(end),
+        Err(problem) if is_like_time(text) => Err(problem),
         _ => Err(format!("`{text}` is no place to end; write last, @10, 10m or a date and time")),
     }
-}
-
-fn moment(text: &str) -> Option<TimestampMs> {
-    if text.len() >= EPOCH_MS_DIGITS && text.bytes().all(|b| b.is_ascii_digit()) {
-        return text.parse().ok().map(TimestampMs);
-    }
-    if text.ends_with(|c: char| c.is_ascii_alphabetic())
-        && let Ok(ago) = duration(text)
-    {
-        let ago = i64::try_from(ago.as_millis()).ok()?;
-        return Some(TimestampMs(TimestampMs::now().0.saturating_sub(ago)));
-    }
-    if let Ok(instant) = text.parse::<jiff::Timestamp>() {
-        return Some(TimestampMs(instant.as_millisecond()));
-    }
-    let local = text
-        .parse::<DateTime>()
-        .or_else(|_| text.parse::<Date>().map(|date| date.at(0, 0, 0, 0)))
-        .ok()?;
-    let zoned = local.to_zoned(TimeZone::system()).ok()?;
-    Some(TimestampMs(zoned.timestamp().as_millisecond()))
 }
 
 /// Formats a time in the local time zone, with milliseconds.
@@ -189,7 +168,7 @@ mod tests {
         assert!(matches!(start("2025-11-21 00:34:54"), Ok(Start::At(_))));
         assert!(matches!(start("10m"), Ok(Start::At(t)) if t < TimestampMs::now()));
         assert_eq!(start("@7"), Ok(Start::Offset(7)));
-        for wrong in ["", "-", "--1", "+x", "@", "@-1", "tomorrow", "12"] {
+        for wrong in ["", "-", "--1", "+x", "@", "@-1", "soon", "12"] {
             assert!(start(wrong).is_err(), "{wrong}");
         }
         assert_eq!(end("@7"), Ok(Start::Offset(7)));

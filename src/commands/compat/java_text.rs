@@ -2,9 +2,7 @@
 
 use std::fmt;
 
-use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
-
+use crate::commands::cli::values;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::QueueOffset;
 use crate::engine::util::clock::TimestampMs;
@@ -48,16 +46,16 @@ pub fn file_name(id: &str) -> String {
     if name.chars().all(|c| c == '.') { "_".repeat(name.len().max(1)) } else { name }
 }
 
-/// Parses a time: milliseconds since 1970, or `yyyy-MM-dd#HH:mm:ss:SSS` in local time.
+/// Parses a time: milliseconds since 1970, `yyyy-MM-dd#HH:mm:ss:SSS` in local time, or another form
+/// that the commands of rmq take.
 pub fn parse_time(text: &str) -> Option<TimestampMs> {
-    if let Ok(millis) = text.parse() {
-        return Some(TimestampMs(millis));
+    match text.parse() {
+        // Shorter numbers are milliseconds, as in mqadmin. Longer ones can be dates.
+        Ok(millis) if text.len() < "yyyyMMddHHmm".len() => Some(TimestampMs(millis)),
+        // Scripts write very large numbers for "no end".
+        Ok(millis) if !text.starts_with("20") => Some(TimestampMs(millis)),
+        _ => values::time(text).ok(),
     }
-    let (moment, millis) = text.rsplit_once(':')?;
-    let local = DateTime::strptime("%Y-%m-%d#%H:%M:%S", moment).ok()?;
-    let zoned = local.to_zoned(TimeZone::system()).ok()?;
-    let millis: i64 = millis.parse().ok().filter(|millis| (0..1000).contains(millis))?;
-    Some(TimestampMs(zoned.timestamp().as_millisecond() + millis))
 }
 
 /// A property that Java's client adds to received messages.

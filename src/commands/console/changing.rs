@@ -18,7 +18,10 @@ use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
+use crate::engine::util::text::escaping::printable;
 
+/// Most bytes that a form proposes. The browser sends them back in an address.
+const LONGEST_PROPOSAL: usize = 16 << 10;
 /// Option of commands that only shows what they would change.
 const DRY_RUN: &str = "--dry-run";
 
@@ -62,6 +65,10 @@ impl Site {
         let result = found.map(|outcome| outcome.json()["result"].take());
         let Some(Value::Object(fields)) = result else { return BTreeMap::new() };
         let text = |value: Value| match value {
+            // A form would change such a text. Without a proposal, the original is kept.
+            Value::String(text) if text.len() > LONGEST_PROPOSAL || printable(&text) != text => {
+                None
+            }
             Value::String(text) => Some(text),
             Value::Array(items) => {
                 Some(items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "))

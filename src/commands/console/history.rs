@@ -13,7 +13,7 @@ use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
 use crate::commands::parser::Table;
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text_file;
+use crate::engine::util::text::{INPUT_LOG, versioned};
 
 /// Seconds between two samples.
 pub const PERIOD_S: u64 = 30;
@@ -91,7 +91,10 @@ pub struct History {
 impl History {
     /// Loads the figures from `file`.
     pub fn open(file: PathBuf) -> Self {
-        let samples = text_file::load(&file, |text| serde_json::from_str::<Samples>(text));
+        let samples = versioned::load::<Samples>(&file).inspect_err(|error| {
+            let file = file.display();
+            tracing::warn!(target: INPUT_LOG, %file, %error, "the history is not loaded");
+        });
         let mut samples = samples.ok().flatten().unwrap_or_default();
         let count = samples.times.len();
         samples.lines.retain(|_, line| line.len() == count);
@@ -142,9 +145,7 @@ impl History {
     /// Saves the figures. A failure is logged, because the console works without old figures.
     pub fn save(&self) {
         let samples = self.samples.read().clone();
-        let written = serde_json::to_string(&samples)
-            .map_err(std::io::Error::from)
-            .and_then(|text| text_file::replace_private(&self.file, &text));
+        let written = versioned::save_large(&self.file, &samples);
         if let Err(error) = written {
             tracing::warn!(file = %self.file.display(), %error, "the history is not saved");
         }

@@ -21,6 +21,7 @@ use crate::commands::output::html::Asked;
 use crate::commands::output::view::{Column, View};
 use crate::commands::parser::Table;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::text::versioned;
 
 /// The words of the command that shows the records.
 pub(super) const COMMAND: [&str; 2] = ["console", "changes"];
@@ -75,7 +76,7 @@ impl ConsoleChange {
         if fs::metadata(&file).is_ok_and(|file| file.len() > LONGEST_FILE) {
             fs::rename(&file, older)?;
         }
-        let line = serde_json::to_string(&Record { change: self, name_servers })? + "\n";
+        let line = versioned::to_value(&Record { change: self, name_servers })?.to_string() + "\n";
         let mut file = OpenOptions::new().create(true).append(true).open(file)?;
         file.set_permissions(Permissions::from_mode(0o600))?;
         file.write_all(line.as_bytes())
@@ -138,9 +139,16 @@ fn show(cli: &Cli, is_shown: &dyn Fn(&Record<ConsoleChange>) -> bool) -> Command
                 return Err(CommandError::io(what, &error));
             }
         };
-        // The last line is incomplete if its writer was killed.
-        let records = text.lines().filter_map(|line| serde_json::from_str(line).ok());
-        changes.extend(records.filter(is_shown).map(|record| record.change));
+        for line in text.lines() {
+            match versioned::from_text(line) {
+                Ok(record) if is_shown(&record) => changes.push(record.change),
+                Err(error) if versioned::is_newer(&error) => {
+                    return Err(CommandError::io(format!("reading {}", file.display()), &error));
+                }
+                // The last line is incomplete if its writer was killed.
+                _ => {}
+            }
+        }
     }
     changes.reverse();
     if changes.is_empty() {

@@ -7,7 +7,7 @@ use maud::{DOCTYPE, Markup, html};
 use super::access::User;
 use super::pages::{Change, FIND, PAGES, Page, Panel};
 use super::panel::Outcome;
-use super::template::{gaps, typed};
+use super::template::{Gap, ZONE, gaps, typed};
 use crate::commands::output::html::encoded;
 use crate::commands::output::language::Language;
 
@@ -209,13 +209,17 @@ impl Reader<'_> {
                 label {
                     (self.say(gap.name)) " "
                     @if gap.is_long() {
-                        textarea name=(gap.name) rows="3" required[!gap.is_optional] { (value.unwrap_or_default()) }
+                        // Browsers drop the first line feed of this element.
+                        textarea name=(gap.name) rows="3" placeholder=[gap.example()] required[!gap.is_optional] {
+                            "\n" (value.unwrap_or_default())
+                        }
                     } @else {
                         input name=(gap.name) value=[value] placeholder=[gap.example()] title=[gap.example()]
-                            required[!gap.is_optional];
+                            required[!gap.is_optional && !gap.may_be_empty];
                     }
                 }
             }
+            @if gaps(command).any(Gap::is_time) { input type="hidden" name=(ZONE) data-zone; }
         }
     }
 

@@ -77,9 +77,13 @@ impl Outcome {
         Self { text: String::new(), error: Some(CommandError::usage(reason)) }
     }
 
-    /// The results alone.
-    pub fn into_text(self) -> String {
-        self.text
+    /// The results for a file, or the error if they are missing or incomplete. A command that fails
+    /// because of what its results show, such as `doctor`, has complete results.
+    pub fn into_file(self) -> CommandResult<String> {
+        match self.error {
+            Some(error) if error.kind != Kind::Failed || self.text.is_empty() => Err(error),
+            _ => Ok(self.text),
+        }
     }
 
     /// Whether the command has succeeded.

@@ -20,8 +20,9 @@ use super::live;
 use super::pages::{PAGES, Page};
 use super::site::{Site, Viewer, html};
 use super::template::filled;
+use crate::commands::cli::error::Kind;
 use crate::commands::output::Format;
-use crate::commands::output::html::Asked;
+use crate::commands::output::html::{Asked, encoded};
 use crate::engine::util::generics::CollectSorted;
 use crate::engine::util::monitor::Monitor;
 
@@ -145,21 +146,36 @@ impl Site {
         viewer: &Viewer,
         format: &str,
     ) -> Response {
-        let (format, kind) = match format {
-            "csv" => (Format::Csv, "text/csv; charset=utf-8"),
-            _ => (Format::Json, "application/json"),
+        // Without a byte order mark, Excel reads CSV in the encoding of the system.
+        let (format, kind, ending, mark) = match format {
+            "csv" => (Format::Csv, "text/csv; charset=utf-8", "csv", "\u{feff}"),
+            _ => (Format::Json, "application/json", "json", ""),
         };
         let words = page.panels.get(number).and_then(|panel| filled(panel.command, &values.all()));
         let Some(words) = words else { return StatusCode::NOT_FOUND.into_response() };
-        let name = words.iter().take(2).cloned().collect::<Vec<_>>().join("-");
-        let name = format!("attachment; filename=\"{name}\"");
-        match self.run(words, viewer.user.clone(), format, Asked::default()).await {
-            Ok(outcome) => {
-                ([(CONTENT_TYPE, kind), (CONTENT_DISPOSITION, &name)], outcome.into_text())
+        let name = words.iter().take_while(|word| !word.starts_with('-')).take(2);
+        let name = name.map(|word| encoded(word)).collect::<Vec<_>>().join("-");
+        let name = format!("attachment; filename=\"{name}.{ending}\"");
+        let Ok(outcome) = self.run(words, viewer.user.clone(), format, Asked::default()).await
+        else {
+            return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+        };
+        match outcome.into_file() {
+            Ok(text) => {
+                ([(CONTENT_TYPE, kind), (CONTENT_DISPOSITION, &name)], format!("{mark}{text}"))
                     .into_response()
             }
-            Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+            Err(error) => (status_of(error.kind), format!("{error}\n")).into_response(),
         }
+    }
+}
+
+fn status_of(kind: Kind) -> StatusCode {
+    match kind {
+        Kind::Usage => StatusCode::BAD_REQUEST,
+        Kind::NotFound => StatusCode::NOT_FOUND,
+        Kind::Refused => StatusCode::FORBIDDEN,
+        _ => StatusCode::BAD_GATEWAY,
     }
 }
 

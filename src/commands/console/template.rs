@@ -1,9 +1,15 @@
 //! Commands with gaps, such as `topic status -- {topic}`. Addresses and forms fill them.
 //!
-//! `{name}` must be filled, `{name?}` may stay empty, and a form proposes 8 for `{name=8}`. Each word of the
-//! command stays one argument, whatever fills it.
+//! `{name}` must be filled, `{name?}` may stay empty, `{name*}` is passed on even if it is empty, and
+//! a form proposes 8 for `{name=8}`. Each word of the command stays one argument, whatever fills it.
 
 use std::collections::BTreeMap;
+
+use crate::commands::cli::times::in_zone;
+use crate::engine::util::text::escaping::quoted;
+
+/// The field in which a browser names the time zone of its page.
+pub const ZONE: &str = "zone";
 
 /// A gap in a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,19 +19,27 @@ pub struct Gap {
     pub proposal: Option<&'static str>,
     /// Whether the option of this gap is left out if it is empty.
     pub is_optional: bool,
+    /// Whether an empty text is a value.
+    pub may_be_empty: bool,
 }
 
 impl Gap {
     /// An example for the field of a form.
     pub fn example(self) -> Option<&'static str> {
         match self.name {
-            "from" | "until" | "time" => Some("10m, 2026-01-31 12:00:00"),
+            _ if self.is_time() => Some("10m, 2026-01-31 12:00:00"),
+            "body" if self.is_optional => Some("empty: keep the body"),
             "setting" => Some("fileReservedTime=72"),
             "permission" => Some("TopicTest=PUB|SUB"),
             "queues" => Some("on each broker"),
             "sql" => Some("a > 5 AND b = 'x'"),
             _ => None,
         }
+    }
+
+    /// Whether its text is a time.
+    pub fn is_time(self) -> bool {
+        matches!(self.name, "from" | "until" | "time")
     }
 
     /// Whether its text can have several lines.
@@ -40,8 +54,11 @@ impl Gap {
             Some((name, proposal)) => (name, Some(proposal)),
             None => (gap, None),
         };
-        let is_optional = name.ends_with('?');
-        Some((before, Self { name: name.trim_end_matches('?'), proposal, is_optional }))
+        let (is_optional, may_be_empty) = (name.ends_with('?'), name.ends_with('*'));
+        Some((
+            before,
+            Self { name: name.trim_end_matches(['?', '*']), proposal, is_optional, may_be_empty },
+        ))
     }
 }
 
@@ -58,32 +75,35 @@ pub fn filled(command: &'static str, values: &BTreeMap<String, String>) -> Optio
             words.push(word.to_owned());
             continue;
         };
-        match values.get(gap.name).filter(|value| !value.is_empty()) {
-            // Browsers end the lines of a form with CR LF.
-            Some(value) if gap.is_long() => {
-                words.push(format!("{before}{}", value.replace("\r\n", "\n")));
-            }
-            Some(value) => words.push(format!("{before}{value}")),
-            None if gap.is_optional => {}
-            None => return None,
+        let mut value = match values.get(gap.name) {
+            Some(value) if !value.is_empty() || gap.may_be_empty => value.clone(),
+            _ if gap.is_optional => continue,
+            _ => return None,
+        };
+        // Browsers end the lines of a form with CR LF.
+        if gap.is_long() {
+            value = value.replace("\r\n", "\n");
         }
+        // `rmq produce` replaces `%i` and `%%` in these values.
+        if command.starts_with("produce ") && matches!(gap.name, "body" | "keys") {
+            value = value.replace('%', "%%");
+        }
+        if let Some(zone) = values.get(ZONE).filter(|zone| gap.is_time() && !zone.is_empty()) {
+            value = in_zone(&value, zone);
+        }
+        words.push(format!("{before}{value}"));
     }
     Some(words)
 }
 
 /// The command as it is typed in a shell.
 pub fn typed(words: &[String]) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "-_./:=,%@+".contains(c);
-    let quoted = |word: &String| match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.clone(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    };
     // `--` is only necessary before a word that begins with `-`.
     let end = words.iter().position(|word| word == "--");
     let is_needed =
         end.is_some_and(|end| words[end + 1..].iter().any(|word| word.starts_with('-')));
     let words = words.iter().enumerate().filter(|(at, _)| is_needed || Some(*at) != end);
-    let words: Vec<String> = words.map(|(_, word)| quoted(word)).collect();
+    let words: Vec<_> = words.map(|(_, word)| quoted(word)).collect();
     format!("rmq {}", words.join(" "))
 }
 

@@ -16,6 +16,7 @@ use crate::engine::node::settings::Warning;
 use crate::engine::node::settings::java_properties::Pairs;
 use crate::engine::node::{NamesrvNode, NamesrvOptions, StartError, run_dir};
 use crate::engine::util::generics::spawn;
+use crate::engine::util::text::escaping::quoted;
 
 /// Run a name server
 ///
@@ -147,7 +148,7 @@ impl From<StartError> for CommandError {
                 let hint = format!(
                     "`rmq store verify {}` shows the damage and how to repair it; Apache does not \
                      start with such files either, or loses messages",
-                    path.display()
+                    quoted(&path.to_string_lossy())
                 );
                 return Self::new(Kind::Failed, error.to_string()).hint(hint);
             }

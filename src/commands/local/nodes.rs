@@ -10,6 +10,7 @@ use crate::commands::cli::values::or_dash;
 use crate::commands::output::view::{Column, View};
 use crate::engine::cluster::{ClusterError, ClusterView, Clusters, NodeState, NodeView, Place};
 use crate::engine::node::{NodeRecord, RunDir};
+use crate::engine::util::text::escaping::quoted;
 
 /// Returns the servers of this user that run on this machine.
 pub fn running() -> CommandResult<Vec<NodeRecord>> {
@@ -33,6 +34,11 @@ impl Which {
     /// The cluster `name`.
     pub fn of(name: &str) -> Self {
         Self { name: Some(name.to_owned()), dir: None }
+    }
+
+    /// The cluster that `--name` and `--dir` select.
+    pub(crate) fn of_options(name: Option<String>, dir: Option<PathBuf>) -> Self {
+        Self { name, dir }
     }
 
     /// Returns the cluster that the options select.
@@ -81,6 +87,8 @@ impl NodeRow {
 }
 
 impl View for NodeRow {
+    const SPARE: &'static [&'static str] = &["STORE", "CLUSTER", "BROKER"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("CLUSTER", |r: &Self| r.cluster.clone()),
@@ -120,9 +128,14 @@ impl From<ClusterError> for CommandError {
             ClusterError::WhichCluster { .. } => (Kind::Usage, Some("add --name NAME".to_owned())),
             ClusterError::OtherPlan { name, .. } => (
                 Kind::Failed,
-                Some(format!("stop it with `rmq down --name {name}`, then run `rmq up` again")),
+                Some(format!(
+                    "stop it with `rmq down --name {}`, then run `rmq up` again",
+                    quoted(name)
+                )),
             ),
-            ClusterError::NotRunning { node } => (Kind::Failed, Some(format!("rmq start {node}"))),
+            ClusterError::NotRunning { node } => {
+                (Kind::Failed, Some(format!("rmq start {}", quoted(node))))
+            }
             ClusterError::Locked { .. } => {
                 (Kind::Failed, Some("wait until that command has finished, or stop it".to_owned()))
             }
@@ -138,7 +151,7 @@ impl From<ClusterError> for CommandError {
                 ),
             ),
             ClusterError::NotReady { node, .. } => {
-                (Kind::Unreachable, Some(format!("rmq logs {node}")))
+                (Kind::Unreachable, Some(format!("rmq logs {}", quoted(node))))
             }
             ClusterError::Ended { .. }
             | ClusterError::StillRunning { .. }

@@ -122,7 +122,10 @@ impl Command for Up {
             contexts.set_current(&view.cluster.name, context);
             Ok(())
         })?;
-        cli.out.item(&view, || cli.out.table(&NodeRow::all_of(&view.cluster)))?;
+        match cli.out.is_table() {
+            true => cli.out.list(&NodeRow::all_of(&view.cluster))?,
+            false => cli.out.item(&view, String::new)?,
+        }
         cli.out.note(&summary(&view));
         if self.foreground { stay(cli, &clusters, &view.cluster) } else { Ok(()) }
     }

@@ -355,7 +355,7 @@ impl<'c> Shown<'c> {
             with_fields(message, queue, self.shown, |fields| self.format.write(fields, &mut text));
         }
         if self.formatted {
-            return self.cli.out.bytes(&[&text]);
+            return self.cli.out.raw(&text);
         }
         self.stream.push(|| MessageView::new(message, queue), || text)
     }

@@ -21,8 +21,9 @@ impl Input {
     pub fn start(mut payload: Payload) -> Self {
         let (sender, records) = mpsc::channel(AHEAD);
         spawn_blocking(move || {
+            let mut line = 1;
             for number in 1.. {
-                let Some(next) = payload.next(number).transpose() else { return };
+                let Some(next) = payload.next_at(number, &mut line).transpose() else { return };
                 let is_last = next.is_err();
                 if sender.blocking_send(next).is_err() || is_last {
                     return;

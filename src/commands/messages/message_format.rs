@@ -7,19 +7,23 @@ use std::io::{self, BufRead};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use crate::engine::util::clock::TimestampMs;
-
+use super::lines::{MAX_LINE_LEN, read_until, skip_empty};
 use crate::commands::cli::values::utc_time;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::text::INPUT_LOG;
+use crate::engine::util::text::reading::{Text, is_damaged};
 
 /// Description of the format strings, for help texts.
 pub const FORMAT_HELP: &str = "\
 Format strings (-f) of produce and consume:
-  %v  body            %t  topic           %g  tag             %k  keys, separated by spaces
-  %p{NAME}  property  %h  user properties, as a JSON object
-  %m  message id      %b  broker          %q  queue id        %o  offset in the queue
-  %d  store time in milliseconds, %d{iso} as text             %i  message number, from 1
-  %v{hex}, %v{base64}  encoded body       %%  percent sign    \\n \\t \\\\ \\xHH  bytes
-Each message ends with a newline, even if the format does not. When produce reads messages, each
+  %v  body         %t  topic        %g  tag         %k  keys, with spaces
+  %m  message id   %b  broker       %q  queue id    %o  offset in the queue
+  %p{NAME}  property                %h  user properties, as a JSON object
+  %d  store time in ms, %d{iso} as text             %i  message number, from 1
+  %v{hex}, %v{base64}  encoded body                 %%  percent sign
+  \\n \\t \\\\ \\xHH  bytes
+
+Each message ends with a newline, even if the format does not. When produce reads messages, each \
 field ends at the text that follows it in the format, and %t %m %b %q %o %d %i are ignored.";
 
 /// A field of a message in a format string.
@@ -153,9 +157,34 @@ impl MessageFormat {
         Ok(())
     }
 
+    /// Whether each message is one line of text.
+    pub(crate) fn is_one_line(&self) -> bool {
+        let literals = self.parts.iter().flat_map(|part| match part {
+            Part::Literal(bytes) => &bytes[..],
+            Part::Field(_) => &[],
+        });
+        literals.filter(|byte| byte.is_ascii_control() && **byte != b'\t').count() == 1
+    }
+
     /// Reads the next message. Returns `None` at the end of `input`.
     pub fn read(&self, input: &mut impl BufRead) -> Result<Option<Record>, ReadError> {
-        let mut record = Record::default();
+        self.read_counting(input, &mut 1)
+    }
+
+    /// Like [`MessageFormat::read`]. Advances `line` to the next message or, after an error, to the
+    /// wrong one.
+    pub(crate) fn read_counting(
+        &self,
+        input: &mut impl BufRead,
+        line: &mut u64,
+    ) -> Result<Option<Record>, ReadError> {
+        let is_one_line = self.is_one_line();
+        if is_one_line {
+            // Without other fields, spaces are a body.
+            let blank: &[u8] = if self.parts.len() > 2 { b"\r \t" } else { b"\r" };
+            *line += skip_empty(input, blank)?;
+        }
+        let (mut record, mut line_ends) = (Record::default(), 0);
         let mut waiting: Option<&Field> = None;
         for (at, part) in self.parts.iter().enumerate() {
             let literal = match part {
@@ -166,20 +195,56 @@ impl MessageFormat {
                 Part::Literal(literal) => literal,
             };
             let last = at + 1 == self.parts.len();
-            let (bytes, found) = read_until(input, literal)?;
+            let (bytes, found) = match last && is_one_line {
+                true => rest_of_line(input, literal)?,
+                false => read_until(input, literal)?,
+            };
             if !found && at <= 1 && bytes.is_empty() {
                 return Ok(None);
+            }
+            if is_one_line && bytes.contains(&b'\n') {
+                let problem = format!(
+                    "the line lacks `{}`",
+                    String::from_utf8_lossy(literal).trim_end_matches('\n')
+                );
+                if !found || waiting != Some(&Field::Body(BodyText::Plain)) {
+                    return Err(ReadError::Field(problem));
+                }
+                tracing::warn!(target: INPUT_LOG, line, "{problem}, so the body continues in the next line");
             }
             if !found && !last {
                 return Err(ReadError::Truncated);
             }
+            line_ends += bytes.iter().chain(literal).filter(|byte| **byte == b'\n').count() as u64;
             match waiting.take() {
                 Some(field) => take_field(field, bytes, &mut record)?,
                 None if bytes.is_empty() => {}
                 None => return Err(ReadError::NoMatch),
             }
         }
+        *line += line_ends;
         Ok(Some(record))
+    }
+}
+
+/// Like [`read_until`] for an `end` with LF, in whose place the input can have CRLF or end.
+fn rest_of_line(input: &mut impl BufRead, end: &[u8]) -> io::Result<(Vec<u8>, bool)> {
+    let end = end.strip_suffix(b"\n").unwrap_or(end);
+    let mut bytes = Vec::new();
+    loop {
+        let (line, has_end) = read_until(input, b"\n")?;
+        bytes.extend(line);
+        let len = bytes.len() - bytes.iter().rev().take_while(|byte| **byte == b'\r').count();
+        if bytes[..len].ends_with(end) {
+            bytes.truncate(len - end.len());
+            return Ok((bytes, has_end || len > 0));
+        }
+        if has_end {
+            bytes.push(b'\n');
+        }
+        if !has_end || bytes.len() > MAX_LINE_LEN {
+            return Ok((bytes, false));
+        }
     }
 }
 
@@ -283,7 +348,13 @@ fn write_field(field: &Field, message: &Fields<'_>, out: &mut Vec<u8>) {
 
 fn take_field(field: &Field, bytes: Vec<u8>, record: &mut Record) -> Result<(), ReadError> {
     let text = |bytes: Vec<u8>| {
-        String::from_utf8(bytes).map_err(|_| ReadError::Field("a field is not UTF-8".to_owned()))
+        // Tags, keys and properties are sent as UTF-8, so GBK is converted.
+        String::from_utf8(bytes).or_else(|error| {
+            let text =
+                Text::decode(error.into_bytes()).ok().filter(|text| !is_damaged(text.as_str()));
+            let text = text.map(|text| text.as_str().trim_end_matches('\n').to_owned());
+            text.ok_or_else(|| ReadError::Field("a field is not UTF-8 or GBK".to_owned()))
+        })
     };
     match field {
         Field::Body(BodyText::Plain) => record.body = bytes,
@@ -293,7 +364,8 @@ fn take_field(field: &Field, bytes: Vec<u8>, record: &mut Record) -> Result<(), 
                 .decode(&bytes)
                 .map_err(|e| ReadError::Field(format!("%v{{base64}} is not base64: {e}")))?;
         }
-        Field::Tag => record.tag = Some(text(bytes)?).filter(|t| !t.is_empty()),
+        // No subscription matches a tag with spaces around it.
+        Field::Tag => record.tag = Some(text(bytes)?.trim().to_owned()).filter(|t| !t.is_empty()),
         Field::Keys => record.keys = Some(text(bytes)?).filter(|k| !k.is_empty()),
         Field::Property(name) => {
             let value = text(bytes)?;
@@ -302,8 +374,8 @@ fn take_field(field: &Field, bytes: Vec<u8>, record: &mut Record) -> Result<(), 
             }
         }
         Field::Properties => {
-            let map: std::collections::BTreeMap<String, String> = serde_json::from_slice(&bytes)
-                .map_err(|e| {
+            let map: std::collections::BTreeMap<String, String> =
+                serde_json::from_str(&text(bytes)?).map_err(|e| {
                     ReadError::Field(format!("%h is not a JSON object of strings: {e}"))
                 })?;
             record.properties.extend(map);
@@ -329,20 +401,6 @@ fn unhex(digits: &[u8]) -> Result<Vec<u8>, ReadError> {
         })
         .collect();
     bytes.ok_or_else(|| ReadError::Field("%v{hex} is not hexadecimal".to_owned()))
-}
-
-/// Reads the bytes before `end`. Also returns whether `end` was found; without it, all remaining
-/// bytes are returned.
-fn read_until(input: &mut impl BufRead, end: &[u8]) -> io::Result<(Vec<u8>, bool)> {
-    let Some(&last) = end.last() else { return Ok((Vec::new(), true)) };
-    let mut bytes = Vec::new();
-    while input.read_until(last, &mut bytes)? > 0 {
-        if bytes.ends_with(end) {
-            bytes.truncate(bytes.len() - end.len());
-            return Ok((bytes, true));
-        }
-    }
-    Ok((bytes, false))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::view::{Column, View};
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::protocol::message::record::upper_hex;
 use crate::engine::protocol::names::{
     BrokerName, MessageQueue, PhysicalOffset, QueueId, QueueOffset, TopicName,
 };
@@ -68,7 +69,7 @@ impl MessageView {
     /// Creates the view of `message`, which was read from `queue`.
     pub fn new(message: &ReceivedMessage, queue: &MessageQueue) -> Self {
         let body = std::str::from_utf8(&message.body).ok().map(str::to_owned);
-        let hex = || message.body.iter().map(|b| format!("{b:02x}")).collect();
+        let hex = || upper_hex(&message.body).to_ascii_lowercase();
         let body_hex = if body.is_none() { Some(hex()) } else { None };
         let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         Self {
@@ -133,6 +134,8 @@ pub fn with_fields<R>(
 }
 
 impl View for MessageView {
+    const SPARE: &'static [&'static str] = &["TOPIC", "ID", "BROKER", "QUEUE", "OFFSET"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("STORED", |v: &Self| local_time(v.store_timestamp)),
@@ -141,9 +144,11 @@ impl View for MessageView {
             Column::number("QUEUE", |v| v.queue_id.to_string()),
             Column::number("OFFSET", |v| v.queue_offset.to_string()),
             Column::text("ID", |v| v.msg_id.clone()),
-            Column::text("TAG", |v: &Self| or_dash(v.tag.as_ref())).wide(),
-            Column::text("KEYS", |v: &Self| v.keys.join(" ")).wide(),
-            Column::text("BODY", Self::body_start).wide(),
+            Column::text("TAG", |v: &Self| or_dash(v.tag.as_ref())),
+            Column::text("KEYS", |v: &Self| {
+                or_dash(Some(v.keys.join(" ")).filter(|keys| !keys.is_empty()))
+            }),
+            Column::text("BODY", Self::body_start),
         ]
     }
 

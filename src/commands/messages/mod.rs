@@ -4,6 +4,7 @@ pub mod answering;
 pub mod consume;
 pub mod dlq;
 pub mod input;
+pub(crate) mod lines;
 pub mod message;
 pub mod message_format;
 pub mod message_view;

@@ -2,10 +2,13 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, IsTerminal, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use super::lines::{Lines, drop_cr, read_until};
 use super::message_format::{MessageFormat, ReadError, Record};
 use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::engine::client::produce::outgoing::MAX_BODY_LEN;
+use crate::engine::util::text::reading::read_bytes;
 
 /// A source of messages.
 pub enum Payload {
@@ -34,8 +37,20 @@ pub enum Payload {
 impl Payload {
     /// Reads messages from standard input.
     pub fn stdin(format: Option<MessageFormat>) -> Self {
-        let input = Box::new(BufReader::new(std::io::stdin()));
-        Self::Records { input, format, name: "standard input".to_owned() }
+        Self::records(std::io::stdin(), format, "standard input".to_owned())
+    }
+
+    fn records(
+        input: impl Read + Send + 'static,
+        format: Option<MessageFormat>,
+        name: String,
+    ) -> Self {
+        let input: Box<dyn BufRead + Send> =
+            match format.as_ref().is_none_or(MessageFormat::is_one_line) {
+                true => Box::new(Lines::new(input)),
+                false => Box::new(BufReader::new(input)),
+            };
+        Self::Records { input, format, name }
     }
 
     /// Whether standard input is a terminal.
@@ -45,15 +60,12 @@ impl Payload {
 
     /// Reads messages from a file. Without `format`, the whole file is one body.
     pub fn file(path: &Path, format: Option<MessageFormat>) -> CommandResult<Self> {
-        let shown = PathBuf::from(path);
-        let failed = |error| CommandError::io(format!("reading {}", shown.display()), &error);
-        let mut file = File::open(path).map_err(failed)?;
+        let failed = |error| CommandError::io(format!("reading {}", path.display()), &error);
         if format.is_some() {
-            let input = Box::new(BufReader::new(file));
-            return Ok(Self::Records { input, format, name: path.display().to_string() });
+            let file = File::open(path).map_err(failed)?;
+            return Ok(Self::records(file, format, path.display().to_string()));
         }
-        let mut body = Vec::new();
-        file.read_to_end(&mut body).map_err(failed)?;
+        let body = read_bytes(path, MAX_BODY_LEN as u64).map_err(failed)?;
         Ok(Self::Whole(Some(body)))
     }
 
@@ -69,40 +81,59 @@ impl Payload {
     /// Returns the next message, or `None` after the last one. `number` is the number of the
     /// message, counted from 1.
     pub fn next(&mut self, number: u64) -> CommandResult<Option<Record>> {
+        self.next_at(number, &mut { number })
+    }
+
+    /// Like [`Payload::next`]. `line` is the next line of the input, counted from 1.
+    pub(crate) fn next_at(&mut self, number: u64, line: &mut u64) -> CommandResult<Option<Record>> {
         let body = match self {
             Self::Text { count, .. } if number > *count => return Ok(None),
+            Self::Text { size: Some(size), .. } if *size > MAX_BODY_LEN => {
+                return Err(CommandError::failed(format!("--size {size} is too large"))
+                    .because(too_long(*size)));
+            }
             Self::Text { body, size, .. } => filled(numbered(body, number).into_bytes(), *size),
             Self::Whole(body) => match body.take() {
                 Some(body) => body,
                 None => return Ok(None),
             },
             Self::Records { input, format, name } => {
-                let unreadable = |error: &ReadError| {
-                    CommandError::failed(format!("cannot read message {number} from {name}"))
-                        .because(error)
+                let mut after = *line;
+                let read = match format {
+                    Some(format) => format.read_counting(input, &mut after),
+                    None => whole_line(input, &mut after).map_err(ReadError::from),
                 };
-                return match format {
-                    Some(format) => format.read(input).map_err(|e| unreadable(&e)),
-                    None => line(input).map_err(|e| unreadable(&e.into())),
+                *line = after;
+                let problem = match read {
+                    Ok(Some(record)) if record.body.len() > MAX_BODY_LEN => {
+                        after -= 1;
+                        too_long(record.body.len())
+                    }
+                    Ok(record) => return Ok(record),
+                    Err(error) => error.to_string(),
                 };
+                let headline = format!("cannot read message {number} from {name}");
+                return Err(
+                    CommandError::failed(headline).because(format!("line {after}: {problem}"))
+                );
             }
         };
         Ok(Some(Record { body, ..Record::default() }))
     }
 }
 
+fn too_long(len: usize) -> String {
+    format!("the body has {len} bytes, and the limit is {} MiB", MAX_BODY_LEN >> 20)
+}
+
 /// Reads the next line as a body. Skips empty lines, because a message cannot be empty.
-fn line(input: &mut impl BufRead) -> std::io::Result<Option<Record>> {
+fn whole_line(input: &mut impl BufRead, line: &mut u64) -> std::io::Result<Option<Record>> {
     loop {
-        let mut body = Vec::new();
-        if input.read_until(b'\n', &mut body)? == 0 {
-            return Ok(None);
-        }
-        while body.ends_with(b"\n") || body.ends_with(b"\r") {
-            body.pop();
-        }
-        if !body.is_empty() {
-            return Ok(Some(Record { body, ..Record::default() }));
+        let (mut body, has_end) = read_until(input, b"\n")?;
+        *line += 1;
+        drop_cr(&mut body);
+        if !body.is_empty() || !has_end {
+            return Ok((!body.is_empty()).then(|| Record { body, ..Record::default() }));
         }
     }
 }
@@ -129,9 +160,9 @@ pub fn numbered(text: &str, number: u64) -> String {
 /// Cuts `body` to `size` bytes, or fills it up with letters.
 fn filled(mut body: Vec<u8>, size: Option<usize>) -> Vec<u8> {
     if let Some(size) = size {
+        const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyz";
+        body.extend(LETTERS.repeat(size.saturating_sub(body.len()).div_ceil(LETTERS.len())));
         body.truncate(size);
-        let letters = (b'a'..=b'z').cycle().take(size - body.len());
-        body.extend(letters);
     }
     body
 }
@@ -152,14 +183,65 @@ mod tests {
         assert_eq!(filled(b"hello".to_vec(), None), b"hello");
     }
 
-    #[test]
-    fn lines_are_bodies_and_empty_ones_are_not() {
-        let input = Box::new("one\r\n\n\ntwo".as_bytes());
-        let mut payload = Payload::Records { input, format: None, name: "x".into() };
-        let mut bodies = Vec::new();
-        while let Some(record) = payload.next(1).expect("readable") {
-            bodies.push(record.body);
+    /// Returns tag and body of each message, or the error.
+    fn read(input: &[u8], format: Option<&str>) -> Result<Vec<(String, Vec<u8>)>, String> {
+        let format = format.map(|format| format.parse().expect("a format"));
+        let mut payload =
+            Payload::records(std::io::Cursor::new(input.to_vec()), format, "x".into());
+        let (mut messages, mut line) = (Vec::new(), 1);
+        while let Some(record) = payload.next_at(1, &mut line).map_err(|e| e.to_string())? {
+            messages.push((record.tag.unwrap_or_default(), record.body));
         }
-        assert_eq!(bodies, [b"one", b"two"]);
+        Ok(messages)
+    }
+
+    #[test]
+    fn encodings_and_line_ends_are_no_part_of_a_field() {
+        for (format, text, tag) in [
+            (None, "订单\n\ntwo\n", ""),
+            (Some("%v,%g"), "订单, A \n \t\ntwo,A", "A"),
+            (Some("%g,%v"), "\nA,订单\n\nA,two\n\n", "A"),
+            (Some("[%g] [%v]"), "[A] [订单]\n[A] [two]", "A"),
+        ] {
+            let expected = ["订单", "two"].map(|body| (tag.to_owned(), body.into())).to_vec();
+            for (bom, end) in [("", "\n"), ("\u{feff}", "\r\n"), ("", "\r\n"), ("\u{feff}", "\r")] {
+                let text = format!("{bom}{}", text.replace('\n', end));
+                let utf16 =
+                    |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
+                for bytes in
+                    [text.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+                {
+                    assert_eq!(read(&bytes, format), Ok(expected.clone()), "{text:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn bodies_keep_their_bytes() {
+        let gbk = b"\xb6\xa9\xb5\xa5";
+        assert_eq!(
+            read(&[gbk, &b","[..], gbk].concat(), Some("%g,%v")),
+            Ok(vec![("订单".into(), gbk.to_vec())])
+        );
+        assert_eq!(read(b"a\r\0\xff\n", None), Ok(vec![(String::new(), b"a\r\0\xff".to_vec())]));
+        assert_eq!(read(b"a\r\nb|T\n", Some("%v|%g")), Ok(vec![("T".into(), b"a\r\nb".to_vec())]));
+        assert_eq!(
+            read(b"\xff\xfe\r\0\n", Some("%v\\x00")),
+            Ok(vec![(String::new(), b"\xff\xfe\r".to_vec())])
+        );
+    }
+
+    #[test]
+    fn errors_name_the_line() {
+        let error = read(b"A,one\n\nwrong\nA,two\n", Some("%g,%v")).unwrap_err();
+        assert!(error.ends_with("line 3: the line lacks `,`"), "{error}");
+        assert!(
+            read(b"\xff\xfe\0\0a\0\0\0", None).unwrap_err().contains("line 1: the input is UTF-32")
+        );
+        for (len, cause) in [(5 << 20, "the limit is 4 MiB"), (17 << 20, "the limit of 16 MiB")] {
+            let error = read(&[b"one\n".to_vec(), vec![b'x'; len]].concat(), None).unwrap_err();
+            assert!(error.contains("line 2: ") && error.ends_with(cause), "{error}");
+        }
     }
 }

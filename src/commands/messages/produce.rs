@@ -10,7 +10,7 @@ use super::template::{Delivery, Template};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{delay_level, duration, pair, time};
+use crate::commands::cli::values::{delay_level, duration, future_time, pair};
 use crate::commands::messages::send_view::SendView;
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::{BrokerAt, brokers_in};
@@ -46,7 +46,7 @@ impl From<End> for LocalState {
 /// Sends BODY once, or --count times. Without BODY, each line of standard input is a message; empty
 /// lines are skipped. Messages to the same queue keep their order. The results are printed in the
 /// order of the messages, and sending stops at the first failure. On a terminal, more than 20
-/// results are summarized; -o wide prints all of them.
+/// results are summarized; -o wide prints all of them. A body has at most 4 MiB.
 ///
 /// With --transaction, each message is first stored as a half message, which consumers cannot see,
 /// and then committed or rolled back. With `unknown`, the command does neither, and the broker
@@ -93,8 +93,8 @@ pub struct Produce {
     /// 1s, 5s, 10s, 30s, 1m to 10m, 20m, 30m, 1h and 2h
     #[arg(long, value_name = "TIME", value_parser = duration)]
     delay: Option<Duration>,
-    /// Time of the delivery: a date and time, RFC 3339 or epoch milliseconds
-    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "delay")]
+    /// Time of the delivery: 10m (from now), 'tomorrow 9:00', a date and time, or epoch ms
+    #[arg(long, value_name = "TIME", value_parser = future_time, conflicts_with = "delay")]
     at: Option<TimestampMs>,
     /// Delay of the delivery, as the number of a delay level of the broker
     #[arg(long, value_name = "LEVEL", conflicts_with_all = ["delay", "at"])]
@@ -143,6 +143,9 @@ impl Command for Produce {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let payload = self.payload(cli)?;
+        if self.at.is_some_and(|at| at < TimestampMs::now()) {
+            cli.out.warn("--at is in the past, so the messages are delivered at once");
+        }
         let mut client = cli.client_config()?;
         client.namespace = self.namespace.clone();
         let mut config = ProducerConfig::new(client, self.group.as_str());

@@ -2,12 +2,12 @@
 //! to start and where to stop.
 //!
 //! Each queue has a task that pulls messages. All tasks send their batches to one channel, in order
-//! within each queue. The channel is short, to limit how many messages are pulled ahead.
+//! within each queue. Only a few batches are decompressed ahead, which limits the memory.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 use crate::commands::cli::values::Start;
@@ -16,14 +16,15 @@ use crate::engine::client::consume::subscription::Filter;
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::boxed;
 
 /// Maximum number of messages per pull (`pullBatchSize`).
 const PULL_BATCH: i32 = 32;
 /// Maximum time for which a broker holds a pull while there are no new messages.
 const SUSPEND: Duration = Duration::from_secs(15);
-/// Maximum number of batches in the channel.
-const WAITING: usize = 16;
+/// Maximum number of decompressed batches that wait for the caller.
+const WAITING: usize = 2;
 /// Pause before the next attempt after a broker was unreachable.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -66,9 +67,12 @@ pub struct Batch {
     pub next: QueueOffset,
 }
 
+/// A batch, and its place among the decompressed ones.
+type Waiting = (Batch, Option<OwnedSemaphorePermit>);
+
 /// Reads the selected queues.
 pub struct Reader {
-    batches: mpsc::Receiver<Result<Batch>>,
+    batches: mpsc::Receiver<Result<Waiting>>,
     /// Is closed when each task has dropped its sender.
     positioned: mpsc::Receiver<()>,
     _tasks: JoinSet<()>,
@@ -78,6 +82,8 @@ pub struct Reader {
 struct Span {
     queue: MessageQueue,
     from: QueueOffset,
+    /// A start that is still in the future. Messages that arrive before it are skipped.
+    since: Option<TimestampMs>,
     end: Option<QueueOffset>,
     /// Whether to wait for messages that do not exist yet.
     waits: bool,
@@ -101,14 +107,15 @@ impl Reader {
         }
         let (sender, batches) = mpsc::channel(WAITING);
         let (searching, positioned) = mpsc::channel(1);
-        let mut tasks = JoinSet::new();
+        let (mut tasks, room) = (JoinSet::new(), Arc::new(Semaphore::new(WAITING)));
         for queue in queues {
             let (consumer, reading, sender) = (consumer.clone(), reading.clone(), sender.clone());
-            let searching = searching.clone();
+            let (searching, room) = (searching.clone(), room.clone());
             tasks.spawn(boxed(async move {
                 let span = span(&consumer, &reading, queue).await;
                 drop(searching);
-                let outcome = async { read(&consumer, &reading, span?, &sender).await }.await;
+                let outcome =
+                    async { read(&consumer, &reading, span?, &sender, &room).await }.await;
                 if let Err(error) = outcome {
                     // Sending fails only if the reader was dropped.
                     drop(sender.send(Err(error)).await);
@@ -125,20 +132,23 @@ impl Reader {
 
     /// Returns the next batch, or `None` after the end of all queues.
     pub async fn next(&mut self) -> Option<Result<Batch>> {
-        self.batches.recv().await
+        Some(self.batches.recv().await?.map(|(batch, _)| batch))
     }
 }
 
 async fn read(
     consumer: &PullConsumer,
     reading: &Reading,
-    Span { queue, from, end, waits }: Span,
-    batches: &mpsc::Sender<Result<Batch>>,
+    Span { queue, from, since, end, waits }: Span,
+    batches: &mpsc::Sender<Result<Waiting>>,
+    room: &Arc<Semaphore>,
 ) -> Result<()> {
     let mut at = from;
     let wait = waits.then_some(SUSPEND);
     while end.is_none_or(|end| at < end) {
-        let result = match consumer.pull(&queue, at, PULL_BATCH, &reading.filter, wait).await {
+        let room = room.clone().acquire_owned();
+        let pulled = consumer.pull_when(&queue, (at, PULL_BATCH), &reading.filter, wait, room);
+        let (result, place) = match pulled.await {
             // A reader that waits for new messages continues after the restart of a broker.
             Err(error) if waits && error.is_unreachable() => {
                 tracing::warn!(%error, "trying again");
@@ -156,9 +166,10 @@ async fn read(
             messages.retain(|message| message.queue_offset < end);
             next_offset = next_offset.min(end);
         }
+        messages.retain(|message| since.is_none_or(|since| message.store_timestamp >= since));
         at = next_offset;
         let batch = Batch { queue: queue.clone(), messages, next: next_offset };
-        if batches.send(Ok(batch)).await.is_err() {
+        if batches.send(Ok((batch, place.ok()))).await.is_err() {
             return Ok(());
         }
     }
@@ -172,7 +183,7 @@ async fn span(consumer: &PullConsumer, reading: &Reading, queue: MessageQueue) -
         (Some(stored), _) => stored,
         (None, Start::First) => min,
         (None, Start::Last) => max,
-        (None, Start::At(moment)) => consumer.search_offset(&queue, moment).await?,
+        (None, Start::At(moment)) => consumer.first_offset_since(&queue, moment).await?,
         (None, Start::Offset(offset)) => QueueOffset(offset),
         (None, Start::Skip(count)) => min.plus(count),
         (None, Start::Tail(count)) => max.plus(-count),
@@ -180,11 +191,15 @@ async fn span(consumer: &PullConsumer, reading: &Reading, queue: MessageQueue) -
     let from = from.clamp(min, max.max(min));
     let end = match reading.to {
         Some(Start::Offset(offset)) => Some(QueueOffset(offset)),
-        Some(Start::At(moment)) => Some(consumer.search_offset(&queue, moment).await?),
+        Some(Start::At(moment)) => Some(consumer.first_offset_since(&queue, moment).await?),
         Some(_) => Some(max),
         None => None,
     };
     let end = if reading.exit_at_end { Some(end.map_or(max, |end| end.min(max))) } else { end };
     let waits = end.is_none_or(|end| end > max);
-    Ok(Span { queue, from, end, waits })
+    let since = match (stored, reading.start) {
+        (None, Start::At(moment)) if from >= max => Some(moment),
+        _ => None,
+    };
+    Ok(Span { queue, from, since, end, waits })
 }

@@ -15,10 +15,11 @@ use super::template::Template;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::{Cli, interrupted};
 use crate::commands::cli::stopping::Stopping;
+use crate::commands::cli::values::counted;
 use crate::commands::output::progress::Bar;
 use crate::commands::output::stream::Stream;
 use crate::engine::client::error::ClientError;
-use crate::engine::client::produce::outgoing::Message;
+use crate::engine::client::produce::outgoing::{MAX_BODY_LEN, Message};
 use crate::engine::client::produce::producer::{Producer, QueueChoice, SendResult};
 use crate::engine::client::produce::transaction::{LocalState, TransactionProducer};
 use crate::engine::protocol::message::received::ReceivedMessage;
@@ -27,6 +28,8 @@ use crate::engine::util::generics::boxed;
 
 /// Maximum number of messages in flight.
 const WINDOW: usize = 256;
+/// No further message is sent while the bodies in flight have this many bytes.
+const WINDOW_LEN: usize = 64 << 20;
 /// When there are this many locks, those without a message in flight are removed.
 const MAX_LOCKS: usize = 1024;
 /// On a terminal, results of more messages than this are summarized.
@@ -48,6 +51,8 @@ pub struct Sending<'c> {
     stored: u64,
     results: Stream<'c>,
     shown: bool,
+    /// Whether the reader of the results has closed standard output.
+    is_unread: bool,
     bar: Bar<'c>,
     began: Instant,
 }
@@ -91,6 +96,7 @@ impl<'c> Sending<'c> {
             stored: 0,
             results: Stream::new(&cli.out),
             shown,
+            is_unread: false,
             bar: Bar::new(&cli.out, total, !shown || cli.out.is_piped()),
             began: Instant::now(),
         })
@@ -118,28 +124,43 @@ impl<'c> Sending<'c> {
     fn show(&mut self, view: SendView, messages: u64) -> CommandResult {
         self.stored += messages;
         self.bar.set(self.stored);
-        if !self.shown {
+        if !self.shown || self.is_unread {
             return Ok(());
         }
-        let line = if self.cli.out.is_table() { view.line().into_bytes() } else { Vec::new() };
-        self.results.push(|| view, || line)
+        let line = match self.cli.out.width() {
+            Some(width) => view.line_within(width),
+            None if self.cli.out.is_table() => view.line(),
+            None => String::new(),
+        };
+        let printed = self.results.push(|| view, || line.into_bytes());
+        self.despite_closed_output(printed)
+    }
+
+    /// Sending continues if nobody reads the results, as in `rmq produce ... | head`.
+    fn despite_closed_output(&mut self, printed: CommandResult) -> CommandResult {
+        self.is_unread |= printed.as_ref().is_err_and(|error| error.kind == Kind::OutputClosed);
+        if self.is_unread { Ok(()) } else { printed }
     }
 
     /// Sends messages without waiting for the answer to the previous one.
     pub async fn pipelined(&mut self, producer: &Producer) -> CommandResult {
         let topic = self.template.topic.clone();
         let mut locks = QueueLocks::default();
-        let mut sends: JoinSet<(u64, Result<SendResult, ClientError>)> = JoinSet::new();
+        let mut sends: JoinSet<(u64, usize, Result<SendResult, ClientError>)> = JoinSet::new();
         let mut ended = Ended::default();
-        let mut is_more = true;
+        let (mut is_more, mut in_flight) = (true, 0);
         loop {
-            let takes = is_more && ended.failure.is_none() && sends.len() < WINDOW;
+            let takes = is_more
+                && ended.failure.is_none()
+                && sends.len() < WINDOW
+                && in_flight < WINDOW_LEN;
             tokio::select! {
                 biased;
                 Some(outcome) = sends.join_next(), if !sends.is_empty() => {
+                    in_flight -= outcome.as_ref().map_or(0, |(_, len, _)| *len);
                     match outcome {
-                        Ok((number, Ok(result))) => drop(ended.early.insert(number, result)),
-                        Ok((_, Err(error))) => ended.fail(error.into()),
+                        Ok((number, _, Ok(result))) => drop(ended.early.insert(number, result)),
+                        Ok((_, _, Err(error))) => ended.fail(error.into()),
                         Err(error) => {
                             ended.fail(CommandError::failed("a message could not be sent").because(error));
                         }
@@ -155,11 +176,13 @@ impl<'c> Sending<'c> {
                             chosen => chosen,
                         };
                         let (lock, producer) = (locks.lock_of(&queue), producer.clone());
+                        let len = message.body.len();
+                        in_flight += len;
                         sends.spawn(boxed(async move {
                             // Tasks start in the order of the messages, and the lock is granted in
                             // the order of requests.
                             let _guard = lock.lock().await;
-                            (number, send(&producer, &message, &queue, may_move).await)
+                            (number, len, send(&producer, &message, &queue, may_move).await)
                         }));
                     }
                     Ok(None) => is_more = false,
@@ -187,11 +210,14 @@ impl<'c> Sending<'c> {
     pub async fn batches(&mut self, producer: &Producer, size: usize) -> CommandResult {
         loop {
             let mut batch = Vec::with_capacity(size);
-            let mut first = 0;
+            let (mut first, mut len) = (0, 0);
+            // The producer refuses a batch with more bytes.
             while batch.len() < size
+                && len <= MAX_BODY_LEN
                 && let Some((message, number)) = self.next().await?
             {
                 first = if batch.is_empty() { number } else { first };
+                len += message.body.len();
                 batch.push(message);
             }
             if batch.is_empty() {
@@ -260,7 +286,8 @@ impl<'c> Sending<'c> {
             queue_id: reply.queue_id,
             ..MessageQueue::default()
         };
-        self.results.push(|| MessageView::new(reply, &queue), line)
+        let printed = self.results.push(|| MessageView::new(reply, &queue), line);
+        self.despite_closed_output(printed)
     }
 
     /// Ends the printed results, or prints a summary. Returns the error with which the command
@@ -268,17 +295,21 @@ impl<'c> Sending<'c> {
     pub fn end(self, outcome: CommandResult) -> CommandResult {
         drop(self.bar);
         let seconds = self.began.elapsed().as_secs_f64();
-        if !self.is_answered && outcome.is_ok() {
+        if self.taken == 0 && outcome.is_ok() && !self.stopped {
+            self.cli.out.warn("no messages were sent, because the input is empty");
+        } else if !self.is_answered && outcome.is_ok() {
             self.cli.out.note(&format!("sent {}; nobody was asked to answer", self.taken));
         } else if !self.shown {
             let rate = f64::from(u32::try_from(self.stored).unwrap_or(u32::MAX)) / seconds;
             self.cli.out.note(&format!(
-                "Stored {} messages in {seconds:.2} s ({rate:.0} per second)",
-                self.stored
+                "Stored {} in {seconds:.2} s ({rate:.0} per second)",
+                counted(usize::try_from(self.stored).unwrap_or(usize::MAX), "message")
             ));
         }
         if self.shown && self.is_answered {
-            self.results.finish()?;
+            self.results
+                .finish()
+                .or_else(|e| if e.kind == Kind::OutputClosed { Ok(()) } else { Err(e) })?;
         }
         let outcome = if self.stopped { outcome.and(Err(interrupted())) } else { outcome };
         outcome.map_err(|error| match (error.kind, self.stored) {

@@ -30,6 +30,9 @@ const LONGEST_BODY: usize = 100_000;
 /// End of the headings of columns with seconds. Pages show these numbers as periods.
 const SECONDS: &str = "(s)";
 
+/// Length of a time as commands write it.
+const TIME_LEN: usize = "2026-01-31 12:00:00.000".len();
+
 /// Longer cells are wrapped.
 const LONG_CELL: usize = 40;
 
@@ -186,9 +189,24 @@ pub fn moment(text: &str) -> Markup {
     }
 }
 
+/// `text`, whose first time the browser can show in another time zone.
+fn with_times(text: &str) -> Markup {
+    let mut times = text.match_indices('-').filter_map(|(dash, _)| {
+        let start = dash.checked_sub("2026".len())?;
+        let time = text.get(start..start + TIME_LEN)?;
+        instant(time).map(|_| (start, time))
+    });
+    let Some((start, time)) = times.next() else { return html! { (text) } };
+    let rest = &text[start + TIME_LEN..];
+    // An offset after the time would contradict the other zone.
+    let has_offset = matches!(rest.as_bytes(), [b' ', b'+' | b'-', _, _, b':', _, _]);
+    let rest = if has_offset { "" } else { rest };
+    html! { (&text[..start]) (moment(time)) (rest) }
+}
+
 /// The instant of a time that a command has formatted in the local time zone.
 fn instant(text: &str) -> Option<String> {
-    let is_time = text.len() == "2026-01-31 12:00:00.000".len() && text.as_bytes()[4] == b'-';
+    let is_time = text.len() == TIME_LEN && text.as_bytes()[4] == b'-';
     let local = is_time.then(|| text.parse::<DateTime>().ok()).flatten()?;
     Some(local.to_zoned(TimeZone::system()).ok()?.timestamp().to_string())
 }
@@ -232,7 +250,7 @@ fn pages(asked: &Asked, first: usize, count: usize) -> Markup {
 
 /// A result that is no table.
 pub fn text(text: &str) -> Markup {
-    html! { pre { (text) } }
+    html! { pre { @for line in text.split_inclusive('\n') { (with_times(line)) } } }
 }
 
 /// The body of a message. Indents JSON, and shows only the start of a long text.
@@ -249,5 +267,5 @@ pub fn body(text: &str) -> Markup {
 
 /// A remark.
 pub fn note(text: &str) -> Markup {
-    html! { p.note { (text) } }
+    html! { p.note { (with_times(text)) } }
 }

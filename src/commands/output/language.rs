@@ -84,7 +84,7 @@ const CHINESE: &[(&str, &str)] = &[
     ("BODY", "消息体"), ("BODY SIZE", "消息体大小"), ("CACHED", "已缓存"), ("CAUSE", "原因"),
     ("CHECK", "检查项"), ("CLIENT", "客户端"), ("CLUSTER", "集群"), ("CLUSTERS", "集群"),
     ("CHANGE", "变更"), ("CODE", "代码"), ("COMMAND", "命令"), ("COMMITTED", "已提交"), ("CONSUMED/s", "消费/秒"),
-    ("DISK", "磁盘"), ("DURATION", "耗时"), ("ENABLED", "已启用"), ("BROADCASTING", "允许广播"), ("READ FROM", "读取自"), ("FAILED/h", "失败/小时"), ("FAILED/s", "失败/秒"),
+    ("DISK", "磁盘"), ("DISK%", "磁盘使用率"), ("DURATION", "耗时"), ("ENABLED", "已启用"), ("BROADCASTING", "允许广播"), ("READ FROM", "读取自"), ("FAILED/h", "失败/小时"), ("FAILED/s", "失败/秒"),
     ("FILE", "文件"), ("FIGURE", "指标"), ("FIX", "修复方法"), ("FOUND", "发现"), ("FROM", "起始"),
     ("GROUP", "消费者组"), ("GROUPS", "消费者组"), ("HEALTH", "健康"), ("IN DAY", "日写入"),
     ("IN TODAY", "今日写入"), ("IN YESTERDAY", "昨日写入"), ("IN/s", "写入/秒"), ("KEY", "Key"),

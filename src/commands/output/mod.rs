@@ -4,16 +4,19 @@
 //! Results go to standard output; progress, hints and errors go to standard error.
 
 pub mod changes;
+pub(crate) mod fitting;
 pub mod frame;
 pub mod html;
 pub mod language;
 pub mod progress;
 pub mod selection;
+mod spreadsheet;
 pub mod stream;
 pub mod view;
 pub mod watch;
 
 use std::io::{self, IsTerminal, Write};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -21,13 +24,15 @@ use comfy_table::{Attribute, Cell, CellAlignment, ContentArrangement, Table};
 use erased_serde::Serialize as Document;
 use parking_lot::Mutex;
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use self::frame::Frame;
 use self::html::Asked;
 use self::selection::ViewArgs;
-use self::view::{Grid, View};
+use self::spreadsheet::csv_text;
+use self::view::{Grid, Heading, View};
 use super::cli::error::{CommandError, CommandResult, Kind};
+use crate::engine::util::text::escaping::{one_line, printable};
 
 /// How results are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -145,7 +150,8 @@ impl Printer {
 
     /// Whether results do not go to a terminal.
     pub fn is_piped(&self) -> bool {
-        self.asked.is_some() || !io::stdout().is_terminal()
+        static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+        self.asked.is_some() || !*IS_TERMINAL
     }
 
     /// Whether many results are summarized: with the default format, on a terminal.
@@ -160,7 +166,7 @@ impl Printer {
 
     /// Prints a list of views as a table, an array or lines, depending on the format.
     pub fn list<T: View>(&self, rows: &[T]) -> CommandResult {
-        self.rows(&Grid::new(rows), &|row| &rows[row], &|row| rows[row].name())
+        self.rows(&Grid::new(rows), T::SPARE, &|row| &rows[row], &|row| rows[row].name())
     }
 
     /// The part of [`Printer::list`] that is compiled once for all views. `document` and `name`
@@ -168,34 +174,63 @@ impl Printer {
     fn rows<'r>(
         &self,
         grid: &Grid,
+        spare: &[&str],
         document: &dyn Fn(usize) -> &'r dyn Document,
         name: &dyn Fn(usize) -> String,
     ) -> CommandResult {
         let sorted = self.view.sorted(grid)?;
         if self.is_table() {
-            return self.grid(grid, &sorted);
+            return self.grid(grid, spare, &sorted);
         }
         let rows: Vec<&dyn Document> = sorted.iter().map(|row| document(*row)).collect();
         match self.format {
-            Format::Name => sorted.into_iter().try_for_each(|row| self.text(&name(row))),
-            Format::Csv => self.text(csv_text(self.picked(&rows)?)?.trim_end()),
+            Format::Name => sorted.into_iter().try_for_each(|row| self.text(&one_line(&name(row)))),
+            Format::Csv => self.raw(csv_text(self.picked(&rows)?)?.as_bytes()),
             _ if self.view.columns.is_empty() => self.documents(&rows),
             _ => self.documents(&self.picked(&rows)?),
         }
     }
 
     /// Prints a table with these rows of `grid`.
-    fn grid(&self, grid: &Grid, rows: &[usize]) -> CommandResult {
+    fn grid(&self, grid: &Grid, spare: &[&str], rows: &[usize]) -> CommandResult {
         if self.format != Format::Html {
             let columns = self.view.chosen(&grid.headings, self.format == Format::Wide)?;
-            return self.text(&self.aligned(grid, &columns, rows));
+            let (headings, cells) = cells(grid, &columns, rows);
+            return match self.width().filter(|_| self.view.columns.is_empty()) {
+                Some(width) => self.fitted(&headings, cells, spare, width),
+                None => self.bytes(&[aligned(&headings, cells, self.coloured()).as_bytes(), b"\n"]),
+            };
         }
         let asked = self.asked.clone().unwrap_or_default();
         let columns = self.view.chosen(&grid.headings, asked.is_wide)?;
-        let headings: Vec<_> = columns.iter().map(|column| grid.headings[*column]).collect();
-        let cells = |row: &usize| columns.iter().map(|column| (grid.cell)(*column, *row)).collect();
-        let table = html::table(&headings, rows.iter().map(cells).collect(), &asked);
-        self.bytes(&[table.0.as_bytes()])
+        let (headings, cells) = cells(grid, &columns, rows);
+        self.bytes(&[html::table(&headings, cells, &asked).0.as_bytes()])
+    }
+
+    /// Prints a table that fits into `width` columns, and names the columns that it leaves out.
+    fn fitted(
+        &self,
+        headings: &[Heading],
+        mut rows: Vec<Vec<String>>,
+        spare: &[&str],
+        width: usize,
+    ) -> CommandResult {
+        let layout = fitting::fit(headings, &mut rows, spare, width);
+        let shown: Vec<Heading> = layout.beside.iter().map(|at| headings[*at]).collect();
+        let beside = |row: &Vec<String>| layout.beside.iter().map(|at| row[*at].clone()).collect();
+        let table = aligned(&shown, rows.iter().map(beside).collect(), self.coloured());
+        let table = fitting::with_cells_below(&table, headings, &rows, &layout, width);
+        self.bytes(&[table.as_bytes(), b"\n"])?;
+        let dropped: Vec<&str> = layout.dropped.iter().map(|at| headings[*at].name).collect();
+        if !dropped.is_empty() && !rows.is_empty() {
+            self.note(&format!("(-o wide also shows {})", dropped.join(", ")));
+        }
+        Ok(())
+    }
+
+    /// The width into which results must fit: that of the terminal, with the default format.
+    pub(crate) fn width(&self) -> Option<usize> {
+        self.sums_up().then(terminal_width).flatten()
     }
 
     /// Returns the rows as JSON values with the selected keys.
@@ -228,19 +263,34 @@ impl Printer {
         csv_text(rows.iter().map(|row| value(row)).collect::<CommandResult<_>>()?)
     }
 
-    /// Prints a result, followed by a newline. Prints nothing if `text` is empty.
+    /// Prints a result, followed by a newline. Prints nothing if `text` is empty. On a terminal,
+    /// control characters are escaped.
     pub fn text(&self, text: &str) -> CommandResult {
         if text.is_empty() {
             return Ok(());
         }
         if self.format == Format::Html {
-            return self.bytes(&[html::text(text).0.as_bytes()]);
+            return self.bytes(&[html::text(&printable(text)).0.as_bytes()]);
         }
+        let text = if self.is_piped() { text.into() } else { printable(text) };
         self.bytes(&[text.as_bytes(), b"\n"])
+    }
+
+    /// Prints text of users: unchanged into a pipe or a file, and with escapes on a terminal.
+    pub(crate) fn raw(&self, bytes: &[u8]) -> CommandResult {
+        if self.is_piped() {
+            return self.bytes(&[bytes]);
+        }
+        let escaped = |chunk: std::str::Utf8Chunk<'_>| {
+            format!("{}{}", printable(chunk.valid()), chunk.invalid().escape_ascii())
+        };
+        self.bytes(&[bytes.utf8_chunks().map(escaped).collect::<String>().as_bytes()])
     }
 
     /// Prints the body of a message.
     pub fn body(&self, text: &str) -> CommandResult {
+        let text = text.replace("\r\n", "\n");
+        let text = &printable(&text);
         match self.format {
             Format::Html => self.bytes(&[html::body(text).0.as_bytes()]),
             _ => self.text(text),
@@ -279,14 +329,15 @@ impl Printer {
     /// Prints information that is not a result. `--quiet` suppresses it.
     pub fn note(&self, text: &str) {
         if !self.quiet {
-            self.tell(text);
+            self.tell(&sentences(text, 0));
         }
     }
 
     /// Prints a warning.
     pub fn warn(&self, text: &str) {
         let paint = paint(self.colour, io::stderr().is_terminal());
-        self.tell(&format!("{} {text}", paint("warning:", "33;1")));
+        let text = sentences(&format!("warning: {text}"), 2);
+        self.tell(&text.replacen("warning:", &paint("warning:", "33;1"), 1));
     }
 
     /// Prints the error with which the command ends.
@@ -302,45 +353,25 @@ impl Printer {
         let wide = self.format == Format::Wide;
         let columns = (0..grid.headings.len()).filter(|at| wide || !grid.headings[*at].is_wide);
         let rows: Vec<usize> = (0..grid.rows).collect();
-        self.aligned(&grid, &columns.collect::<Vec<_>>(), &rows)
-    }
-
-    fn aligned(&self, grid: &Grid, columns: &[usize], rows: &[usize]) -> String {
-        let mut table = Table::new();
-        table.load_style(comfy_table::presets::NOTHING);
-        table.set_content_arrangement(ContentArrangement::Disabled);
-        if self.coloured() {
-            table.enforce_styling();
-        } else {
-            table.force_no_tty();
-        }
-        let headings = columns.iter().map(|column| grid.headings[*column]);
-        let header = headings.clone().map(|h| Cell::new(h.name).add_attribute(Attribute::Bold));
-        table.set_header(header);
-        for row in rows {
-            table.add_row(columns.iter().map(|column| (grid.cell)(*column, *row)));
-        }
-        for (at, heading) in headings.enumerate() {
-            if let Some(drawn) = table.column_mut(at) {
-                drawn.set_padding((0, 2));
-                if heading.is_number {
-                    drawn.set_cell_alignment(CellAlignment::Right);
-                }
-            }
-        }
-        table.trim_fmt()
+        let (headings, cells) = cells(&grid, &columns.collect::<Vec<_>>(), &rows);
+        aligned(&headings, cells, false)
     }
 
     /// Asks a yes-or-no question on the terminal. Returns `None` if there is no terminal.
     pub fn ask(&self, question: &str) -> Option<bool> {
-        let ask = || dialoguer::Confirm::new().with_prompt(question).default(false).interact();
+        let ask =
+            || dialoguer::Confirm::new().with_prompt(printable(question)).default(false).interact();
         self.can_ask().then(|| ask().unwrap_or(false))
     }
 
     /// Asks for a text on the terminal. Returns `None` if there is no terminal.
     pub fn ask_for_text(&self, question: &str) -> Option<String> {
-        let ask =
-            || dialoguer::Input::new().with_prompt(question).allow_empty(true).interact_text();
+        let ask = || {
+            dialoguer::Input::new()
+                .with_prompt(printable(question))
+                .allow_empty(true)
+                .interact_text()
+        };
         self.can_ask().then(|| ask().unwrap_or_default())
     }
 
@@ -351,6 +382,49 @@ impl Printer {
 
     fn coloured(&self) -> bool {
         uses_colour(self.colour, io::stdout().is_terminal())
+    }
+}
+
+/// Returns the headings and the escaped cells of these columns and rows.
+fn cells(grid: &Grid, columns: &[usize], rows: &[usize]) -> (Vec<Heading>, Vec<Vec<String>>) {
+    let cell = |column: usize, row: usize| one_line(&(grid.cell)(column, row)).into_owned();
+    let cells = |row: &usize| columns.iter().map(|column| cell(*column, *row)).collect();
+    (
+        columns.iter().map(|column| grid.headings[*column]).collect(),
+        rows.iter().map(cells).collect(),
+    )
+}
+
+fn aligned(headings: &[Heading], rows: Vec<Vec<String>>, is_coloured: bool) -> String {
+    let mut table = Table::new();
+    table.load_style(comfy_table::presets::NOTHING);
+    table.set_content_arrangement(ContentArrangement::Disabled);
+    if is_coloured {
+        table.enforce_styling();
+    } else {
+        table.force_no_tty();
+    }
+    table.set_header(headings.iter().map(|h| Cell::new(h.name).add_attribute(Attribute::Bold)));
+    table.add_rows(rows);
+    for (at, (drawn, heading)) in table.column_iter_mut().zip(headings).enumerate() {
+        drawn.set_padding((0, if at + 1 < headings.len() { 2 } else { 0 }));
+        if heading.is_number {
+            drawn.set_cell_alignment(CellAlignment::Right);
+        }
+    }
+    table.trim_fmt()
+}
+
+/// The number of columns of the terminal; `None` if standard output is not one.
+pub(crate) fn terminal_width() -> Option<usize> {
+    dialoguer::console::Term::stdout().size_checked().map(|(_, columns)| columns.into())
+}
+
+/// Escapes a text for standard error and, if that is a terminal, wraps it.
+fn sentences(text: &str, indent: usize) -> String {
+    match dialoguer::console::Term::stderr().size_checked() {
+        Some((_, columns)) => fitting::wrapped(&printable(text), indent, columns.into()),
+        None => printable(text).into_owned(),
     }
 }
 
@@ -375,9 +449,10 @@ fn report_text(error: &CommandError, colour: Colour) -> Option<String> {
         Some(hint) => (text.strip_suffix(&format!("\nhint: {hint}")).unwrap_or(&text), Some(hint)),
         None => (text.as_str(), None),
     };
-    let mut told = format!("{} {body}", paint("error:", "31;1"));
+    let mut told =
+        sentences(&format!("error: {body}"), 2).replacen("error:", &paint("error:", "31;1"), 1);
     if let Some(hint) = hint {
-        told.push_str(&format!("\n{} {hint}", paint("hint:", "36;1")));
+        told.push_str(&format!("\n{} {}", paint("hint:", "36;1"), printable(hint)));
     }
     Some(told)
 }
@@ -429,29 +504,6 @@ fn yaml(value: &dyn Document) -> CommandResult<String> {
     serde_yaml_ng::to_string(value).map_err(|error| {
         CommandError::failed("the result cannot be written as YAML").because(error)
     })
-}
-
-/// Formats views as CSV. The columns are the JSON keys of the first level; arrays and objects are
-/// written as JSON.
-fn csv_text(rows: Vec<Value>) -> CommandResult<String> {
-    let failed = |error: &dyn std::fmt::Display| {
-        CommandError::failed("the result cannot be written as CSV").because(error)
-    };
-    let mut writer = csv::Writer::from_writer(Vec::new());
-    for (at, row) in rows.into_iter().enumerate() {
-        let fields = if let Value::Object(fields) = row { fields } else { Map::new() };
-        if at == 0 {
-            writer.write_record(fields.keys()).map_err(|e| failed(&e))?;
-        }
-        let cells = fields.values().map(|value| match value {
-            Value::String(text) => text.clone(),
-            Value::Null => String::new(),
-            other => other.to_string(),
-        });
-        writer.write_record(cells).map_err(|e| failed(&e))?;
-    }
-    let bytes = writer.into_inner().map_err(|e| failed(&e))?;
-    String::from_utf8(bytes).map_err(|e| failed(&e))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{HumanCount, ProgressBar, ProgressState, ProgressStyle};
 
 use super::Printer;
 
@@ -72,14 +72,20 @@ impl<'p> Bar<'p> {
 fn draw(out: &Printer, total: Option<u64>, is_bytes: bool) -> Progress {
     Progress(out.shows_progress().then(|| {
         let template = match total {
-            Some(_) if is_bytes => "{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}",
-            Some(_) => "{bar:40} {human_pos}/{human_len} {per_sec} {eta}",
-            None => "{spinner} {human_pos} {per_sec}",
+            Some(_) if is_bytes => "{bar:24} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left",
+            Some(_) => "{bar:20} {human_pos} of {human_len}, {rate} per second, {eta} left",
+            None => "{spinner} {human_pos} messages, {rate} per second",
         };
         let bar = total.map_or_else(ProgressBar::new_spinner, ProgressBar::new);
         match ProgressStyle::with_template(template) {
-            Ok(style) => bar.with_style(style),
+            Ok(style) => bar.with_style(style.with_key("rate", write_rate)),
             Err(_) => bar,
         }
     }))
+}
+
+/// Writes the messages per second as a whole number.
+fn write_rate(state: &ProgressState, line: &mut dyn std::fmt::Write) {
+    // A progress bar that cannot be drawn does no harm.
+    let _ = write!(line, "{}", HumanCount(state.per_sec() as u64));
 }

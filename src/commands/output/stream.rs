@@ -18,7 +18,7 @@ impl<'p> Stream<'p> {
         Self { out, written: 0 }
     }
 
-    /// Prints one view. If results are tables, prints `text` without changes instead.
+    /// Prints one view. If results are tables, prints `text` instead.
     pub fn push<T: View>(
         &mut self,
         view: impl FnOnce() -> T,
@@ -27,15 +27,15 @@ impl<'p> Stream<'p> {
         let first = self.written == 0;
         self.written += 1;
         match self.out.format() {
-            Format::Table | Format::Wide => self.out.bytes(&[&text()]),
+            Format::Table | Format::Wide => self.out.raw(&text()),
             Format::Json => {
                 let json = json(&view())?;
-                self.out.bytes(&[if first { b"[\n  " } else { b",\n  " }, json.as_bytes()])
+                self.out.raw(format!("{}\n  {json}", if first { '[' } else { ',' }).as_bytes())
             }
             Format::Csv if !first => {
                 // Only the first row has a header.
                 let both = self.out.csv(&[view()])?;
-                self.out.text(both.split_once('\n').map_or("", |(_, row)| row).trim_end())
+                self.out.raw(both.split_once('\n').map_or("", |(_, row)| row).as_bytes())
             }
             _ => self.out.list(&[view()]),
         }

@@ -60,6 +60,9 @@ impl<'r> Grid<'r> {
 
 /// A result that can be a row of a table. In all other formats it is serialized.
 pub trait View: Serialize + Sized {
+    /// Headings of the columns that a narrow terminal leaves out, the least useful one first.
+    const SPARE: &'static [&'static str] = &[];
+
     /// Returns the columns, from left to right.
     fn columns() -> Vec<Column<Self>>;
 

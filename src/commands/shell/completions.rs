@@ -10,8 +10,8 @@ use crate::commands::cli::invocation::Cli;
 
 /// Print a completion script for a shell
 ///
-/// The script runs rmq at each completion. It completes commands, options, and the names of topics,
-/// groups, brokers, clusters and contexts. If the cluster does not answer within 200 ms, its names
+/// The script runs rmq at each completion. It completes commands, options and their values, and the
+/// names of topics, groups, brokers, clusters, nodes, contexts and settings. If the cluster does not answer within 200 ms, its names
 /// are not completed. You can install the script as a file, because it stays the same when rmq gets
 /// new commands. For packages, the scripts are also in `completions/` in the source tree.
 #[derive(Debug, clap::Args)]
@@ -19,27 +19,24 @@ pub struct Completions {
     /// Shell that runs the script
     #[arg(value_enum, value_name = "SHELL")]
     shell: Shell,
+    /// Has no effect: every script can be installed as a file
+    #[arg(long = "static", hide = true)]
+    _is_static: bool,
 }
-
-/// With compinit, zsh runs a script in `fpath` at the first completion of `rmq`. The script then
-/// has to complete too, not only to register itself.
-const FIRST_COMPLETION_OF_ZSH: &str = r#"
-if [[ $funcstack[1] == _rmq ]]; then
-    _clap_dynamic_completer_rmq "$@"
-fi
-"#;
 
 /// Returns the completion script for `shell`.
 pub fn script(shell: Shell) -> std::io::Result<Vec<u8>> {
+    match shell {
+        Shell::Bash => return Ok(include_bytes!("complete.bash").to_vec()),
+        Shell::Zsh => return Ok(include_bytes!("complete.zsh").to_vec()),
+        _ => {}
+    }
     let shells = Shells::builtins();
     let name = shell.to_string();
     let unknown = || std::io::Error::other(format!("there is no completion for {name}"));
     let completer = shells.completer(&name).ok_or_else(unknown)?;
     let mut text = Vec::new();
     completer.write_registration(VARIABLE, "rmq", "rmq", "rmq", &mut text)?;
-    if shell == Shell::Zsh {
-        text.extend_from_slice(FIRST_COMPLETION_OF_ZSH.as_bytes());
-    }
     Ok(text)
 }
 

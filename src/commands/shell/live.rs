@@ -1,4 +1,4 @@
-//! Completes names of topics, consumer groups, brokers, clusters and contexts in the shell.
+//! Completes names of topics, consumer groups, brokers, clusters, nodes and contexts in the shell.
 //!
 //! The shell runs `rmq` for each completion. `rmq` therefore waits at most [`PATIENCE`] for the
 //! cluster, and caches the names in a file for [`FRESH`]. If the cluster does not answer in time,
@@ -11,11 +11,14 @@ use std::time::Duration;
 use clap::FromArgMatches;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 
+use super::choices;
 use crate::commands::administration::context::Contexts;
 use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::CommandResult;
 use crate::commands::cli::invocation::Cli;
+use crate::commands::local::nodes::Which;
 use crate::engine::admin::Admin;
+use crate::engine::cluster::Clusters;
 use crate::engine::protocol::name_rules::{is_system_topic, reply_topic};
 use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX, TopicName};
 use crate::engine::util::text_file;
@@ -37,6 +40,10 @@ enum Kind {
     Broker,
     Cluster,
     Context,
+    /// A cluster of `rmq up`.
+    LocalCluster,
+    /// A node of a local cluster.
+    Node,
 }
 
 /// Prints completions if a completion script has asked for them. Returns whether it has. `parser`
@@ -51,6 +58,12 @@ pub fn answer(arguments: &[OsString], parser: fn() -> clap::Command) -> bool {
 /// Adds completion to `argument` if it expects a name. `path` is the command, for example
 /// `topic list`.
 pub fn completed(path: &str, argument: clap::Arg) -> clap::Arg {
+    if let Some(choices) = choices::of(path, argument.get_id().as_str()) {
+        return argument.add(ArgValueCompleter::new(move |typed: &OsStr| {
+            let typed = typed.to_string_lossy();
+            fitting(choices(&typed), &typed)
+        }));
+    }
     match kind(path, argument.get_id().as_str()) {
         Some(kind) => argument.add(ArgValueCompleter::new(move |typed: &OsStr| names(kind, typed))),
         None => argument,
@@ -63,7 +76,11 @@ fn kind(path: &str, id: &str) -> Option<Kind> {
     match id {
         "context" => Some(Kind::Context),
         "name" if path.starts_with("context ") && path != "context add" => Some(Kind::Context),
+        "name" if is_local => Some(Kind::LocalCluster),
+        "node" if is_local => Some(Kind::Node),
         _ if is_local => None,
+        // A failover group has the name of its brokers.
+        "group" if path.starts_with("cluster ") => Some(Kind::Broker),
         "topic" if path == "topic delete" => Some(Kind::UserTopic),
         "topic" | "topics" if path != "topic create" => Some(Kind::Topic),
         "named" if path == "doctor route" => Some(Kind::Topic),
@@ -80,10 +97,24 @@ fn names(kind: Kind, typed: &OsStr) -> Vec<CompletionCandidate> {
     let typed = typed.to_string_lossy();
     let names = match kind {
         Kind::Context => Contexts::load().map(|c| c.contexts.into_keys().collect()),
+        Kind::LocalCluster => Clusters::from_env().names().map_err(Into::into),
+        Kind::Node => nodes(),
         kind => of_cluster(kind),
     };
-    let fitting = names.unwrap_or_default().into_iter().filter(|name| name.starts_with(&*typed));
-    fitting.map(CompletionCandidate::new).collect()
+    fitting(names.unwrap_or_default(), &typed)
+}
+
+fn fitting(names: Vec<String>, typed: &str) -> Vec<CompletionCandidate> {
+    let is_fitting = |name: &String| name.starts_with(typed) && !name.contains(char::is_control);
+    names.into_iter().filter(is_fitting).map(CompletionCandidate::new).collect()
+}
+
+/// Returns the nodes of the local cluster that the command line selects.
+fn nodes() -> CommandResult<Vec<String>> {
+    let clusters = Clusters::from_env();
+    let which = Which::of_options(typed_value("--name"), typed_value("--dir").map(PathBuf::from));
+    let place = which.existing(&clusters)?;
+    Ok(clusters.ps(&place)?.nodes.into_iter().map(|node| node.node).collect())
 }
 
 /// Returns the names in the cluster, from the cache or from the name server.
@@ -138,24 +169,28 @@ async fn ask(
             let clusters = admin.cluster_info().await?.cluster_addr_table;
             clusters.into_keys().map(|name| name.to_string()).collect()
         }
-        Kind::Context => Vec::new(),
+        Kind::Context | Kind::LocalCluster | Kind::Node => Vec::new(),
     })
 }
 
-/// Parses the global options on the command line that is being completed. A completion script
+/// Returns the value of `option` on the command line that is being completed. A completion script
 /// passes this command line after `--`.
-fn typed_options() -> GlobalArgs {
+fn typed_value(option: &str) -> Option<String> {
     let words: Vec<String> = std::env::args().skip_while(|word| word != "--").skip(2).collect();
-    let wanted = ["-n", "--namesrv", "--context", "--access-key", "--secret-key"];
+    let value =
+        words.iter().enumerate().rev().find_map(|(at, word)| match word.strip_prefix(option)? {
+            "" => words.get(at + 1).map(String::as_str),
+            joined => joined.strip_prefix('='),
+        });
+    // zsh and fish pass words with their quotes.
+    value.map(|value| value.trim_matches(['\'', '"']).to_owned())
+}
+
+/// Parses the global options on the command line that is being completed.
+fn typed_options() -> GlobalArgs {
     let mut given = vec!["rmq".to_owned()];
-    for (at, word) in words.iter().enumerate() {
-        let (name, value) = match word.split_once('=') {
-            Some((name, value)) if name.starts_with("--") => (name, Some(value)),
-            _ => (word.as_str(), words.get(at + 1).map(String::as_str)),
-        };
-        if let (true, Some(value)) = (wanted.contains(&name), value) {
-            given.extend([name.to_owned(), value.to_owned()]);
-        }
+    for name in ["-n", "--namesrv", "--context", "--access-key", "--secret-key"] {
+        given.extend(typed_value(name).into_iter().flat_map(|value| [name.to_owned(), value]));
     }
     let parser = <GlobalArgs as clap::Args>::augment_args(clap::Command::new("rmq"));
     let parse = |words: Vec<String>| {
@@ -193,6 +228,6 @@ mod tests {
         assert_eq!(kind("topic create", "cluster"), Some(Kind::Cluster));
         assert_eq!(kind("context add", "name"), None);
         assert_eq!(kind("context use", "name"), Some(Kind::Context));
-        assert_eq!(kind("up", "name"), None);
+        assert_eq!(kind("up", "name"), Some(Kind::LocalCluster));
     }
 }

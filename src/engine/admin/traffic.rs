@@ -18,11 +18,10 @@ pub const TOPIC_PUT_NUMS: &str = "TOPIC_PUT_NUMS";
 /// Name of the statistic of delivered messages; the key is a topic and a group.
 const GROUP_GET_NUMS: &str = "GROUP_GET_NUMS";
 
-/// Returns the number of messages in the last day. If this is 0, returns the number in the last
-/// hour, or else in the last minute (`StatsAllSubCommand`).
+/// Returns the number of messages in the last day. Apache's brokers update this sum once an hour,
+/// so the sum of the last hour or minute can be higher, and is then returned.
 pub fn day_sum(figures: &BrokerStatsData) -> i64 {
-    let sums = [figures.stats_day.sum, figures.stats_hour.sum, figures.stats_minute.sum];
-    sums.into_iter().find(|sum| *sum != 0).unwrap_or(0)
+    figures.stats_day.sum.max(figures.stats_hour.sum).max(figures.stats_minute.sum)
 }
 
 impl Admin {
@@ -81,7 +80,7 @@ impl Admin {
     async fn group_traffic(&self, topic: &TopicName, group: GroupName) -> Result<GroupTraffic> {
         let key = format!("{topic}@{group}");
         let (out_tps, out_day) = self.sum_of_masters(topic, GROUP_GET_NUMS, &key).await?;
-        // Groups that only pull have no retry topic, and therefore no route for this request.
+        // A group without offsets and without a retry topic has no progress.
         let progress = self.group_progress(&group, Some(topic)).await;
         let behind = progress.map_or(0, |progress| progress.diff_total.max(0));
         Ok(GroupTraffic { group, behind, out_tps, out_day })

@@ -7,7 +7,8 @@ use super::ClusterError;
 use super::spec::ConfFile;
 use super::state::system;
 use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::properties;
+use crate::engine::util::properties::{self, Property};
+use crate::engine::util::text::INPUT_LOG;
 
 /// Extensions of configuration files.
 const ENDINGS: &[&str] = &["properties", "conf"];
@@ -23,9 +24,15 @@ pub fn read(dir: &Path) -> Result<Vec<ConfFile>, ClusterError> {
         if !ENDINGS.contains(&ending) || !path.is_file() {
             continue;
         }
-        let text = fs::read_to_string(&path).map_err(|error| system("read", &path, error))?;
-        let keys = properties::parse(&text);
-        let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
+        let text = properties::read(&path).map_err(|error| system("read", &path, error))?;
+        let mut keys = Vec::new();
+        for (Property { key, value, line }, trap) in properties::parse_with_traps(text.as_str()) {
+            if let Some(trap) = trap {
+                let (found, fix) = (trap.found(&key, &value), trap.fix());
+                tracing::warn!(target: INPUT_LOG, file = name, line, key, "{found}; {fix}");
+            }
+            keys.push((key, value));
+        }
         files.push(ConfFile { file: name.to_owned(), keys });
     }
     files.order_by(|a, b| a.file.cmp(&b.file));

@@ -16,6 +16,7 @@ use super::state::system;
 use super::{ClusterError, Clusters, NodeState, NodeView};
 use crate::engine::node::host::process::ProcessId;
 use crate::engine::node::{NodeRecord, Role, state_dir};
+use crate::engine::util::text::versioned;
 use crate::engine::util::{properties, text_file};
 
 /// Environment variable that tells a node the path of its process file.
@@ -44,7 +45,7 @@ fn process_file(plan: &Plan, node: &PlannedNode) -> PathBuf {
 }
 
 fn read_process(file: &Path) -> Option<ProcessId> {
-    serde_json::from_str(&fs::read_to_string(file).ok()?).ok()
+    versioned::from_text(&fs::read_to_string(file).ok()?).ok()
 }
 
 /// In a node of a local cluster: waits until the command that started it has closed its standard
@@ -99,9 +100,8 @@ impl Clusters {
         // A process that has already ended gets start time 0, which matches no running process.
         let process =
             ProcessId::of(child.id()).unwrap_or(ProcessId { pid: child.id(), start_ticks: 0 });
-        serde_json::to_string_pretty(&process)
-            .map_err(io::Error::from)
-            .and_then(|text| text_file::publish(&process_file, &text).map(drop))
+        versioned::to_value(&process)
+            .and_then(|file| text_file::publish(&process_file, &format!("{file:#}")).map(drop))
             .map_err(|error| system("write", &process_file, error))?;
         // The node waits for this in `wait_until_recorded`.
         drop(child.stdin.take());
@@ -111,16 +111,14 @@ impl Clusters {
     /// Updates the configuration file of `node` after a change of the plan. Keeps all other
     /// settings, which may come from the user or from `updateBrokerConfig`.
     pub(super) fn rewrite_config(&self, node: &PlannedNode) -> Result<(), ClusterError> {
-        let old = match fs::read_to_string(&node.config) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(system("read", &node.config, error)),
-        };
         let planned = properties::parse(&node.config_text);
         let planned: Vec<(String, String)> =
             planned.into_iter().map(|property| (property.key, property.value)).collect();
-        text_file::replace_private(&node.config, &properties::with_values(&old, &planned))
-            .map_err(|error| system("write", &node.config, error))
+        let begin = |path: &Path| text_file::Replacement::begin(path)?.owner_only();
+        match properties::set_in_file(&node.config, begin, &planned) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            written => written.map_err(|error| system("write", &node.config, error)),
+        }
     }
 
     /// Returns the process of `node` if it runs. A node without a run record is still starting; its

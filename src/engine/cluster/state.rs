@@ -8,12 +8,14 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::spec::ConfFile;
 use super::spec::{Spec, Topology};
 use super::{ClusterError, Clusters};
 use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::text::versioned;
 use crate::engine::util::text_file;
 
 /// Name of a cluster if the user gives none.
@@ -152,7 +154,12 @@ impl Clusters {
                 // For example, the backup of a `NAME.json`.
                 None => continue,
             };
-            if self.find_named(name)?.is_some() {
+            let exists = match self.find_named(name) {
+                // The cluster of a newer release must not prevent the use of the others.
+                Err(ClusterError::System { source, .. }) if versioned::is_newer(&source) => true,
+                found => found?.is_some(),
+            };
+            if exists {
                 names.push(name.to_owned());
             }
         }
@@ -196,16 +203,15 @@ impl Clusters {
 
     fn pointed_to(&self, name: &str) -> Result<Option<PathBuf>, ClusterError> {
         let path = self.pointer_file(name);
-        let pointer = text_file::load(&path, |text| serde_json::from_str::<Pointer>(text))
-            .map_err(|error| system("read", &path, error))?;
+        let pointer =
+            versioned::load::<Pointer>(&path).map_err(|error| system("read", &path, error))?;
         Ok(pointer.map(|pointer| pointer.dir))
     }
 }
 
 fn load(dir: &Path) -> Result<Option<Spec>, ClusterError> {
     let path = state_file(dir);
-    text_file::load(&path, |text| serde_json::from_str::<Spec>(text))
-        .map_err(|error| system("read", &path, error))
+    versioned::load(&path).map_err(|error| system("read", &path, error))
 }
 
 fn absolute(dir: &Path) -> Result<PathBuf, ClusterError> {
@@ -226,11 +232,8 @@ fn gone(removed: io::Result<()>) -> io::Result<()> {
 }
 
 /// Writes a file that only its owner can read, because settings may contain passwords.
-pub(super) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), ClusterError> {
-    serde_json::to_string_pretty(value)
-        .map_err(io::Error::from)
-        .and_then(|text| text_file::replace_private(path, &text))
-        .map_err(|error| system("write", path, error))
+fn write_json<T: Serialize + DeserializeOwned>(path: &Path, value: &T) -> Result<(), ClusterError> {
+    versioned::save(path, value).map_err(|error| system("write", path, error))
 }
 
 /// Creates the error for a failed operation on `path`.

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::rule::{Hit, Rule, Severity};
+use crate::engine::util::text::escaping::quoted;
 
 /// A problem that a rule found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
@@ -28,9 +29,18 @@ pub struct Finding {
 impl Finding {
     /// Creates the finding for `hit` and fills the names into the fix of `rule`.
     pub fn new(rule: &Rule, hit: Hit) -> Self {
-        let mut fix = rule.fix.to_owned();
-        for (word, name) in &hit.names {
-            fix = fix.replace(&format!("<{word}>"), name);
+        let (mut fix, mut is_command) = (String::new(), false);
+        // Each piece is filled once, because a name can contain a placeholder too.
+        for piece in rule.fix.split_inclusive(['`', '>']) {
+            let named = hit.names.iter().find_map(|(word, name)| {
+                Some((piece.strip_suffix(&format!("<{word}>"))?, name.as_str()))
+            });
+            match named {
+                Some((before, name)) if is_command => fix.extend([before, &quoted(name)]),
+                Some((before, name)) => fix.extend([before, name]),
+                None => fix.push_str(piece),
+            }
+            is_command ^= piece.ends_with('`');
         }
         let Hit { severity, place, found, .. } = hit;
         let Rule { code, title, cause, .. } = rule;

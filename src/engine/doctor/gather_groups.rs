@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::facts::{Broker, Group};
+use crate::engine::admin::groups::lag::MissingQueues;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
@@ -29,9 +30,11 @@ pub(super) async fn groups(admin: &Admin, brokers: &[Broker]) -> Vec<Group> {
             row.queues.extend(stats.flat_map(|stats| stats.offset_table.0.clone()));
         }
     }
+    let names: BTreeSet<_> = brokers.iter().map(|broker| &broker.at.name).collect_sorted();
+    let missing = MissingQueues::new(admin, names.len());
     let asked = for_all(groups.into_values(), |(group, addresses)| {
-        let admin = admin.clone();
-        async move { fill(&admin, group, &addresses).await }
+        let (admin, missing) = (admin.clone(), missing.clone());
+        async move { fill(&admin, group, &addresses, &missing).await }
     });
     asked.await
 }
@@ -40,15 +43,28 @@ fn empty(group: GroupName) -> Group {
     Group { group, online: None, members: BTreeMap::new(), queues: BTreeMap::new() }
 }
 
-/// Adds the online members. Asks one broker after the other until one knows them, because members
-/// register at all brokers.
-async fn fill(admin: &Admin, mut group: Group, addresses: &[String]) -> Group {
+/// Adds the online members, and the queues without an offset. Asks one broker after the other until
+/// one knows the members, because they register at all brokers.
+async fn fill(
+    admin: &Admin,
+    mut group: Group,
+    addresses: &[String],
+    missing: &MissingQueues,
+) -> Group {
+    let mut found = None;
     for address in addresses {
         if let Ok(Some(online)) = admin.group_connections_at(&group.group, address).await {
-            group.members = members(admin, &group, &online, address).await;
-            group.online = Some(online);
+            found = Some((online, address));
             break;
         }
+    }
+    let reported: Vec<_> = group.queues.keys().cloned().collect();
+    let parts = missing.of(&group.group, &reported, found.as_ref().map(|(online, _)| online)).await;
+    // A broker that does not answer is a finding of its own.
+    group.queues.extend(parts.into_iter().flatten().flat_map(|stats| stats.offset_table));
+    if let Some((online, address)) = found {
+        group.members = members(admin, &group, &online, address).await;
+        group.online = Some(online);
     }
     group
 }

@@ -14,6 +14,7 @@ use crate::engine::protocol::names::TopicName;
 use crate::engine::util::addresses::advertised::Advertised;
 use crate::engine::util::config_keys::ConfigValue;
 use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::text::escaping::quoted;
 
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
@@ -139,8 +140,8 @@ fn registered(servers: &[NameServer]) -> Look {
         return Ok(format!("{count} registered"));
     }
     let fix = format!(
-        "start a broker (`rmq broker -n '{}'`), or correct namesrvAddr of the running brokers",
-        empty.join(";")
+        "start a broker (`rmq broker -n {}`), or correct namesrvAddr of the running brokers",
+        quoted(&empty.join(";"))
     );
     Err((format!("no broker is registered at {}", empty.join(", ")), fix))
 }
@@ -168,7 +169,7 @@ async fn routed(
         let fix = "check `rmq broker config get namesrvAddr` and the log of the broker";
         return Err((found, fix.to_owned()));
     }
-    let create = format!("`rmq topic create {topic}`");
+    let create = format!("`rmq topic create {}`", quoted(topic));
     match admin.route_at(without[0], &TopicName::from(AUTO_CREATE_TOPIC)).await {
         Ok(Some(_)) => Err((
             "the topic does not exist; the first message creates it, but a consumer does not"
@@ -219,10 +220,11 @@ fn permitted(route: &TopicRouteData, topic: &TopicName) -> Look {
     match (open.is_empty(), closed.first()) {
         (false, None) => Ok(format!("on {}", open.join(", "))),
         (true, None) => {
-            let fix = format!("`rmq topic create {topic} --update`");
+            let fix = format!("`rmq topic create {} --update`", quoted(topic));
             Err(("the route has no queues".to_owned(), fix))
         }
         (_, Some((first, _))) => {
+            let (topic, first) = (quoted(topic), quoted(first));
             let fix = format!(
                 "`rmq topic perm {topic} rw`, or `rmq broker add-write {first}` if the whole broker \
                  is not writable"

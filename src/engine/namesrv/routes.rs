@@ -20,6 +20,7 @@ use crate::engine::protocol::bodies::route::{
 use crate::engine::protocol::bodies::topic_config::{
     MAX_QUEUES, PERM_READ, PERM_WRITE, TopicConfig, TopicConfigTable,
 };
+use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
 use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName, check_len};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::addresses::advertised::Advertised;
@@ -338,7 +339,12 @@ impl Routes {
 
     /// The route of `topic`; `None` if no broker has the topic.
     pub fn route(&self, topic: &str) -> Option<TopicRouteData> {
-        let on_brokers = self.topics.get(topic)?;
+        // Tools look for waiting messages in these topics, which every broker has.
+        let is_internal = [TIMER_TOPIC, HALF_TOPIC].contains(&topic);
+        let on_brokers = self
+            .topics
+            .get(topic)
+            .or_else(|| self.topics.get(SCHEDULE_TOPIC).filter(|_| is_internal))?;
         let broker_datas: Vec<BrokerData> = on_brokers
             .0
             .iter()

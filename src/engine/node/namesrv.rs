@@ -52,7 +52,7 @@ impl NamesrvOptions {
         let (file, mut defaults) = (self.config.as_deref(), self.defaults.clone());
         // If there is a configuration file, changes are saved in that file.
         defaults.retain(|(key, _)| file.is_none() || key != "configStorePath");
-        let given = settings::gather(&defaults, file, &self.settings)?;
+        let (given, literal) = settings::gather_with_warnings(&defaults, file, &self.settings)?;
         let known: Vec<_> = NamesrvConfig::key_names().collect();
         let (_, warnings) = settings::apply(given, &known, |key, value| config.set(key, value))?;
         if let Some(port) = self.port {
@@ -63,8 +63,11 @@ impl NamesrvOptions {
         }
         let in_force = properties::parse(&config.to_text());
         let value = |key: &str| properties::value(&in_force, key).map(str::to_owned);
-        let warnings: Vec<_> =
-            warnings.into_iter().map(|warning| warning.with_value_in_force(value)).collect();
+        let warnings: Vec<_> = literal
+            .into_iter()
+            .chain(warnings)
+            .map(|warning| warning.with_value_in_force(value))
+            .collect();
         settings::refuse_warnings(self.strict, &warnings)?;
         Ok((config, warnings))
     }

@@ -17,6 +17,8 @@ use crate::engine::node::{Role, state_dir};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::file_lock::FileLock;
 use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::text::INPUT_LOG;
+use crate::engine::util::text::versioned;
 use crate::engine::util::text_file;
 
 /// The run record of a node.
@@ -147,7 +149,7 @@ impl RunDir {
         // Nodes in different containers may have the same pid.
         let ProcessId { pid, start_ticks } = record.process;
         let file = self.path.join(format!("{}-{pid}-{start_ticks}-{port}.json", record.role));
-        let lock = text_file::publish(&file, &serde_json::to_string_pretty(record)?)?;
+        let lock = text_file::publish(&file, &format!("{:#}", versioned::to_value(record)?))?;
         Ok(Registration { file, _lock: lock })
     }
 
@@ -166,8 +168,12 @@ impl RunDir {
             }
             // The file is gone if its node has stopped in the meantime.
             let Ok(text) = fs::read_to_string(&file) else { continue };
-            match serde_json::from_str::<NodeRecord>(&text) {
+            match versioned::from_text::<NodeRecord>(&text) {
                 Ok(record) if record.process.is_alive() => running.push(record),
+                Err(error) if versioned::is_newer(&error) => {
+                    let file = file.display();
+                    tracing::warn!(target: INPUT_LOG, %file, %error, "a node is left out");
+                }
                 _ => remove_unlocked(&file),
             }
         }

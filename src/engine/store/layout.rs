@@ -29,6 +29,10 @@ pub const ABORT_FILE: &str = "abort";
 pub const LOCK_FILE: &str = "lock";
 /// Name of the file with the process id of the lock's holder.
 pub const PID_FILE: &str = "rmq.pid";
+/// Name of the file with the format of the store; unknown to Apache.
+pub(crate) const FORMAT_FILE: &str = "rmq.format";
+/// The version of everything that rmq adds to Apache's files (`docs/format.md`).
+pub(crate) const STORE_FORMAT: u64 = 3;
 /// Name of the list of deleted topics; unknown to Apache.
 pub const DELETED_TOPICS_FILE: &str = "deletedTopics";
 /// Name of the list of queue ends, written at a clean shutdown; unknown to Apache.

@@ -52,6 +52,7 @@ pub use self::layout::GROUP_DIR;
 pub use self::log::scan::EndCause;
 pub use self::queues::consume_queue::queue::Queue;
 pub use self::read::query::IndexQuery;
+pub(crate) use self::recovery::ownership::check_format;
 pub use self::recovery::recover::RecoveryReport;
 pub use cleaning::Cleaned;
 pub use config::{FlushMode, StoreConfig, share_of_memory};

@@ -10,9 +10,10 @@ pub(crate) mod generics;
 pub mod holder;
 pub mod java_hash;
 pub mod monitor;
-pub mod nearest;
 pub mod platform;
 pub mod properties;
+pub(crate) mod text;
 pub mod text_file;
-
 pub mod yaml;
+
+pub use self::text::nearest;

@@ -91,11 +91,16 @@ impl Replacement {
     }
 
     /// Writes `text` to disk and replaces the file. The old file becomes the backup.
-    pub fn finish(mut self, text: &str) -> io::Result<()> {
+    pub fn finish(self, text: &str) -> io::Result<()> {
+        self.finish_encoded(text.as_bytes())
+    }
+
+    /// Like [`Replacement::finish`], for text in any encoding.
+    pub(crate) fn finish_encoded(mut self, text: &[u8]) -> io::Result<()> {
         let mut file = self.lock.file();
         // A killed process may have left text in the file.
         file.set_len(0)?;
-        file.write_all(text.as_bytes())?;
+        file.write_all(text)?;
         file.sync_data()?;
         if self.path.exists() {
             keep_as_backup(&self.path)?;

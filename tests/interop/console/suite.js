@@ -146,7 +146,7 @@ async function reading(browser, base, id) {
   await check('results are files too', async () => {
     await show(page, `${base}/groups`);
     const [file] = await Promise.all([page.waitForEvent('download'), page.getByRole('link', { name: 'CSV' }).click()]);
-    assert.match(require('fs').readFileSync(await file.path(), 'utf8'), /^group,members[^]*\nweb-group,/);
+    assert.match(require('fs').readFileSync(await file.path(), 'utf8'), /^\uFEFFgroup,members[^]*\nweb-group,/);
   });
   await check('times are shown in local time and in UTC', async () => {
     const far = await open(browser, { timezoneId: 'Asia/Shanghai' });
@@ -155,6 +155,15 @@ async function reading(browser, base, id) {
     const local = await hour();
     await far.getByRole('button', { name: 'Asia/Shanghai' }).click();
     assert.strictEqual((await hour() + 8) % 24, local);
+  });
+  await check('typed times are read in the zone of the page', async () => {
+    const far = await open(browser, { timezoneId: 'Asia/Shanghai' });
+    await show(far, `${base}/topics/web-topic`);
+    await far.locator('#part4 [name=from]').fill('2026/1/31 8:00');
+    await far.locator('#part4 form button').first().click();
+    const understood = far.locator('#part4 .note time');
+    assert.strictEqual(await understood.getAttribute('datetime'), '2026-01-31T00:00:00Z');
+    assert.strictEqual(await understood.innerText(), '2026-01-31 08:00:00.000');
   });
 }
 

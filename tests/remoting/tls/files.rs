@@ -145,3 +145,24 @@ async fn changed_files_count_without_a_restart() {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
 }
+
+#[test]
+fn the_file_of_settings_never_loses_a_demand_for_tls() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let read = |text: &str| {
+        std::fs::write(file.path(), text).unwrap();
+        settings(&[("tls.config.file", file.path().to_str().unwrap())]).with_file()
+    };
+    assert_eq!(
+        read("\u{feff}tls.server.mode=enforcing\r").unwrap().mode().to_string(),
+        "enforcing"
+    );
+    for line in [
+        "tls.server.mode=enforcing # 强制",
+        "tls.server.mode＝enforcing",
+        "tls.sever.mode=enforcing",
+    ] {
+        let refusal = read(&format!("#\n{line}")).unwrap_err().to_string();
+        assert!(refusal.contains("line 2: "), "{refusal}");
+    }
+}

@@ -5,6 +5,8 @@
 use std::net::Ipv4Addr;
 
 use bytes::{Bytes, BytesMut};
+use rmq::commands::cli::values;
+use rmq::commands::messages::payload::Payload;
 use rmq::engine::broker::acl::Acl;
 use rmq::engine::broker::filter::Expression;
 use rmq::engine::protocol::bodies::Body;
@@ -134,6 +136,21 @@ pub fn properties_file(bytes: &[u8]) {
     let changed = properties_text::with_values(&text, &[("a".to_owned(), "ä = \n#".to_owned())]);
     let reparsed = properties_text::parse(&changed);
     assert_eq!(properties_text::value(&reparsed, "a"), Some("ä = \n#"), "{changed:?}");
+}
+
+/// A time or a duration that a user has typed.
+pub fn times(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    let _ = (values::time(&text), values::start(&text), values::duration(&text));
+}
+
+/// A file of a user in any encoding, as the settings of a node and as the input of `rmq produce`.
+pub fn text_file(bytes: &[u8]) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), bytes).unwrap();
+    let _ = rmq::engine::node::settings::gather(&[], Some(file.path()), &[]);
+    let mut payload = Payload::file(file.path(), "%g=%v".parse().ok()).unwrap();
+    while let Ok(Some(_)) = payload.next(1) {}
 }
 
 /// An SQL92 expression.

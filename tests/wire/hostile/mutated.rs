@@ -54,6 +54,8 @@ fn seeds() -> Vec<Seed> {
     add("properties", properties.into(), decoders::properties);
     let file = "# rocketmq\nbrokerName = broker-a\r\n! x\nkey\\ a : b\\\n  c\\u00e4\nempty\n";
     add(".properties", file.into(), decoders::properties_file);
+    add("text", "\u{feff}a=订单\r\n\r\nb=c\r".into(), decoders::text_file);
+    add("time", "2026/12/26 2:00:00.5 UTC+08:00".into(), decoders::times);
     let zlib = rmq::engine::protocol::message::compression::deflate(&[7; 5000]);
     let expression =
         "a > 5.5 AND (b IN ('x', 'y''s') OR NOT c BETWEEN -1 AND 0xFL) AND d IS NOT NULL";

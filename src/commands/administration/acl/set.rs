@@ -5,6 +5,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
+use crate::commands::messages::lines::first_line_of;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::engine::admin::servers::Target;
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
@@ -115,11 +116,9 @@ impl AclSet {
 
 /// Reads a line from standard input.
 fn first_line() -> CommandResult<String> {
-    let mut line = String::new();
-    std::io::stdin()
-        .read_line(&mut line)
-        .map_err(|error| CommandError::io("reading standard input", &error))?;
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+    let line = first_line_of(std::io::stdin());
+    let line = line.map_err(|error| CommandError::io("reading standard input", &error))?;
+    String::from_utf8(line).map_err(|_| CommandError::usage("the secret key is not UTF-8"))
 }
 
 /// Adds the rights `wanted` (`NAME=RIGHT`) to `there`. A right replaces an older one for the same

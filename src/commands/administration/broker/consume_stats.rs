@@ -1,5 +1,7 @@
 //! `rmq broker consume-stats`: show the progress of all consumer groups on brokers.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use crate::commands::cli::command::{Command, JsonForm};
@@ -9,6 +11,7 @@ use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::groups::lag::MissingQueues;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::protocol::names::{BrokerName, GroupName, QueueId, QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
@@ -43,25 +46,37 @@ impl Command for BrokerConsumeStats {
         // requests.
         let timeout = cli.global.timeout * 3;
         let (rows, asked) = cli.with_admin(async |admin| {
-            let (mut rows, mut asked) = (Vec::new(), Vec::new());
-            for broker in self.target.masters(&admin).await? {
+            let (mut groups, mut asked) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+            let masters = self.target.masters(&admin).await?;
+            for broker in &masters {
                 let stats = admin.consume_stats_of(&broker.address, self.ordered, timeout).await;
-                let failure = stats.as_ref().err().map(Failure::from);
-                asked.push((broker.address, failure));
-                let groups = stats.map(|stats| stats.consume_stats_list).unwrap_or_default();
-                for (group, topics) in groups.into_iter().flatten() {
-                    let queues = topics.into_iter().flat_map(|topic| topic.offset_table);
-                    rows.extend(queues.map(|(queue, offsets)| LagRow {
-                        group: group.clone(),
-                        topic: queue.topic,
-                        broker_name: queue.broker_name,
-                        queue_id: queue.queue_id,
-                        consumer_offset: offsets.consumer_offset,
-                        broker_offset: offsets.broker_offset,
-                        lag: offsets.broker_offset.since(offsets.consumer_offset),
-                        last_consumed: Some(offsets.last_timestamp).filter(|at| at.0 > 0),
-                    }));
+                asked.push((broker.address.clone(), stats.as_ref().err().map(Failure::from)));
+                let list = stats.map(|stats| stats.consume_stats_list).unwrap_or_default();
+                for (group, topics) in list.into_iter().flatten() {
+                    groups
+                        .entry(group)
+                        .or_default()
+                        .extend(topics.into_iter().flat_map(|topic| topic.offset_table));
                 }
+            }
+            let (missing, mut rows) = (MissingQueues::new(&admin, masters.len()), Vec::new());
+            for (group, mut queues) in groups {
+                let reported: Vec<_> = queues.iter().map(|(queue, _)| queue.clone()).collect();
+                let parts = missing.of(&group, &reported, None).await;
+                queues.extend(parts.into_iter().flatten().flat_map(|stats| stats.offset_table));
+                queues.retain(|(queue, _)| {
+                    masters.iter().any(|broker| broker.name == queue.broker_name)
+                });
+                rows.extend(queues.into_iter().map(|(queue, offsets)| LagRow {
+                    group: group.clone(),
+                    topic: queue.topic,
+                    broker_name: queue.broker_name,
+                    queue_id: queue.queue_id,
+                    consumer_offset: offsets.consumer_offset,
+                    broker_offset: offsets.broker_offset,
+                    lag: offsets.broker_offset.since(offsets.consumer_offset),
+                    last_consumed: Some(offsets.last_timestamp).filter(|at| at.0 > 0),
+                }));
             }
             Ok((rows, asked))
         })?;
@@ -103,6 +118,8 @@ struct LagRow {
 }
 
 impl View for LagRow {
+    const SPARE: &'static [&'static str] = &["LAST CONSUMED", "MAX"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("GROUP", |r: &Self| r.group.to_string()),

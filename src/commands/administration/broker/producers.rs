@@ -87,6 +87,8 @@ struct ProducerRow {
 }
 
 impl View for ProducerRow {
+    const SPARE: &'static [&'static str] = &["LANGUAGE", "VERSION", "LAST HEARTBEAT"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("GROUP", |r: &Self| r.group.to_string()),

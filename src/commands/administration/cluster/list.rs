@@ -13,8 +13,8 @@ use crate::engine::admin::view::{BrokerLoad, BrokerRow, GroupPlace};
 ///
 /// If a broker does not answer, its row shows no figures, and the exit code is 4. IN/s and OUT/s
 /// are messages per second over the last 10 s. PCWAIT(ms) is how long the current write to the
-/// commit log has been running. OLDEST(h) is the age of the oldest message in hours, and DISK is
-/// the used share of the disk, from 0 to 1. -o wide also shows waiting requests and daily totals,
+/// commit log has been running. OLDEST(h) is the age of the oldest message in hours, DISK% is
+/// the used share of the disk, and DISK is the same from 0 to 1. -o wide also shows waiting requests and daily totals,
 /// how far a slave is behind its master, and the member and term of a broker in a group with
 /// automatic failover.
 #[derive(Debug, clap::Args)]
@@ -83,6 +83,9 @@ fn hours(load: &BrokerLoad) -> Option<f64> {
 }
 
 impl View for BrokerRow {
+    const SPARE: &'static [&'static str] =
+        &["DISK", "PCWAIT(ms)", "OLDEST(h)", "VERSION", "CLUSTER"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("CLUSTER", |r: &Self| r.cluster.to_string()),
@@ -107,6 +110,10 @@ impl View for BrokerRow {
                 .wide(),
             Column::number("IN TODAY", |r: &Self| integer(r, |l| l.in_total_today)).wide(),
             Column::number("OUT TODAY", |r: &Self| integer(r, |l| l.out_total_today)).wide(),
+            Column::number("DISK%", |r| {
+                figure(r, |l| l.disk_ratio, |n| format!("{:.0}%", n * 100.0))
+            }),
+            Column::text("ROLE", |r| if r.broker_id == 0 { "master" } else { "slave" }.to_owned()),
         ]
     }
 

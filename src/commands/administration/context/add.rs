@@ -7,6 +7,7 @@ use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::engine::client::session::config::NamesrvAddrs;
+use crate::engine::util::text::escaping::quoted;
 
 /// Save the connection settings of a cluster as a context
 ///
@@ -41,7 +42,7 @@ impl Command for ContextAdd {
     fn run(self, cli: &Cli) -> CommandResult {
         let Some(namesrv) = cli.global.namesrv.clone() else {
             return Err(CommandError::usage("a context needs the address of a name server")
-                .hint(format!("rmq context add {} -n HOST:PORT", self.name)));
+                .hint(format!("rmq context add {} -n HOST:PORT", quoted(&self.name))));
         };
         NamesrvAddrs::parse(&namesrv)?;
         let account = (cli.global.access_key.clone(), cli.global.secret_key.clone());

@@ -5,6 +5,7 @@
 //! default in `rmq` in the user's configuration directory.
 
 pub mod add;
+mod file;
 pub mod list;
 pub mod remove;
 pub mod show;
@@ -12,10 +13,11 @@ pub mod switch;
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use self::file::ContextFile;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::engine::util::text_file::Replacement;
 
@@ -64,7 +66,7 @@ pub struct Contexts {
 impl Contexts {
     /// Reads the contexts from the file. Without a file there are no contexts.
     pub fn load() -> CommandResult<Self> {
-        path().map_or_else(|| Ok(Self::default()), |path| read(&path))
+        path().map_or_else(|| Ok(Self::default()), |path| Ok(ContextFile::read(&path)?.content))
     }
 
     /// Reads the file, applies `change` and writes the file. Other processes that change the file
@@ -85,12 +87,11 @@ impl Contexts {
                 .map_err(failed)?;
         }
         let replacement = Replacement::begin(&path).map_err(failed)?;
-        let mut contexts = read(&path)?;
+        let file = ContextFile::<Self>::read(&path)?;
+        let mut contexts = file.content.clone();
         let changed = change(&mut contexts)?;
-        let text = toml::to_string(&contexts).map_err(|error| {
-            CommandError::failed("cannot encode the contexts as TOML").because(error)
-        })?;
-        replacement.owner_only().and_then(|file| file.finish(&text)).map_err(failed)?;
+        let text = file.with_content(&contexts)?;
+        replacement.owner_only().and_then(|file| file.finish_encoded(&text)).map_err(failed)?;
         Ok(changed)
     }
 
@@ -124,18 +125,6 @@ impl Contexts {
         if self.current.as_deref() == Some(name) {
             self.current = None;
         }
-    }
-}
-
-fn read(path: &Path) -> CommandResult<Contexts> {
-    match std::fs::read_to_string(path) {
-        Ok(text) => toml::from_str(&text).map_err(|error| {
-            CommandError::failed(format!("cannot read `{}`", path.display()))
-                .because(error.message())
-                .hint("correct the file or remove it")
-        }),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Contexts::default()),
-        Err(error) => Err(CommandError::io(format!("reading {}", path.display()), &error)),
     }
 }
 

@@ -9,6 +9,7 @@ use crate::commands::output::view::{Column, View};
 use crate::engine::admin::view::GroupConfigRow;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::names::GroupName;
+use crate::engine::util::text::escaping::quoted;
 
 /// Show the settings of a consumer group on each broker
 ///
@@ -45,7 +46,7 @@ impl Command for GroupDescribe {
 /// Creates the error for a group that does not exist on any broker.
 pub fn unknown(group: &GroupName) -> CommandError {
     CommandError::not_found(format!("consumer group `{group}` does not exist on any broker"))
-        .hint(format!("rmq group list, or rmq group create {group}"))
+        .hint(format!("rmq group list, or rmq group create {}", quoted(group)))
 }
 
 fn setting(row: &GroupConfigRow, get: impl Fn(&SubscriptionGroupConfig) -> String) -> String {
@@ -57,6 +58,8 @@ fn yes_or_no(is_so: bool) -> String {
 }
 
 impl View for GroupConfigRow {
+    const SPARE: &'static [&'static str] = &["CLUSTER", "ADDRESS", "RETRY QUEUES", "READ FROM"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("CLUSTER", |r: &Self| r.cluster.to_string()),

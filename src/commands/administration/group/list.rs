@@ -37,6 +37,8 @@ impl Command for GroupList {
 }
 
 impl View for GroupRow {
+    const SPARE: &'static [&'static str] = &["TYPE", "MODEL"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("GROUP", |r: &Self| r.group.to_string()),

@@ -73,6 +73,8 @@ pub fn never_online(group: &GroupName, error: ClientError) -> CommandError {
 }
 
 impl View for ProgressRow {
+    const SPARE: &'static [&'static str] = &["MAX", "LAST CONSUMED"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("TOPIC", |r: &Self| r.topic.to_string()),

@@ -16,6 +16,7 @@ use crate::engine::protocol::bodies::groups::running_info::{
 };
 use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, TopicName};
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::text::escaping::quoted;
 
 /// Show what the members of a consumer group are consuming
 ///
@@ -69,9 +70,8 @@ impl Command for GroupRunningInfo {
                 Some(client) => format!("consumer group `{group}` has no member `{client}` online"),
                 None => format!("consumer group `{group}` has no members online"),
             };
-            return Err(
-                CommandError::not_found(headline).hint(format!("rmq group clients {group}"))
-            );
+            return Err(CommandError::not_found(headline)
+                .hint(format!("rmq group clients {}", quoted(&group))));
         }
         self.show(cli, &infos)?;
         conclude(
@@ -139,6 +139,8 @@ fn known_time(time: TimestampMs) -> String {
 }
 
 impl View for HeldRow {
+    const SPARE: &'static [&'static str] = &["LAST PULL", "LAST CONSUMED", "LOCKED"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("CLIENT", |r: &Self| r.client_id.to_string()),

@@ -6,6 +6,7 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::changes::ChangeRow;
 use crate::commands::output::changes::{Way, carry_out};
+use crate::engine::util::text::escaping::quoted;
 
 /// Delete a key from all name servers
 #[derive(Debug, clap::Args)]
@@ -33,7 +34,7 @@ impl Command for KvDelete {
                 return Err(CommandError::not_found(format!(
                     "key `{key}` does not exist in namespace `{namespace}`"
                 ))
-                .hint(format!("rmq kv list {namespace}")));
+                .hint(format!("rmq kv list {}", quoted(&namespace))));
             };
             let plan = plan(&admin, Some(&before), None).await?;
             let question = format!("Delete key {key} from namespace {namespace}?");

@@ -4,6 +4,7 @@ use super::KvRow;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::engine::util::text::escaping::quoted;
 
 /// Print the value of a key
 #[derive(Debug, clap::Args)]
@@ -27,7 +28,7 @@ impl Command for KvGet {
             return Err(CommandError::not_found(format!(
                 "key `{key}` does not exist in namespace `{namespace}`"
             ))
-            .hint(format!("rmq kv list {namespace}")));
+            .hint(format!("rmq kv list {}", quoted(&namespace))));
         };
         let text = value.clone();
         cli.out.item(&KvRow { namespace, key, value }, || text)

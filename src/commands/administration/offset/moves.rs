@@ -14,6 +14,8 @@ use crate::engine::client::error::ClientError;
 use crate::engine::protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::text::escaping::quoted;
 
 /// Result for a queue whose offset the online members were asked to change.
 const TOLD: &str = "told";
@@ -161,7 +163,12 @@ impl Plan<'_> {
     }
 
     async fn tell(&mut self, cli: &Cli, admin: &Admin) -> CommandResult {
-        let Some(goal) = self.goal else { return Ok(()) };
+        let goal = match self.goal {
+            // For a time, brokers choose the nearest message, which would be the last one.
+            Some(Goal::Time(time)) if time >= TimestampMs::now() => Goal::Latest,
+            Some(goal) => goal,
+            None => return Ok(()),
+        };
         for outcome in admin.tell_members(self.group, self.topic, goal).await? {
             let there =
                 |row: &&mut OffsetMove| Some(&row.broker_name) == outcome.broker_name.as_ref();
@@ -171,7 +178,7 @@ impl Plan<'_> {
         }
         cli.out.note(&format!(
             "The online members were asked to change their offsets. Check the result with `rmq offset show {} {}`",
-            self.group, self.topic
+            quoted(self.group), quoted(self.topic)
         ));
         Ok(())
     }

@@ -15,17 +15,19 @@ use crate::engine::util::clock::TimestampMs;
 /// If no member is online, the command stores the new offsets on the brokers. Otherwise, it asks
 /// the online members to change their offsets, which Java's push consumers support. Members can be
 /// asked only with --to-time, --to-earliest and --to-latest: stop all members before you use
-/// --to-offset or --shift-by. An offset outside a queue is replaced by the nearer end of the queue.
+/// --to-offset or --shift-by. With --to-time, online members move to the nearest message, which can
+/// be the last one before the time. An offset outside a queue is replaced by the nearer end of the queue.
 /// CHANGE is the number of messages that are skipped or, if negative, consumed again.
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("goal").required(true))]
+#[command(override_usage = "rmq offset reset [OPTIONS] <--to-...|--shift-by <N>> <GROUP> <TOPIC>")]
 pub struct OffsetReset {
     /// Name of the consumer group
     group: String,
     /// Name of the topic
     topic: String,
-    /// Move to the first message stored since this time: 10m (ago), '2026-01-31 12:00:00', RFC 3339
-    /// or epoch ms
+    /// Move to the first message stored since this time: 10m (ago), yesterday, '2026-01-31 12:00',
+    /// 20260131120000 or epoch ms
     #[arg(long, value_name = "TIME", value_parser = time, group = "goal")]
     to_time: Option<TimestampMs>,
     /// Move to the oldest message of each queue

@@ -52,7 +52,7 @@ impl Command for OffsetShow {
                     min_offset: place.as_ref().map(|place| place.min),
                     offset: place.as_ref().and_then(|place| place.stored),
                     max_offset: place.as_ref().map(|place| place.max),
-                    lag: place.and_then(|place| Some(place.max.since(place.stored?))),
+                    lag: place.map(|place| place.max.since(place.stored.unwrap_or(place.min))),
                     failure,
                 }
             })

@@ -135,6 +135,8 @@ fn rows(route: &TopicRouteData, status: &TopicStatus) -> Vec<HoldRow> {
 }
 
 impl View for HoldRow {
+    const SPARE: &'static [&'static str] = &["CLUSTER", "TYPE", "LAST MESSAGE"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("CLUSTER", |r: &Self| r.cluster.to_string()),

@@ -11,6 +11,7 @@ use crate::commands::output::changes::ChangeRow;
 use crate::commands::output::changes::{Way, carry_out};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
+use crate::engine::util::text::escaping::quoted;
 
 /// Show or set how many queues an ordered topic has on each broker
 ///
@@ -70,7 +71,10 @@ impl Command for TopicOrder {
                 return Err(CommandError::not_found(format!(
                     "topic `{topic}` has no order configuration"
                 ))
-                .hint(format!("rmq topic order {topic} --set 'broker-a:4;broker-b:4'")));
+                .hint(format!(
+                    "rmq topic order {} --set 'broker-a:4;broker-b:4'",
+                    quoted(&topic)
+                )));
             };
             if delete {
                 let plan = plan(&admin, Some(&order), None).await?;

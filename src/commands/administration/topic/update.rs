@@ -11,6 +11,7 @@ use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::names::TopicName;
+use crate::engine::util::text::escaping::quoted;
 
 /// Change the number of queues or the permission of a topic
 ///
@@ -19,6 +20,7 @@ use crate::engine::protocol::names::TopicName;
 /// read the remaining messages.
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
+#[command(override_usage = "rmq topic update [OPTIONS] <--queues|-r|-w|--perm> <VALUE> <TOPIC>")]
 pub struct TopicUpdate {
     /// Name of the topic
     topic: String,
@@ -90,7 +92,7 @@ pub async fn update(
         return Err(CommandError::not_found(format!(
             "topic `{topic}` does not exist on the selected masters"
         ))
-        .hint(format!("rmq topic route {topic}")));
+        .hint(format!("rmq topic route {}", quoted(topic))));
     }
     let state = |spec: &TopicSpec| super::state(spec.read_queues, spec.write_queues, spec.perm);
     let plan = changed.iter().map(|(master, before, after)| {

@@ -77,7 +77,7 @@ impl<'c> Call<'c> {
     /// always called at the end of a command.
     pub fn flush(&self) -> CommandResult {
         let text = std::mem::take(&mut *self.printed.borrow_mut());
-        if text.is_empty() { Ok(()) } else { self.cli.out.bytes(&[text.as_bytes()]) }
+        if text.is_empty() { Ok(()) } else { self.cli.out.raw(text.as_bytes()) }
     }
 
     /// Returns the name servers of `-n`, or else those that other commands use.

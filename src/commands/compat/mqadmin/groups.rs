@@ -178,7 +178,13 @@ async fn client_of_each_queue(admin: &Admin, group: &GroupName) -> HashMap<Messa
 }
 
 fn progress_of_groups(call: &Call<'_>) -> CommandResult {
-    let rows = call.with_admin(async |admin| Ok(admin.group_list().await?))?;
+    let rows = call.with_admin(async |admin| {
+        // mqadmin knows a group by its retry topic, which appears when a member first connects.
+        let known: std::collections::HashSet<_> = admin.group_names().await?.into_iter().collect();
+        let mut rows = admin.group_list().await?;
+        rows.retain(|row| known.contains(&row.group));
+        Ok(rows)
+    })?;
     let row = |[group, count, version, kind, model, tps, diff]: [&str; 7]| {
         call.line(format_args!(
             "{group:<64}  {count:<6}  {version:<24} {kind:<5}  {model:<14}  {tps:<7}  {diff}"

@@ -14,6 +14,7 @@ use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::text::escaping::quoted;
 
 /// Maximum number of messages per pull.
 const MAX_PULLED: i32 = 32;
@@ -322,7 +323,9 @@ pub fn consume_queue_entries(call: &Call<'_>) -> CommandResult {
     })?;
     let Some(found) = found else {
         let headline = format!("queue {queue} of topic {topic} has nothing at {index}");
-        return Err(CommandError::not_found(headline).hint(format!("rmq topic status {topic}")));
+        return Err(
+            CommandError::not_found(headline).hint(format!("rmq topic status {}", quoted(topic)))
+        );
     };
     let rule = "=".repeat(38);
     if let Some(subscription) = &found.subscription_data {

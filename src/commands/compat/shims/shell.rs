@@ -22,6 +22,7 @@ use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::conclude;
+use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 
 /// Name under which this program is a shell.
 const SHELL: &str = "sh";
@@ -72,7 +73,7 @@ impl ShellCall {
         if is_own(first) {
             return Err(execute(first, &mut process(first, arguments)));
         }
-        let text = std::fs::read_to_string(first)
+        let text = read_text(first.as_ref(), MAX_FILE_LEN)
             .map_err(|error| CommandError::io(format!("reading the script {first}"), &error))?;
         run_text(&text)
     }

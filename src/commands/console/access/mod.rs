@@ -26,7 +26,7 @@ use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::engine::admin::Admin;
 use crate::engine::util::generics::spawn_blocking;
-use crate::engine::util::text_file;
+use crate::engine::util::text::versioned;
 
 /// A login ends after this time without a request.
 const LONGEST_PAUSE: Duration = Duration::from_secs(12 * 3600);
@@ -111,7 +111,7 @@ pub struct Passwords {
 
 impl Passwords {
     fn load(path: &Path) -> std::io::Result<Option<Self>> {
-        text_file::load(path, |text| serde_json::from_str::<Self>(text))
+        versioned::load(path)
     }
 
     /// Creates passwords if there is no file at `path` or if `renew` is true. Then returns the text of both:
@@ -123,10 +123,7 @@ impl Passwords {
         }
         let created = [new_password(), new_password()];
         let [admin, viewer] = created.each_ref().map(|password| digest(password));
-        serde_json::to_string(&Self { admin, viewer })
-            .map_err(std::io::Error::from)
-            .and_then(|text| text_file::replace_private(path, &text))
-            .map_err(|error| failed("writing", error))?;
+        versioned::save(path, &Self { admin, viewer }).map_err(|error| failed("writing", error))?;
         Ok(Some(created))
     }
 

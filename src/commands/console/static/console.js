@@ -44,9 +44,11 @@ function showTimes(part) {
 
 // The page for logins has no such button.
 const zone = document.getElementById('zone');
+// Forms send the zone along, so that typed times are read in the zone in which times are shown.
 function nameZone() {
   const isUtc = localStorage.getItem('zone') === 'utc';
   zone.textContent = isUtc ? 'UTC' : Intl.DateTimeFormat().resolvedOptions().timeZone;
+  for (const field of document.querySelectorAll('input[data-zone]')) field.value = zone.textContent;
 }
 if (zone) {
   nameZone();

@@ -9,6 +9,8 @@ use crate::commands::cli::values::duration;
 use crate::engine::bench::load::Limit;
 use crate::engine::bench::report::Report;
 use crate::engine::client::produce::outgoing::MAX_BODY_LEN;
+use crate::engine::util::text::escaping::quoted;
+use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 
 /// How long to measure, and what to compare with.
 #[derive(Debug, clap::Args)]
@@ -43,12 +45,15 @@ impl Limits {
     pub fn earlier(&self, kind: &str) -> CommandResult<Option<Report>> {
         let Some(path) = &self.compare else { return Ok(None) };
         let name = path.display();
-        let text = std::fs::read(path)
+        let text = read_text(path, MAX_FILE_LEN)
             .map_err(|error| CommandError::io(format!("reading {name}"), &error))?;
-        let report: Report = serde_json::from_slice(&text).map_err(|error| {
+        let report: Report = serde_json::from_str(&text).map_err(|error| {
             CommandError::failed(format!("`{name}` is not a result of `rmq bench`"))
                 .because(error)
-                .hint(format!("`rmq bench {kind} -o json > {name}` creates one"))
+                .hint(format!(
+                    "`rmq bench {kind} -o json > {}` creates one",
+                    quoted(&name.to_string())
+                ))
         })?;
         if report.kind != kind {
             let found = report.kind;

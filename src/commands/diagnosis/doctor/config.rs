@@ -14,7 +14,7 @@ use crate::engine::node::settings::config_lint::{Problem, lint};
 /// Check the configuration files of brokers for mistakes
 ///
 /// Finds unknown keys, settings without effect, invalid values, roles and ids that contradict each
-/// other, and relative paths. If you give several files, it also finds names, stores and ports that
+/// other, relative paths, and values with comments, quotes, full-width signs or backslashes. If you give several files, it also finds names, stores and ports that
 /// two brokers share. No broker has to run. --fix corrects misspelt keys and saves the old file as
 /// FILE.bak. It shows each line before and after, and the effect of the correction. It leaves a
 /// misspelt key as it is if the correct key would prevent the broker from opening its store.

@@ -157,6 +157,8 @@ fn said(row: &DumpedRecord, text: impl Fn(&DumpedMessage) -> String) -> String {
 }
 
 impl View for DumpedRecord {
+    const SPARE: &'static [&'static str] = &["ID", "SIZE"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::number("LOG OFFSET", |r: &Self| r.physical_offset.to_string()),

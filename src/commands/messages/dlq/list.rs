@@ -45,10 +45,10 @@ impl Command for DlqList {
             start: Start::Tail(i64::from(self.count)),
             ..Scan::all(dead_letter_topic(&group))
         };
-        let found = cli.block_on(scan.collect(cli));
+        let found = cli.block_on(scan.list(cli, usize::MAX));
         let found = found.map_err(|error| nothing_given_up(&group, error))?;
         let views: Vec<MessageView> =
-            found.iter().map(|(queue, message)| MessageView::new(message, queue)).collect();
+            found.into_iter().map(|(queue, message)| MessageView::new(&message, &queue)).collect();
         cli.out.list(&views)
     }
 }

@@ -11,6 +11,7 @@ use crate::commands::messages::send_view::SendView;
 use crate::engine::client::produce::outgoing::Message;
 use crate::engine::client::produce::producer::{Producer, ProducerConfig};
 use crate::engine::protocol::names::{GroupName, dead_letter_topic};
+use crate::engine::util::text::escaping::quoted;
 
 /// Group of the producer that sends the messages.
 const PRODUCER_GROUP: &str = "rmq-dlq-resend";
@@ -92,9 +93,8 @@ impl DlqResend {
         if let Some(id) = self.ids.iter().find(|id| !found.iter().any(|found| has(found, id))) {
             let headline =
                 format!("consumer group `{}` has no dead-letter message `{id}`", self.group);
-            return Err(
-                CommandError::not_found(headline).hint(format!("rmq dlq list {}", self.group))
-            );
+            return Err(CommandError::not_found(headline)
+                .hint(format!("rmq dlq list {}", quoted(&self.group))));
         }
         found.retain(|found| self.all || self.ids.iter().any(|id| has(found, id)));
         Ok(found)

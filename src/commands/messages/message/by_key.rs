@@ -26,7 +26,7 @@ pub struct MessageByKey {
     #[arg(long, value_name = "N", default_value_t = 64)]
     #[arg(value_parser = clap::value_parser!(i32).range(1..))]
     count: i32,
-    /// Earliest store time: 10m (ago), a date and time, or epoch ms
+    /// Earliest store time: 10m (ago), yesterday, a date and time, or epoch ms
     #[arg(long, value_name = "TIME", value_parser = time)]
     from: Option<TimestampMs>,
     /// Latest store time

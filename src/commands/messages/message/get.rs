@@ -12,16 +12,19 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::messages::message_view::MessageView;
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::messages::by_id::waits_for;
 use crate::engine::admin::view::MessageTrack;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::upper_hex;
 use crate::engine::protocol::names::MessageQueue;
+use crate::engine::util::text::escaping::one_line;
 
 /// Show a message, and which consumer groups have consumed it
 ///
-/// To look up an id that `rmq produce` or the log of a producer shows, add --topic; offset ids
-/// (offsetMsgId) do not need it. Whether a consumer group has consumed the message is known only
-/// while the group has members online.
+/// Takes the id that `rmq produce` or the log of a producer shows, or an offset id (offsetMsgId). It
+/// also finds delayed messages and half messages that consumers cannot receive yet. --topic makes
+/// the search faster. For a consumer group without members, the state follows from its committed
+/// offset.
 #[derive(Debug, clap::Args)]
 pub struct MessageGet {
     #[command(flatten)]
@@ -44,9 +47,9 @@ impl Command for MessageGet {
         let (message, queue, tracks) = cli.with_admin(async |admin| {
             let finder = Finder::new(&admin).await?;
             let message = finder.find(&self.message).await?;
-            let tracks = match self.no_track {
+            let tracks = match self.no_track || waits_for(&message).is_some() {
                 true => Vec::new(),
-                false => admin.message_tracks(&message).await?,
+                false => admin.message_states(&message).await?,
             };
             let queue = finder.queue_of(&message);
             Ok((message, queue, tracks))
@@ -61,7 +64,9 @@ impl Command for MessageGet {
             cli.out.text("\n")?;
             return cli.out.list(&tracks);
         }
-        if !self.no_track {
+        if let Some(topic) = waits_for(&message) {
+            cli.out.note(&format!("The broker has not delivered this message to topic {topic}"));
+        } else if !self.no_track {
             cli.out.note("No consumer group consumes this topic");
         }
         Ok(())
@@ -106,7 +111,7 @@ fn text(message: &ReceivedMessage, queue: &MessageQueue) -> String {
     let mut text = String::new();
     let mut line = |name: &str, value: &dyn std::fmt::Display| {
         // Writing to a String cannot fail.
-        let _ = writeln!(text, "{:<12} {value}", format!("{name}:"));
+        let _ = writeln!(text, "{:<12} {}", format!("{name}:"), one_line(&value.to_string()));
     };
     line("Id", &message.message_id());
     line("Offset id", &message.offset_message_id());

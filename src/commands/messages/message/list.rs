@@ -18,7 +18,7 @@ use crate::engine::util::clock::TimestampMs;
 pub struct MessageList {
     /// Name of the topic
     topic: String,
-    /// Earliest store time: 10m (ago), a date and time, or epoch ms
+    /// Earliest store time: 10m (ago), yesterday, a date and time, or epoch ms
     #[arg(long, value_name = "TIME", value_parser = time)]
     from: Option<TimestampMs>,
     /// Show only messages stored before this time
@@ -70,7 +70,7 @@ impl Command for MessageList {
             until: self.until,
             most: most.saturating_add(1),
         };
-        let mut found = cli.block_on(scan.collect(cli))?;
+        let mut found = cli.block_on(scan.list(cli, scan.most))?;
         let more = found.len() > most;
         if self.from.is_some() {
             found.truncate(most);
@@ -78,7 +78,7 @@ impl Command for MessageList {
             found.drain(..found.len().saturating_sub(most));
         }
         let views: Vec<MessageView> =
-            found.iter().map(|(queue, message)| MessageView::new(message, queue)).collect();
+            found.into_iter().map(|(queue, message)| MessageView::new(&message, &queue)).collect();
         cli.out.list(&views)?;
         match (views.len(), more, self.from) {
             (0, _, _) => cli.out.note(&format!("No messages found in topic {}", self.topic)),

@@ -6,8 +6,10 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::messages::message_view::MessageView;
 use crate::commands::messages::send_view::SendView;
+use crate::engine::admin::messages::by_id::waits_for;
 use crate::engine::client::produce::outgoing::Message;
 use crate::engine::client::produce::producer::{Producer, ProducerConfig};
+use crate::engine::protocol::message::properties::property;
 
 /// Group of the producer that sends the copy.
 const GROUP: &str = "ReSendMsgById";
@@ -23,6 +25,15 @@ pub struct MessageResend {
     /// Topic to send the copy to [default: the topic of the message]
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
+    /// Body of the copy [default: the body of the message]
+    #[arg(long, value_name = "TEXT", conflicts_with = "dry_run")]
+    body: Option<String>,
+    /// Tag of the copy; '' for none [default: the tag of the message]
+    #[arg(long, conflicts_with = "dry_run")]
+    tag: Option<String>,
+    /// Keys of the copy, separated by spaces; '' for none [default: the keys of the message]
+    #[arg(long, conflicts_with = "dry_run")]
+    keys: Option<String>,
     /// Show the message without sending it
     #[arg(long)]
     dry_run: bool,
@@ -46,8 +57,16 @@ impl Command for MessageResend {
             if self.dry_run {
                 return cli.out.list(&[finder.view(&message)]);
             }
-            let to = self.to.as_deref().map_or_else(|| message.topic.clone(), Into::into);
-            let copy = Message::copy_of(&message, to);
+            let to = self.to.as_deref().or(waits_for(&message)).unwrap_or(&message.topic);
+            let mut copy = Message::copy_of(&message, to.into());
+            if let Some(body) = &self.body {
+                copy.body = body.clone().into();
+            }
+            for (name, value) in [(property::TAGS, &self.tag), (property::KEYS, &self.keys)] {
+                if let Some(value) = value {
+                    copy = copy.with_system(name, value);
+                }
+            }
             let producer = Producer::start(ProducerConfig::new(config, GROUP));
             let result = producer.send(&copy).await;
             producer.shutdown().await;

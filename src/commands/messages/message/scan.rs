@@ -1,15 +1,15 @@
 //! Reads messages of a topic directly from its queues, without joining a consumer group.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use crate::commands::cli::error::CommandResult;
+use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::Start;
 use crate::commands::messages::reading::{Reader, Reading};
 use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::client::consume::subscription::Filter;
-use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::protocol::message::received::{MAX_LISTED_LEN, ReceivedMessage};
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{MessageQueue, QueueId, TopicName};
 use crate::engine::util::clock::TimestampMs;
@@ -93,6 +93,33 @@ impl Scan {
     fn has_text(&self, message: &ReceivedMessage) -> bool {
         let Some(text) = &self.body else { return true };
         std::str::from_utf8(&message.body).is_ok_and(|body| body.contains(text))
+    }
+
+    /// Returns at most `count` of the selected messages, sorted by store time: the first ones after a
+    /// start time, otherwise the newest ones.
+    ///
+    /// # Errors
+    /// Decompressing adds more than [`MAX_LISTED_LEN`] bytes to them.
+    pub(crate) async fn list(&self, cli: &Cli, count: usize) -> CommandResult<Vec<Found>> {
+        let (mut found, mut inflated) = (BTreeMap::new(), 0);
+        self.run(cli, |queue, message| {
+            inflated += message.inflated_len();
+            found.insert((message.store_timestamp, queue, message.queue_offset), message);
+            if found.len() > count {
+                let keeps_first = matches!(self.start, Start::At(_));
+                let surplus = if keeps_first { found.pop_last() } else { found.pop_first() };
+                inflated -= surplus.map_or(0, |(_, message)| message.inflated_len());
+            }
+            if inflated > MAX_LISTED_LEN {
+                let limit = MAX_LISTED_LEN >> 20;
+                return Err(CommandError::failed("the messages are too large for one listing")
+                    .because(format!("their compressed bodies grow by more than {limit} MiB"))
+                    .hint("use a lower --count, or `rmq consume`, which has no such limit"));
+            }
+            Ok(())
+        })
+        .await?;
+        Ok(found.into_iter().map(|((_, queue, _), message)| (queue, message)).collect())
     }
 
     /// Returns the selected messages, sorted by store time.

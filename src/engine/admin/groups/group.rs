@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::lag::MissingQueues;
+use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::topics::topic::failed;
 use crate::engine::admin::view::{GroupProgress, ProgressRow};
 use crate::engine::admin::{Admin, for_all};
@@ -16,37 +18,37 @@ use crate::engine::protocol::headers::clients::{
     ConsumerGroupHeader, ConsumerRunningInfoHeader, ProducerGroupHeader,
 };
 use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
-use crate::engine::protocol::names::{ClientId, GroupName, TopicName, retry_topic};
+use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, TopicName, retry_topic};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+
+/// The answer of a broker about the progress of a group.
+type Part = std::result::Result<ConsumeStats, Outcome>;
 
 impl Admin {
     /// Returns the progress of `group` in the queues of `topic`, or of all its topics.
     ///
     /// # Errors
-    /// The retry topic of the group has no route, because the group has never been online.
+    /// The group has no offsets and its retry topic has no route, because it has never been online.
     pub async fn group_progress(
         &self,
         group: &GroupName,
         topic: Option<&TopicName>,
     ) -> Result<GroupProgress> {
-        let route = self.topic_route(&retry_topic(group)).await?;
-        Ok(self.progress_by_route(group, topic, route).await)
-    }
-
-    async fn progress_by_route(
-        &self,
-        group: &GroupName,
-        topic: Option<&TopicName>,
-        route: TopicRouteData,
-    ) -> GroupProgress {
-        let parts = for_all(route.broker_datas, |broker| {
-            let admin = self.clone();
-            let header =
-                GetConsumeStatsHeader { consumer_group: group.clone(), topic: topic.cloned() };
-            async move { admin.consume_stats(&broker, &header).await.map_err(|e| failed(&broker, &e)) }
-        });
+        let route = match self.topic_route(&retry_topic(group)).await {
+            // A group that only pulls has no retry topic.
+            unknown @ Err(ClientError::NoRoute { .. }) => unknown,
+            route => Ok(route?),
+        };
+        let mut parts = self.progress_parts(group, route.as_ref().ok()).await?;
+        let has_offsets = parts.iter().flatten().any(|stats| !stats.offset_table.is_empty());
+        if !has_offsets {
+            route?;
+        }
+        if let Some(topic) = topic {
+            parts = self.parts_of_topic(group, topic, parts).await;
+        }
         let mut progress = GroupProgress {
             group: group.clone(),
             consume_tps: 0.0,
@@ -54,7 +56,7 @@ impl Admin {
             queues: Vec::new(),
             failures: Vec::new(),
         };
-        for part in parts.await {
+        for part in parts {
             match part {
                 Ok(stats) => {
                     progress.consume_tps += stats.consume_tps;
@@ -65,10 +67,77 @@ impl Admin {
             }
         }
         progress.queues.sort_by_cached_key(ProgressRow::queue);
-        progress
+        Ok(progress)
     }
 
-    async fn consume_stats(
+    /// Asks all brokers for the progress of `group`. `route` is that of its retry topic; only the
+    /// failures of these brokers are returned, because the others may have nothing to do with it.
+    async fn progress_parts(
+        &self,
+        group: &GroupName,
+        route: Option<&TopicRouteData>,
+    ) -> Result<Vec<Part>> {
+        let brokers: Vec<BrokerData> =
+            self.cluster_info().await?.broker_addr_table.into_values().collect();
+        let missing = MissingQueues::new(self, brokers.len());
+        let mut parts = self.progress_on_each(brokers, group, None).await;
+        let has_group = |name: &Option<BrokerName>| {
+            route.is_none_or(|route| {
+                route.broker_datas.iter().any(|b| Some(&b.broker_name) == name.as_ref())
+            })
+        };
+        parts
+            .retain(|part| part.as_ref().err().is_none_or(|failed| has_group(&failed.broker_name)));
+        let online = match route {
+            Some(route) => self.connections_by_route(group, route).await.ok().flatten(),
+            None => None,
+        };
+        let reported = parts.iter().flatten().flat_map(|stats| stats.offset_table.keys().cloned());
+        for part in missing.of(group, &reported.collect::<Vec<_>>(), online.as_ref()).await {
+            let address = |part: &Part| part.as_ref().err().map(|failed| failed.address.clone());
+            if part.is_ok() || parts.iter().all(|known| address(known) != address(&part)) {
+                parts.push(part);
+            }
+        }
+        Ok(parts)
+    }
+
+    /// Replaces the progress in all topics by that in `topic`, with the rates of this topic alone.
+    async fn parts_of_topic(
+        &self,
+        group: &GroupName,
+        topic: &TopicName,
+        mut parts: Vec<Part>,
+    ) -> Vec<Part> {
+        let queues = parts.iter().flatten().flat_map(|stats| stats.offset_table.keys());
+        let is_consumed = queues.map(|queue| &queue.topic).any(|own| own == topic);
+        match self.topic_route(topic).await {
+            Ok(route) if is_consumed => {
+                self.progress_on_each(route.broker_datas, group, Some(topic)).await
+            }
+            _ => {
+                parts.retain(Part::is_err);
+                parts
+            }
+        }
+    }
+
+    async fn progress_on_each(
+        &self,
+        brokers: Vec<BrokerData>,
+        group: &GroupName,
+        topic: Option<&TopicName>,
+    ) -> Vec<Part> {
+        let parts = for_all(brokers, |broker| {
+            let admin = self.clone();
+            let header =
+                GetConsumeStatsHeader { consumer_group: group.clone(), topic: topic.cloned() };
+            async move { admin.consume_stats(&broker, &header).await.map_err(|e| failed(&broker, &e)) }
+        });
+        parts.await
+    }
+
+    pub(super) async fn consume_stats(
         &self,
         broker: &BrokerData,
         header: &GetConsumeStatsHeader,

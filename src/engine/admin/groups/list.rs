@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use super::lag::MissingQueues;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::topics::tables::is_user_group;
@@ -28,6 +29,7 @@ impl Admin {
         let mut brokers = self.all_brokers().await?;
         brokers.order_by_key(|broker| (broker.name.clone(), broker.id));
         brokers.dedup_by(|next, first| next.name == first.name);
+        let missing = MissingQueues::new(self, brokers.len());
         let parts = for_all(brokers, |broker| {
             let (admin, groups) = (self.clone(), groups.clone());
             async move {
@@ -40,8 +42,8 @@ impl Admin {
         let known = known.flat_map(|progress| progress.keys()).filter(|group| is_user_group(group));
         let groups: BTreeSet<GroupName> = groups.iter().chain(known).cloned().collect_sorted();
         let rows = for_all(groups, |group| {
-            let (admin, parts) = (self.clone(), parts.clone());
-            async move { admin.row_of(group, &parts).await }
+            let (admin, parts, missing) = (self.clone(), parts.clone(), missing.clone());
+            async move { admin.row_of(group, &parts, &missing).await }
         });
         Ok(rows.await)
     }
@@ -68,6 +70,7 @@ impl Admin {
         &self,
         group: GroupName,
         parts: &[(BrokerAt, std::result::Result<Progress, Failure>)],
+        missing: &MissingQueues,
     ) -> GroupRow {
         let mut row = GroupRow {
             group: group.clone(),
@@ -81,7 +84,7 @@ impl Admin {
             error: None,
         };
         let now = TimestampMs::now();
-        let mut home = None;
+        let (mut home, mut reported) = (None, Vec::new());
         for (broker, progress) in parts {
             let stats = match progress.as_ref().map(|progress| progress.get(&group)) {
                 Ok(Some(stats)) => stats,
@@ -93,6 +96,7 @@ impl Admin {
             };
             home = home.or(Some(&broker.address));
             for stats in stats {
+                reported.extend(stats.offset_table.keys().cloned());
                 row.consume_tps += stats.consume_tps;
                 row.diff_total = row.diff_total.saturating_add(stats.total_diff());
                 let behind = stats.offset_table.values().filter_map(|queue| behind(queue, now));
@@ -100,10 +104,16 @@ impl Admin {
             }
         }
         // Members are connected to all brokers of the group.
-        if let Some(address) = home {
-            match self.group_connections_at(&group, address).await {
-                Ok(online) => online.iter().for_each(|online| add_members(&mut row, online)),
-                Err(error) => row.error = Some(Failure::from(&error)),
+        let Some(address) = home else { return row };
+        let online = self.group_connections_at(&group, address).await.unwrap_or_else(|error| {
+            row.error = Some(Failure::from(&error));
+            None
+        });
+        online.iter().for_each(|online| add_members(&mut row, online));
+        for part in missing.of(&group, &reported, online.as_ref()).await {
+            match part {
+                Ok(stats) => row.diff_total = row.diff_total.saturating_add(stats.total_diff()),
+                Err(failed) => row.error = failed.error,
             }
         }
         row

@@ -3,6 +3,7 @@
 pub mod change;
 pub mod clients;
 pub mod group;
+pub(crate) mod lag;
 pub mod list;
 pub mod members;
 pub mod offset;

@@ -4,14 +4,17 @@ use std::collections::BTreeSet;
 
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
 use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::consume::pull::first_offset_since;
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::headers::offsets::ResetOffsetHeader;
+use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
+use crate::engine::util::text::INPUT_LOG;
 
 /// A time that stands for the end of every queue.
 pub const END_OF_QUEUES: TimestampMs = TimestampMs(-1);
@@ -142,15 +145,31 @@ impl Admin {
         let offset = match goal {
             Goal::Earliest => *min,
             Goal::Latest => *max,
-            Goal::Time(time) => self.offset_at(queue, time).await?,
+            Goal::Time(time) => self.offset_since(queue, time).await?,
             Goal::Offset(offset) => offset,
             Goal::Shift(count) => stored.unwrap_or(*min).plus(count),
         };
         Ok(offset.clamp(*min, *max.max(min)))
     }
 
-    /// Returns the offset of the first message in `queue` that was stored at or after `moment`, or
-    /// the end of the queue.
+    /// Returns the offset of the first message in `queue` that was stored at or after `time`, or the
+    /// end of the queue.
+    async fn offset_since(&self, queue: &MessageQueue, time: TimestampMs) -> Result<QueueOffset> {
+        if time == END_OF_QUEUES {
+            return self.offset_at(queue, time).await;
+        }
+        match first_offset_since(self.session(), &TOOLS_GROUP.into(), queue, time).await {
+            Err(error) if error.is_refused() => {
+                let (broker, id) = (&queue.broker_name, queue.queue_id);
+                tracing::warn!(target: INPUT_LOG, %broker, queue = %id, %error, "the nearest message is used, which can be before the time");
+                self.offset_at(queue, time).await
+            }
+            found => found,
+        }
+    }
+
+    /// Returns the offset of the message in `queue` that was stored nearest to `moment`, as mqadmin
+    /// does, or the end of the queue for [`END_OF_QUEUES`].
     pub async fn offset_at(
         &self,
         queue: &MessageQueue,

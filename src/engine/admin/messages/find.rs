@@ -5,7 +5,6 @@ use crate::engine::admin::view::{Found, FoundKind};
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::message::record::parse_offset_message_id;
 use crate::engine::protocol::name_rules::is_system_topic;
 use crate::engine::protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, GroupName, RETRY_TOPIC_PREFIX, TopicName,
@@ -65,13 +64,8 @@ impl Admin {
         text: &str,
         topics: Vec<TopicName>,
     ) -> Result<(Vec<ReceivedMessage>, Option<ClientError>)> {
-        if let Some((host, offset)) = parse_offset_message_id(text) {
-            let address = host.to_string();
-            // Anybody can write an id, so only brokers of this cluster are asked.
-            let is_known = self.all_brokers().await?.iter().any(|broker| broker.address == address);
-            if is_known && let Some(message) = self.message_at(host, offset).await? {
-                return Ok((vec![message], None));
-            }
+        if let Some(message) = self.message_by_offset_id(&self.all_brokers().await?, text).await? {
+            return Ok((vec![message], None));
         }
         let by_topic = for_all(topics, |topic| {
             let (admin, key) = (self.clone(), text.to_owned());

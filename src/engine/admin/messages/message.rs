@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::net::SocketAddr;
 
+use super::store_host::{broker_at, resolved};
 use crate::engine::admin::view::{MessageTrack, TrackType};
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
@@ -12,7 +13,10 @@ use crate::engine::protocol::bodies::groups::running_info::DirectConsumeResult;
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::headers::clients::ConsumeMessageDirectlyHeader;
 use crate::engine::protocol::headers::messages::query::{QueryMessageHeader, ViewMessageHeader};
-use crate::engine::protocol::message::received::{ReceivedMessage, decode_records};
+use crate::engine::protocol::message::received::{
+    MAX_LISTED_LEN, ReceivedMessage, decode_records, decode_some,
+};
+use crate::engine::protocol::name_rules::hides_messages;
 use crate::engine::protocol::names::{ClientId, GroupName, PhysicalOffset, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
@@ -44,17 +48,25 @@ impl Admin {
         address: SocketAddr,
         offset: PhysicalOffset,
     ) -> Result<Option<ReceivedMessage>> {
+        self.message_on(&address.to_string(), offset).await
+    }
+
+    /// Like [`Admin::message_at`], for an address as a broker has registered it.
+    pub(super) async fn message_on(
+        &self,
+        address: &str,
+        offset: PhysicalOffset,
+    ) -> Result<Option<ReceivedMessage>> {
         let code = RequestCode::ViewMessageById;
-        let address = address.to_string();
         let request = Request::new(code, &ViewMessageHeader { offset });
-        let answer = match self.session().ask(&address, None, &request).await {
+        let answer = match self.session().ask(address, None, &request).await {
             Ok(answer) => answer,
             Err(ClientError::Broker { code: ResponseCode::SystemError, .. }) => return Ok(None),
             Err(error) => return Err(error),
         };
         let (messages, error) = decode_records(answer.body_bytes());
         match (messages.into_iter().next(), error) {
-            (None, Some(error)) => Err(ClientError::bad_answer(code, &address, error)),
+            (None, Some(error)) => Err(ClientError::bad_answer(code, address, error)),
             (found, _) => Ok(found),
         }
     }
@@ -79,8 +91,12 @@ impl Admin {
         query: &KeyQuery,
         is_wanted: impl Fn(&ReceivedMessage) -> bool,
     ) -> Result<Vec<ReceivedMessage>> {
-        let route = self.topic_route(&query.topic).await?;
-        let parts = for_all(route.broker_datas, |broker| {
+        // Every broker has the topics for waiting messages, but does not register all of them.
+        let brokers = match hides_messages(&query.topic) {
+            true => self.cluster_info().await?.broker_addr_table.into_values().collect(),
+            false => self.topic_route(&query.topic).await?.broker_datas,
+        };
+        let parts = for_all(brokers, |broker| {
             let (admin, query) = (self.clone(), query.clone());
             async move { admin.messages_by_key_of(&broker, &query).await }
         });
@@ -131,8 +147,16 @@ impl Admin {
             }
             Err(error) => return Err(error),
         };
-        let (messages, error) = decode_records(answer.body_bytes());
+        let mut records = answer.body_bytes();
+        let (messages, error) = decode_some(&mut records, MAX_LISTED_LEN);
         match error {
+            None if !records.is_empty() => {
+                let limit = MAX_LISTED_LEN >> 20;
+                let problem = format!(
+                    "the compressed bodies grow by more than {limit} MiB; ask for fewer messages"
+                );
+                Err(ClientError::bad_answer(code, address, problem))
+            }
             Some(error) if messages.is_empty() => {
                 Err(ClientError::bad_answer(code, address, error))
             }
@@ -200,19 +224,7 @@ impl Admin {
         if online.consume_type == ConsumeType::Actively {
             return Ok(TrackType::Pull);
         }
-        let progress = self.group_progress(group, None).await?;
-        let brokers = self.cluster_info().await?.broker_addr_table;
-        let host = message.store_host.to_string();
-        let is_past = progress.queues.iter().any(|queue| {
-            queue.topic == message.topic
-                && queue.queue_id == message.queue_id
-                && queue.consumer_offset > message.queue_offset
-                && brokers
-                    .get(&queue.broker_name)
-                    .and_then(|broker| broker.master_addr())
-                    .is_some_and(|address| address == host)
-        });
-        if !is_past {
+        if self.is_past(message, group).await? != Some(true) {
             return Ok(TrackType::NotConsumedYet);
         }
         Ok(match online.subscription_table.get(&message.topic) {
@@ -221,6 +233,40 @@ impl Admin {
             }
             _ => TrackType::Consumed,
         })
+    }
+
+    /// Like [`Admin::message_tracks`], but judges groups that are offline, or that pull, by their
+    /// committed offsets.
+    pub(crate) async fn message_states(
+        &self,
+        message: &ReceivedMessage,
+    ) -> Result<Vec<MessageTrack>> {
+        let mut tracks = self.message_tracks(message).await?;
+        for row in &mut tracks {
+            let remark = match row.track {
+                TrackType::NotOnline | TrackType::Unknown => "offline; by its committed offset",
+                TrackType::Pull => "by its committed offset",
+                _ => continue,
+            };
+            if let Ok(Some(is_past)) = self.is_past(message, &row.group).await {
+                row.track = if is_past { TrackType::Consumed } else { TrackType::NotConsumedYet };
+                row.remark = Some(remark.to_owned());
+            }
+        }
+        Ok(tracks)
+    }
+
+    /// Whether the committed offset of `group` is after `message`; `None` if it is not known.
+    async fn is_past(&self, message: &ReceivedMessage, group: &GroupName) -> Result<Option<bool>> {
+        let progress = self.group_progress(group, None).await?;
+        let brokers = resolved(&self.all_brokers().await?).await;
+        let broker = broker_at(&brokers, message.store_host);
+        let queue = progress.queues.iter().find(|queue| {
+            queue.topic == message.topic
+                && queue.queue_id == message.queue_id
+                && Some(&queue.broker_name) == broker
+        });
+        Ok(queue.map(|queue| queue.consumer_offset > message.queue_offset))
     }
 
     /// Returns the online members of `group` and its subscriptions. If no member is online, returns

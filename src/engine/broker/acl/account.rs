@@ -2,9 +2,7 @@
 //! accounts with their permissions. `edit.rs` changes the files.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
-
-use serde_yaml_ng::Value;
+use std::path::{Path, PathBuf};
 
 use super::permission::{Permission, split};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
@@ -14,7 +12,8 @@ use crate::engine::protocol::names::retry_topic;
 use crate::engine::protocol::request::signature::Credentials;
 use crate::engine::util::addresses::Addresses;
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::yaml::scalar_text;
+use crate::engine::util::nearest::nearest;
+use crate::engine::util::yaml::tree::{Node, Value};
 
 /// Access keys and secret keys must be longer than this, in characters.
 const SHORT: usize = 6;
@@ -25,6 +24,18 @@ pub(super) const ACCESS_KEY: &str = "accessKey";
 pub(super) const SECRET_KEY: &str = "secretKey";
 pub(super) const WHITE_LIST: &str = "globalWhiteRemoteAddresses";
 pub(super) const DATA_VERSION: &str = "dataVersion";
+
+const FILE_KEYS: [&str; 3] = [ACCOUNTS, WHITE_LIST, DATA_VERSION];
+const ACCOUNT_KEYS: [&str; 8] = [
+    ACCESS_KEY,
+    SECRET_KEY,
+    "admin",
+    "whiteRemoteAddress",
+    "defaultTopicPerm",
+    "defaultGroupPerm",
+    "topicPerms",
+    "groupPerms",
+];
 
 /// Content of one file. `text` and `accounts` contain secrets.
 pub(super) struct AclFile {
@@ -49,56 +60,141 @@ pub(super) struct Account {
 impl AclFile {
     /// Parses the text of a file. The error describes the problem without any secret.
     pub(super) fn parse(path: PathBuf, text: String) -> Result<Self, String> {
-        let yaml = parse_yaml(&text)?;
-        let list = |key| yaml.get(key).and_then(Value::as_sequence).into_iter().flatten();
-        let version = list(DATA_VERSION).next();
-        let number = |key| version.and_then(|v| v.get(key)).and_then(Value::as_i64);
+        let yaml = Node::parse(&text)?;
+        check_names(&path, &yaml, &FILE_KEYS)?;
+        let version = yaml.get(DATA_VERSION).and_then(|list| list.items().first());
+        let number = |key| version?.get(key)?.text()?.parse().ok();
+        let accounts = list(&yaml, ACCOUNTS)?.unwrap_or_default().into_iter();
+        let white_list = list(&yaml, WHITE_LIST)?.unwrap_or_default().into_iter();
         Ok(Self {
             version: DataVersion {
                 counter: number("counter").unwrap_or_default(),
                 timestamp: number("timestamp").map_or_else(TimestampMs::now, TimestampMs),
             },
-            white_list: list(WHITE_LIST).filter_map(scalar_text).collect(),
-            accounts: list(ACCOUNTS).map(account_of).collect(),
+            white_list: white_list.map(addresses).collect::<Result<_, _>>()?,
+            accounts: accounts.map(|yaml| account_of(&path, yaml)).collect::<Result<_, _>>()?,
             path,
             text,
         })
     }
 }
 
-/// Parses the text as YAML. An empty text counts as an empty map.
-pub(super) fn parse_yaml(text: &str) -> Result<Value, String> {
-    let yaml: Value = serde_yaml_ng::from_str(text).map_err(|error| {
-        // Only the position is used, because the text of the error may quote a secret.
-        let place = error.location();
-        place.map_or_else(
-            || "invalid YAML".to_owned(),
-            |place| format!("line {}, column {}: invalid YAML", place.line(), place.column()),
-        )
-    })?;
-    match yaml {
-        Value::Null => Ok(Value::Mapping(Default::default())),
-        Value::Mapping(_) => Ok(yaml),
-        _ => Err("expected keys and values".to_owned()),
+fn warn(path: &Path, node: &Node, problem: &str) {
+    tracing::warn!(path = %path.display(), line = node.line, "{problem}");
+}
+
+fn denies(node: &Node) -> bool {
+    let is_deny = |word: &str| word.eq_ignore_ascii_case("DENY");
+    node.has_text(&|text| text.split(|c: char| !c.is_ascii_alphanumeric()).any(is_deny))
+}
+
+/// Reports the keys of a mapping that have no effect, because they are unknown or repeated. Fails if
+/// a DENY would be lost with such a key.
+fn check_names(path: &Path, yaml: &Node, known: &[&str]) -> Result<(), String> {
+    for (key, value) in yaml.entries() {
+        let name = key.text().unwrap_or_default();
+        let problem = if known.contains(&name) {
+            if yaml.get(name).unwrap_or(&Node::default()) == value {
+                continue;
+            }
+            format!("`{name}` is repeated below, and only its last value counts")
+        } else {
+            // A key without a known neighbour can be a line with a secret.
+            let meant = nearest(name, FILE_KEYS.into_iter().chain(ACCOUNT_KEYS));
+            match meant {
+                Some(meant) if meant == name => format!("`{name}` has the wrong indentation"),
+                Some(meant) => format!("unknown key `{name}`: did you mean `{meant}`?"),
+                None => "unknown key".to_owned(),
+            }
+        };
+        // The default is DENY anyway, and a mapping with an anchor is a template for accounts.
+        let is_default = !known.contains(&name) && name.to_ascii_lowercase().starts_with("default");
+        if !is_default && !value.has_anchor && (denies(key) || denies(value)) {
+            return Err(key.problem(format!("a DENY would have no effect: {problem}")));
+        }
+        warn(path, key, &format!("the line has no effect: {problem}"));
+    }
+    Ok(())
+}
+
+/// The items of the list `key`, without empty ones; `None` if the key has no value.
+fn list<'y>(yaml: &'y Node, key: &str) -> Result<Option<Vec<&'y Node>>, String> {
+    let Some(node) = yaml.get(key).filter(|node| node.text() != Some("")) else { return Ok(None) };
+    let Value::List(items) = &node.value else {
+        return Err(node.problem(format!(
+            "`{key}` must be a list: begin each entry on a line of its own with `-` and a space"
+        )));
+    };
+    Ok(Some(items.iter().filter(|item| item.value != Value::Null).collect()))
+}
+
+fn addresses(node: &Node) -> Result<String, String> {
+    let text = node.text().ok_or_else(|| node.problem("expected an address or a range"))?;
+    Addresses::parse(text).map_err(|problem| node.problem(problem))?;
+    Ok(text.to_owned())
+}
+
+fn check_permission(path: &Path, node: &Node, permission: &str) {
+    if !permission.is_empty() && Permission::parse(permission).is_none() {
+        let problem = format!("`{permission}` counts as DENY; write PUB, SUB, PUB|SUB or DENY");
+        warn(path, node, &problem);
     }
 }
 
-fn account_of(yaml: &Value) -> PlainAccessConfig {
-    let text = |key: &str| yaml.get(key).and_then(scalar_text);
-    let list = |key: &str| {
-        let list = yaml.get(key).and_then(Value::as_sequence);
-        list.map(|list| list.iter().filter_map(scalar_text).collect::<Vec<_>>())
+/// Reads an entry of `topicPerms` or `groupPerms`.
+fn rule(path: &Path, node: &Node) -> Result<String, String> {
+    let Some((text, (name, permission))) = node.text().zip(node.text().and_then(split)) else {
+        let found = node.text().map(|text| format!(", found `{text}`")).unwrap_or_default();
+        return Err(node.problem(format!("expected NAME=PERM, such as Orders=DENY{found}")));
     };
-    PlainAccessConfig {
-        access_key: text(ACCESS_KEY),
-        admin: text("admin").is_some_and(|text| text.eq_ignore_ascii_case("true")),
-        default_group_perm: text("defaultGroupPerm"),
-        default_topic_perm: text("defaultTopicPerm"),
-        group_perms: list("groupPerms"),
-        secret_key: text(SECRET_KEY),
-        topic_perms: list("topicPerms"),
-        white_remote_address: text("whiteRemoteAddress"),
+    check_permission(path, node, permission);
+    // A rule matches one whole name.
+    if name.contains(|c: char| !c.is_ascii_graphic() || ",;*\"'".contains(c)) {
+        let problem = format!("`{name}` is not the name of one topic or group");
+        if Permission::of(Some(permission)) == Permission::DENY {
+            return Err(node.problem(format!("a DENY would have no effect: {problem}")));
+        }
+        warn(path, node, &problem);
     }
+    Ok(text.to_owned())
+}
+
+fn account_of(path: &Path, yaml: &Node) -> Result<PlainAccessConfig, String> {
+    if yaml.entries().is_empty() {
+        return Err(yaml.problem("expected an account; write a space after each colon"));
+    }
+    check_names(path, yaml, &ACCOUNT_KEYS)?;
+    let text = |key: &str| {
+        let Some(node) = yaml.get(key) else { return Ok(None) };
+        let text = node.text().ok_or_else(|| node.problem(format!("`{key}` must be one value")))?;
+        if key.ends_with("Perm") {
+            check_permission(path, node, text);
+        } else if node.is_changed_by_java() {
+            let problem = "is used as it is written, but Apache reads another number; add quotes";
+            warn(path, node, &format!("`{key}` {problem}"));
+        }
+        Ok::<_, String>(Some(text.to_owned()))
+    };
+    let rules = |key: &str| {
+        let rules = list(yaml, key)?.map(|list| list.into_iter().map(|node| rule(path, node)));
+        rules.map(Iterator::collect::<Result<Vec<_>, _>>).transpose()
+    };
+    let admin = yaml.get("admin");
+    if let Some(node) = admin.filter(|node| node.boolean().is_none()) {
+        warn(path, node, "`admin` must be true or false, and counts as false");
+    }
+    let config = PlainAccessConfig {
+        access_key: text(ACCESS_KEY)?,
+        admin: admin.and_then(Node::boolean).unwrap_or(false),
+        default_group_perm: text("defaultGroupPerm")?,
+        default_topic_perm: text("defaultTopicPerm")?,
+        group_perms: rules("groupPerms")?,
+        secret_key: text(SECRET_KEY)?,
+        topic_perms: rules("topicPerms")?,
+        white_remote_address: yaml.get("whiteRemoteAddress").map(addresses).transpose()?,
+    };
+    check_keys(&config).map_err(|problem| yaml.problem(problem))?;
+    Ok(config)
 }
 
 /// Returns the access key and the secret key of an account. Fails if one is missing or too short.

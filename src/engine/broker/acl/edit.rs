@@ -1,25 +1,23 @@
 //! Changes access control files (request codes 50, 51 and 53).
 //!
-//! A change keeps the keys of the file but removes its comments, raises the version of the file,
-//! and takes effect at once.
+//! A change replaces only the lines of the changed keys, raises the version of the file, and takes
+//! effect at once.
 
 use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use serde_yaml_ng::{Mapping, Value};
-
-use super::account::{
-    ACCESS_KEY, ACCOUNTS, DATA_VERSION, SECRET_KEY, WHITE_LIST, check_keys, parse_yaml,
-};
+use super::account::{ACCESS_KEY, ACCOUNTS, DATA_VERSION, SECRET_KEY, WHITE_LIST, check_keys};
 use super::permission::check_all;
 use super::{Acl, AclError, Rules, default_file, read_files};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::util::addresses::Addresses;
-use crate::engine::util::text_file;
-use crate::engine::util::yaml::scalar_text;
+use crate::engine::util::text::reading::{MAX_FILE_LEN, Text};
+use crate::engine::util::text_file::Replacement;
+use crate::engine::util::yaml::rewriting::rewritten;
+use crate::engine::util::yaml::tree::{Node, Value};
 
 /// Why a change failed.
 #[derive(Debug, thiserror::Error)]
@@ -56,13 +54,11 @@ impl Acl {
         let path = self.file_of(name).unwrap_or_else(|| default_file(&self.home));
         self.edit(&path, |file| {
             let accounts = list_in(file, ACCOUNTS)?;
-            let old = position(accounts, name).map(|at| accounts.remove(at));
-            let mut account = match old {
-                Some(Value::Mapping(account)) => account,
-                _ => Mapping::new(),
-            };
-            merge(&mut account, new);
-            accounts.push(Value::Mapping(account));
+            let at = position(accounts, name).unwrap_or_else(|| {
+                accounts.push(Node::default());
+                accounts.len() - 1
+            });
+            merge(&mut accounts[at], new);
             Ok(())
         })
     }
@@ -93,8 +89,7 @@ impl Acl {
             }
         };
         self.edit(&path, |file| {
-            let list = list.iter().map(|text| Value::from(text.as_str())).collect();
-            file.insert(Value::from(WHITE_LIST), Value::Sequence(list));
+            *file.entry(WHITE_LIST) = list_of(list);
             Ok(())
         })
     }
@@ -110,7 +105,7 @@ impl Acl {
     fn edit(
         &self,
         path: &Path,
-        change: impl FnOnce(&mut Mapping) -> Result<(), EditError>,
+        change: impl FnOnce(&mut Node) -> Result<(), EditError>,
     ) -> Result<(), EditError> {
         let _editing = self.editing.lock();
         let mut files = read_files(&self.home)?;
@@ -123,12 +118,11 @@ impl Acl {
         };
         let Some((_, text)) = files.get_mut(at) else { return Err(EditError::NotFound) };
         let unusable = |problem| AclError::File { path: path.to_owned(), problem };
-        let Value::Mapping(mut file) = parse_yaml(text).map_err(unusable)? else {
-            return Err(EditError::NotFound);
-        };
+        let old = Node::parse(text).map_err(unusable)?;
+        let mut file = old.clone();
         change(&mut file)?;
         count_up(&mut file);
-        *text = serde_yaml_ng::to_string(&file).map_err(|error| unusable(error.to_string()))?;
+        *text = rewritten(text, &old, &file);
         let text = text.clone();
         // Checks the new content before writing it, so that the files stay usable.
         let rules = Rules::new(files)?;
@@ -139,61 +133,63 @@ impl Acl {
     }
 }
 
-/// Writes a file. Only the owner can read a new file; an existing one keeps its permissions.
+/// Writes a file. Only the owner can read a new file; an existing one keeps its permissions, its
+/// encoding and the bytes of unchanged lines.
 pub fn write(path: &Path, text: &str) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }
     OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
-    text_file::replace(path, text)
+    let bytes =
+        Text::read(path, MAX_FILE_LEN).map_or_else(|_| text.into(), |old| old.rewritten(text));
+    Replacement::begin(path)?.finish_encoded(&bytes)
 }
 
-fn list_in<'m>(file: &'m mut Mapping, key: &str) -> Result<&'m mut Vec<Value>, EditError> {
-    let list = file.entry(Value::from(key)).or_insert(Value::Null);
-    if list.is_null() {
-        *list = Value::Sequence(Vec::new());
+fn list_in<'f>(file: &'f mut Node, key: &str) -> Result<&'f mut Vec<Node>, EditError> {
+    let list = file.entry(key);
+    if !list.entries().is_empty() || list.text().is_some_and(|text| !text.is_empty()) {
+        return Err(EditError::Illegal(format!("{key} is not a list")));
     }
-    let problem = || EditError::Illegal(format!("{key} is not a list"));
-    list.as_sequence_mut().ok_or_else(problem)
+    Ok(list.items_mut())
 }
 
-fn position(accounts: &[Value], name: &str) -> Option<usize> {
-    let name_of = |account: &Value| account.get(ACCESS_KEY).and_then(scalar_text);
-    accounts.iter().position(|account| name_of(account).as_deref() == Some(name))
+fn list_of(texts: &[String]) -> Node {
+    Value::List(texts.iter().map(|text| text.as_str().into()).collect()).into()
+}
+
+fn position(accounts: &[Node], name: &str) -> Option<usize> {
+    accounts.iter().position(|account| account.get(ACCESS_KEY).and_then(Node::text) == Some(name))
 }
 
 /// Copies the fields that are set in `new` to `account`.
-fn merge(account: &mut Mapping, new: &PlainAccessConfig) {
-    let mut set = |key: &str, value: Option<Value>| {
+fn merge(account: &mut Node, new: &PlainAccessConfig) {
+    let mut set = |key: &str, value: Option<Node>| {
         if let Some(value) = value {
-            account.insert(Value::from(key), value);
+            *account.entry(key) = value;
         }
     };
     let text =
-        |text: &Option<String>| text.as_deref().filter(|text| !text.is_empty()).map(Value::from);
-    let list = |list: &Option<Vec<String>>| {
-        let list = list.as_ref()?.iter().map(|text| Value::from(text.as_str()));
-        Some(Value::Sequence(list.collect()))
-    };
+        |text: &Option<String>| text.as_deref().filter(|text| !text.is_empty()).map(Node::from);
     set(ACCESS_KEY, text(&new.access_key));
     set(SECRET_KEY, text(&new.secret_key));
-    set("whiteRemoteAddress", new.white_remote_address.as_deref().map(Value::from));
-    set("admin", Some(Value::from(new.admin)));
+    set("whiteRemoteAddress", new.white_remote_address.as_deref().map(Node::from));
     set("defaultTopicPerm", text(&new.default_topic_perm));
     set("defaultGroupPerm", text(&new.default_group_perm));
-    set("topicPerms", list(&new.topic_perms));
-    set("groupPerms", list(&new.group_perms));
+    set("topicPerms", new.topic_perms.as_deref().map(list_of));
+    set("groupPerms", new.group_perms.as_deref().map(list_of));
+    if account.get("admin").and_then(Node::boolean) != Some(new.admin) {
+        *account.entry("admin") = Node::plain(new.admin);
+    }
 }
 
 /// Raises the version of the file by one, with the current time.
-fn count_up(file: &mut Mapping) {
-    let old = file.get(DATA_VERSION).and_then(|list| list.get(0));
-    let counter = old.and_then(|old| old.get("counter")).and_then(Value::as_i64);
+fn count_up(file: &mut Node) {
+    let versions = file.entry(DATA_VERSION).items_mut();
+    versions.resize_with(1, Node::default);
+    let entry = &mut versions[0];
+    let counter = entry.get("counter").and_then(|counter| counter.text()?.parse().ok());
     let old = DataVersion { counter: counter.unwrap_or_default(), ..DataVersion::default() };
     let version = old.next();
-    let mut entry = Mapping::new();
-    entry.insert(Value::from("counter"), Value::from(version.counter));
-    entry.insert(Value::from("timestamp"), Value::from(version.timestamp.0));
-    let list = Value::Sequence(vec![Value::Mapping(entry)]);
-    file.insert(Value::from(DATA_VERSION), list);
+    *entry.entry("counter") = Node::plain(version.counter);
+    *entry.entry("timestamp") = Node::plain(version.timestamp);
 }

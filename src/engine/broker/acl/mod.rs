@@ -38,6 +38,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Frame;
 use crate::engine::util::addresses::Addresses;
 use crate::engine::util::generics::{SortIndirect, spawn_blocking};
+use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 
 pub(super) use self::permission::Permission;
 
@@ -378,7 +379,7 @@ fn read_files(home: &Path) -> Result<Vec<(PathBuf, String)>, AclError> {
     paths.push(default_file(home));
     let mut files = Vec::with_capacity(paths.len());
     for path in paths {
-        match fs::read_to_string(&path) {
+        match read_text(&path, MAX_FILE_LEN) {
             Ok(text) => files.push((path, text)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(source) => return Err(AclError::Read { path, source }),

@@ -86,7 +86,8 @@ pub fn consume_stats(
         }
         for queue in queues_of(&broker.config(), topic, settings.read_queue_nums) {
             let stored = broker.offsets.get(group, topic, queue.queue_id);
-            let consumer_offset = stored.unwrap_or_default().max(QueueOffset(0));
+            let oldest = || broker.store.min_offset(topic, queue.queue_id);
+            let consumer_offset = stored.unwrap_or_else(oldest).max(QueueOffset(0));
             let broker_offset = broker.store.max_offset(topic, queue.queue_id).max(QueueOffset(0));
             let last_timestamp = last_store_time(&broker.store, &queue, consumer_offset);
             let progress = OffsetWrapper { broker_offset, consumer_offset, last_timestamp };

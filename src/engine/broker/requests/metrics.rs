@@ -10,12 +10,14 @@ use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::producers::Producers;
 use crate::engine::broker::stats::Stats;
 use crate::engine::broker::{Broker, Phase};
+use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
 use crate::engine::protocol::name_rules::is_system_topic;
 use crate::engine::protocol::names::{
-    DEAD_LETTER_TOPIC_PREFIX, GroupName, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+    DEAD_LETTER_TOPIC_PREFIX, GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
 };
 use crate::engine::protocol::version::version_name;
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::monitor::{Labels, Metrics, Monitored};
 
 /// Longest time without a leader that counts as an election.
@@ -109,13 +111,13 @@ fn of_group(topic: &TopicName, group: &GroupName) -> Labels {
 /// time is left out, because their old messages would have to be read from disk.
 fn progress(broker: &Broker, metrics: &mut Metrics) {
     let (mut lags, mut delays, mut in_flight) = (Vec::new(), Vec::new(), Vec::new());
-    for (topic, group) in broker.offsets.pairs() {
-        if broker.topics.get(&topic).is_none() {
-            continue;
-        }
+    for (topic, group) in consumed_topics(broker) {
+        let Some(settings) = broker.topics.get(&topic) else { continue };
         let is_online = broker.consumers.is_online(&group);
         let (mut lag, mut oldest) = (0, None);
-        for (queue, next) in broker.offsets.of_group(&group, &topic) {
+        for queue in (0..settings.read_queue_nums).map(QueueId) {
+            let next = broker.offsets.get(&group, &topic, queue);
+            let next = next.unwrap_or_else(|| broker.store.min_offset(&topic, queue));
             let behind = broker.store.max_offset(&topic, queue).0.saturating_sub(next.0);
             if behind > 0 {
                 lag += behind;
@@ -141,6 +143,25 @@ fn progress(broker: &Broker, metrics: &mut Metrics) {
     metrics.gauges("rocketmq_consumer_inflight_messages", help, in_flight);
     let help = "Age in ms of the oldest message that a consumer group has not consumed yet";
     metrics.gauges("rocketmq_consumer_lag_latency", help, delays);
+}
+
+/// The topics and groups that have a lag: those with offsets or, while a group is online, those that
+/// its members subscribe to and share.
+fn consumed_topics(broker: &Broker) -> Vec<(TopicName, GroupName)> {
+    let mut pairs = broker.offsets.pairs();
+    pairs.retain(|(topic, group)| {
+        broker.consumers.topics_of(group).is_none_or(|own| own.is_empty() || own.contains(topic))
+    });
+    for group in broker.consumers.online_groups() {
+        let online = broker.consumers.connections(&group);
+        let shared = online.filter(|online| online.message_model == MessageModel::Clustering);
+        let topics = shared.iter().flat_map(|online| online.subscription_table.keys());
+        let topics = topics.filter(|topic| !topic.starts_with(RETRY_TOPIC_PREFIX));
+        pairs.extend(topics.map(|topic| (topic.clone(), group.clone())));
+    }
+    pairs.order();
+    pairs.dedup();
+    pairs
 }
 
 fn clients(online: &Consumers, producing: &Producers, metrics: &mut Metrics) {

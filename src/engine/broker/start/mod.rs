@@ -65,6 +65,7 @@ use crate::engine::remoting::connection::Router;
 use crate::engine::remoting::server::{Ending, Server};
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::replication::master::Master;
+use crate::engine::store::check_format;
 use crate::engine::store::inspect::unconverted_log;
 use crate::engine::store::{Arrival, ArrivalListener, Arrivals, Disk, OsDisk, Store};
 use crate::engine::util::clock::TimestampMs;
@@ -203,6 +204,9 @@ impl Broker {
         config_file: Option<PathBuf>,
         share: Option<SharePort<'_>>,
     ) -> Result<Arc<Self>, StartError> {
+        // Before the tables are opened, which can rewrite them.
+        check_format(&*disk, config.root())
+            .map_err(|source| StartError::Store { path: config.root().to_owned(), source })?;
         config.tls = config.tls.with_file()?;
         config.use_tls |= config.tls.is_client();
         let tls = ServerTls::open(config.tls.clone())?;

@@ -155,8 +155,11 @@ impl Counter {
 
     /// Figures of `measure` for each period.
     pub fn figures(&self, measure: Measure) -> BrokerStatsData {
+        // The last sample can be an hour old, so the sum of the day ends now.
+        let before = self.day.front().map_or(0, |(_, count)| measure.of(count));
+        let sum = i64::try_from(measure.of(&self.total).saturating_sub(before)).unwrap_or(i64::MAX);
         BrokerStatsData {
-            stats_day: self.over(Period::Day, measure),
+            stats_day: BrokerStatsItem { sum, ..self.over(Period::Day, measure) },
             stats_hour: self.over(Period::Hour, measure),
             stats_minute: self.over(Period::Minute, measure),
         }
@@ -186,6 +189,16 @@ mod tests {
         }
         assert_eq!(counter.over(Period::Minute, Measure::Bytes).sum, 0);
         assert_eq!(counter.total().bytes, 3600);
+    }
+
+    #[test]
+    fn the_sum_of_the_day_does_not_wait_for_a_sample() {
+        let (mut counter, start) = (Counter::default(), Instant::now());
+        counter.add(Count::call(5, 50));
+        for second in (10..=120).step_by(10) {
+            counter.sample(Period::Minute, start + Duration::from_secs(second));
+            assert_eq!(counter.figures(Measure::Messages).stats_day.sum, 5);
+        }
     }
 
     #[test]

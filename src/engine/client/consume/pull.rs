@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::subscription::Filter;
@@ -17,13 +18,19 @@ use crate::engine::client::session::namespace::{with_namespace, without_namespac
 use crate::engine::protocol::bodies::groups::heartbeat::SubscriptionData;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use crate::engine::protocol::message::received::{ReceiveError, ReceivedMessage, decode_records};
+use crate::engine::protocol::message::received::{ReceiveError, ReceivedMessage, decode_some};
+use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
+
+/// A pull ends after the message with which decompressing has added this many bytes.
+const MAX_INFLATED_LEN: usize = 16 << 20;
+/// Messages that are read at a time to find the first one after a time.
+const SEARCH_BATCH: i32 = 8;
 
 /// How a pull ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +84,17 @@ pub struct Pull<'p> {
 
 /// Pulls messages from the master of a queue or from one of its slaves.
 pub async fn pull(session: &Session, pull: &Pull<'_>) -> Result<PullResult> {
+    Ok(fetch(session, pull).await?.decode(pull))
+}
+
+/// The answer to a pull, with its records still compressed.
+struct Fetched {
+    status: PullStatus,
+    header: PullMessageReply,
+    records: Bytes,
+}
+
+async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
     let code = RequestCode::PullMessage;
     let Session { routes, namesrv, .. } = session;
     let broker = &pull.queue.broker_name;
@@ -109,20 +127,65 @@ pub async fn pull(session: &Session, pull: &Pull<'_>) -> Result<PullResult> {
         _ => return Err(ClientError::refused(code, &answer, &address, Some(broker))),
     };
     let header: PullMessageReply = answer.header().map_err(unreadable(code, &address))?;
-    let (messages, error) = decode_records(answer.body_bytes());
-    let (next_offset, unreadable) = match error {
-        None => (header.next_begin_offset, 0),
-        Some(error) => after_unreadable(pull, &messages, &error),
+    Ok(Fetched { status, header, records: answer.body_bytes() })
+}
+
+impl Fetched {
+    fn decode(self, pull: &Pull<'_>) -> PullResult {
+        let Self { status, header, mut records } = self;
+        let (messages, error) = decode_some(&mut records, MAX_INFLATED_LEN);
+        let (next_offset, unreadable) = match (error, messages.last()) {
+            (Some(error), _) => after_unreadable(pull, &messages, &error),
+            (None, Some(last)) if !records.is_empty() => (last.queue_offset.plus(1), 0),
+            (None, _) => (header.next_begin_offset, 0),
+        };
+        PullResult {
+            status,
+            next_offset,
+            min_offset: header.min_offset,
+            max_offset: header.max_offset,
+            suggested_broker: header.suggest_which_broker_id,
+            messages,
+            unreadable,
+        }
+    }
+}
+
+/// Returns the offset of the first message in `queue` that was stored at or after `time`, or the end
+/// of the queue. Brokers only find the nearest message, so its store time is read as `group`.
+pub(crate) async fn first_offset_since(
+    session: &Session,
+    group: &GroupName,
+    queue: &MessageQueue,
+    time: TimestampMs,
+) -> Result<QueueOffset> {
+    // Of several messages with the same store time, Apache's brokers return any.
+    let before = TimestampMs(time.0.saturating_sub(1).max(0));
+    let mut request = Pull {
+        group,
+        queue,
+        offset: session.search_offset(queue, before).await?,
+        max: 1,
+        commit: None,
+        suspend: None,
+        subscription: &Filter::All.subscription(&queue.topic),
+        with_subscription: true,
+        broker_id: MASTER_ID,
+        timeout: session.config.call_timeout,
     };
-    Ok(PullResult {
-        status,
-        next_offset,
-        min_offset: header.min_offset,
-        max_offset: header.max_offset,
-        suggested_broker: header.suggest_which_broker_id,
-        messages,
-        unreadable,
-    })
+    loop {
+        let Fetched { header, mut records, .. } = fetch(session, &request).await?;
+        while let Ok(record) = Record::decode(&records) {
+            if record.store_timestamp >= time {
+                return Ok(record.queue_offset);
+            }
+            records = records.slice(record.encoded_len()..);
+        }
+        if header.next_begin_offset <= request.offset {
+            return Ok(request.offset);
+        }
+        (request.offset, request.max) = (header.next_begin_offset, SEARCH_BATCH);
+    }
 }
 
 /// Returns the offset of the next pull after a response that contains an unreadable message, and
@@ -217,6 +280,18 @@ impl PullConsumer {
         filter: &Filter,
         wait: Option<Duration>,
     ) -> Result<PullResult> {
+        Ok(self.pull_when(queue, (offset, max), filter, wait, async {}).await?.0)
+    }
+
+    /// Like [`PullConsumer::pull`], but decompresses the messages only after `room` is ready.
+    pub(crate) async fn pull_when<R>(
+        &self,
+        queue: &MessageQueue,
+        (offset, max): (QueueOffset, i32),
+        filter: &Filter,
+        wait: Option<Duration>,
+        room: impl Future<Output = R>,
+    ) -> Result<(PullResult, R)> {
         let subscription = filter.subscription(&queue.topic);
         let request = Pull {
             group: &self.group,
@@ -230,17 +305,19 @@ impl PullConsumer {
             broker_id: self.broker_ids.lock().get(queue).copied().unwrap_or(MASTER_ID),
             timeout: wait.unwrap_or_default() + self.session.config.call_timeout,
         };
-        let mut result = match pull(&self.session, &request).await {
+        let fetched = match fetch(&self.session, &request).await {
             Err(error) if error.is_unreachable() => {
                 let next = self.session.routes.next_id(&queue.broker_name, request.broker_id);
                 self.broker_ids.lock().insert(queue.clone(), next);
                 if next == request.broker_id {
                     return Err(error);
                 }
-                pull(&self.session, &Pull { broker_id: next, ..request }).await?
+                fetch(&self.session, &Pull { broker_id: next, ..request }).await?
             }
             outcome => outcome?,
         };
+        let room = room.await;
+        let mut result = fetched.decode(&request);
         self.broker_ids.lock().insert(queue.clone(), result.suggested_broker);
         self.unreadable.fetch_add(result.unreadable, Ordering::Relaxed);
         result.messages.retain(|message| filter.wants(message));
@@ -249,7 +326,7 @@ impl PullConsumer {
                 message.topic = without_namespace(Some(namespace), &message.topic).into();
             }
         }
-        Ok(result)
+        Ok((result, room))
     }
 
     /// First offset of `queue`.
@@ -269,6 +346,15 @@ impl PullConsumer {
         time: TimestampMs,
     ) -> Result<QueueOffset> {
         self.session.search_offset(queue, time).await
+    }
+
+    /// Offset of the first message stored at or after `time`, or the end of the queue.
+    pub(crate) async fn first_offset_since(
+        &self,
+        queue: &MessageQueue,
+        time: TimestampMs,
+    ) -> Result<QueueOffset> {
+        first_offset_since(&self.session, &self.group, queue, time).await
     }
 
     /// Returns the committed offset of the group in `queue`, or `None` if there is none.

@@ -80,8 +80,9 @@ impl BrokerOptions {
     }
 
     /// Settings from the file and the options, in the order in which they apply.
-    fn given(&self) -> Result<Vec<Given>, StartError> {
-        let mut given = settings::gather(&self.defaults, self.config.as_deref(), &self.settings)?;
+    fn given(&self) -> Result<(Vec<Given>, Vec<Warning>), StartError> {
+        let (mut given, warnings) =
+            settings::gather_with_warnings(&self.defaults, self.config.as_deref(), &self.settings)?;
         for (option, key, value) in [
             ("--port", "listenPort", self.port.map(|port| port.to_string())),
             ("-n", "namesrvAddr", self.namesrv.clone()),
@@ -94,20 +95,23 @@ impl BrokerOptions {
                 origin: Origin::Option(option),
             }));
         }
-        Ok(given)
+        Ok((given, warnings))
     }
 
     fn loaded(&self) -> Result<Loaded, StartError> {
         let mut config = BrokerConfig::default();
-        let mut given = self.given()?;
+        let (mut given, literal) = self.given()?;
         given.splice(..0, own_addresses(&given, config.namesrv_addr.as_deref()));
         let known: Vec<_> = BrokerConfig::key_names().collect();
         let (applied, warnings) =
             settings::apply(given, &known, |key, value| config.set(key, value))?;
         let provenance = Provenance::new(applied, &config);
         let findings = config.settle().map_err(|error| StartError::Role(error.into()))?;
-        let mut warnings: Vec<_> =
-            warnings.into_iter().map(|warning| with_value_in_force(warning, &config)).collect();
+        let mut warnings: Vec<_> = literal
+            .into_iter()
+            .chain(warnings)
+            .map(|warning| with_value_in_force(warning, &config))
+            .collect();
         warnings.extend(findings.iter().map(|finding| Warning::Other(finding.to_string())));
         Ok(Loaded { settings: provenance.settings(&config), config, warnings })
     }

@@ -7,15 +7,18 @@ pub mod provenance;
 
 use std::collections::HashMap;
 use std::fmt;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::StartError;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::namesrv::config::NamesrvConfig;
+use crate::engine::util::config_keys::protection;
 use crate::engine::util::config_keys::{Key, SetError};
 use crate::engine::util::nearest::nearest;
+use crate::engine::util::properties::literal::Trap;
 use crate::engine::util::properties::{self, Property};
+use crate::engine::util::text::escaping::one_line;
+use crate::engine::util::text::reading::Text;
 
 /// The values of all keys of a broker that have one.
 fn broker_values(config: &BrokerConfig) -> HashMap<&'static str, String> {
@@ -148,6 +151,10 @@ pub fn apply(
     known: &[&str],
     mut set: impl FnMut(&str, &str) -> Result<(), SetError>,
 ) -> Result<(Vec<Given>, Vec<Warning>), StartError> {
+    if let Some((given, meant)) = lost_protection(&given, known) {
+        let refusal = protection::refusal(&given.key, meant);
+        return Err(StartError::UnknownKeys(format!("{}: {refusal}", given.origin)));
+    }
     let (mut applied, mut warnings) = (Vec::new(), Vec::new());
     for given in given {
         match set(&given.key, &given.value) {
@@ -159,12 +166,30 @@ pub fn apply(
     Ok((applied, warnings))
 }
 
+/// Finds a setting that asks for protection without effect, and the key that it means. A setting
+/// is harmless if that key protects too.
+fn lost_protection<'g, 'k>(given: &'g [Given], known: &[&'k str]) -> Option<(&'g Given, &'k str)> {
+    let last: HashMap<&str, &str> = given.iter().map(|g| (&*g.key, &*g.value)).collect();
+    let is_on = |key: &str| last.get(key).is_some_and(|value| protection::asks(value));
+    given.iter().find_map(|given| {
+        let meant = protection::meant(&given.key, &given.value, known)?;
+        (!is_on(meant)).then_some((given, meant))
+    })
+}
+
+/// Whether a node must not start with this invalid value of `key`.
+fn is_fatal(key: &Key, value: &str) -> bool {
+    key.strict || (protection::protects(key.name) && protection::asks(value))
+}
+
 /// Creates the warning about an invalid value in a file: like Apache, the node ignores the value.
 fn invalid(given: Given, known: &Key) -> Result<Warning, StartError> {
     let Given { key, value: found, origin } = given;
     let expected = known.expected.to_owned();
     let (is_option, origin) = (matches!(origin, Origin::Option(_)), origin.to_string());
-    if known.strict || is_option {
+    if is_fatal(known, &found) || is_option {
+        let cause = Trap::of(&key, &found).map(|trap| format!(", without {}", trap.name()));
+        let expected = expected + &cause.unwrap_or_default();
         return Err(StartError::Setting { origin, key, expected, found });
     }
     Ok(Warning::BadValue { origin, key, expected, found, in_force: None })
@@ -189,12 +214,26 @@ pub fn namesrv_keys() -> Vec<&'static str> {
     NamesrvConfig::KEYS.iter().map(|key| key.name).collect()
 }
 
-/// Reads a `.properties` file. Replaces invalid UTF-8, which may occur in comments.
-pub fn read(path: &Path) -> Result<String, StartError> {
-    match fs::read(path) {
-        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
-        Err(source) => Err(StartError::ConfigFile { path: path.to_owned(), source }),
+/// The values of the key `name`, if it has a fixed set of them.
+pub(crate) fn values_of(name: &str) -> Vec<&'static str> {
+    let key = BrokerConfig::key(name).or_else(|| NamesrvConfig::key(name));
+    // Such keys describe their values as `A, B or C`.
+    let expected = key.map_or("", |key| key.expected).split([',', ' ']);
+    let words: Vec<_> = expected.filter(|word| !word.is_empty()).collect();
+    match words.split_last_chunk() {
+        Some((first, ["or", last])) => first.iter().chain([last]).copied().collect(),
+        _ => Vec::new(),
     }
+}
+
+/// Reads a `.properties` file in UTF-8, UTF-16 or GBK.
+pub fn read(path: &Path) -> Result<String, StartError> {
+    Ok(read_file(path)?.as_str().to_owned())
+}
+
+fn read_file(path: &Path) -> Result<Text, StartError> {
+    properties::read(path)
+        .map_err(|source| StartError::ConfigFile { path: path.to_owned(), source })
 }
 
 /// Collects the settings from Java's system properties, a file and options, in the order in which
@@ -204,14 +243,28 @@ pub fn gather(
     file: Option<&Path>,
     options: &[(String, String)],
 ) -> Result<Vec<Given>, StartError> {
-    let mut given = Vec::new();
+    Ok(gather_with_warnings(defaults, file, options)?.0)
+}
+
+/// Like [`gather`]. Also warns about values in the file that are taken literally.
+pub(crate) fn gather_with_warnings(
+    defaults: &[(String, String)],
+    file: Option<&Path>,
+    options: &[(String, String)],
+) -> Result<(Vec<Given>, Vec<Warning>), StartError> {
+    let (mut given, mut warnings) = (Vec::new(), Vec::new());
     for (key, value) in defaults {
         let origin = Origin::Option("-D");
         given.push(Given { key: key.clone(), value: value.trim().to_owned(), origin });
     }
     if let Some(path) = file {
-        for Property { key, value, line } in properties::parse(&read(path)?) {
+        for (Property { key, value, line }, trap) in properties::parse_with_traps(&read(path)?) {
             let origin = Origin::File { path: path.to_owned(), line };
+            if let Some(trap) = trap {
+                let (found, fix) = (trap.found(&key, &value), trap.fix());
+                let warning = format!("`{key}` ({origin}): {found}; {fix}");
+                warnings.push(Warning::Other(one_line(&warning).into_owned()));
+            }
             given.push(Given { key, value, origin });
         }
     }
@@ -219,15 +272,17 @@ pub fn gather(
         let origin = Origin::Option("--set");
         given.push(Given { key: key.clone(), value: value.trim().to_owned(), origin });
     }
-    Ok(given)
+    Ok((given, warnings))
 }
 
 /// Creates the warning about an unknown key. Suggests the most similar key in `known`.
 fn unknown(given: &Given, known: &[&str]) -> Warning {
+    // After a full-width sign, the value is a part of the key.
+    let name = given.key.split(['＝', '：']).next().unwrap_or_default();
     Warning::UnknownKey {
         origin: given.origin.to_string(),
         key: given.key.clone(),
-        meant: nearest(&given.key, known.iter().copied()).map(str::to_owned),
+        meant: nearest(name, known.iter().copied()).map(str::to_owned),
         in_force: None,
     }
 }

@@ -10,6 +10,9 @@ use super::record::{Record, RecordError, offset_message_id};
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
 
+/// Most bytes that decompressing may add to the messages of one listing.
+pub(crate) const MAX_LISTED_LEN: usize = 256 << 20;
+
 /// A message with its position and metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceivedMessage {
@@ -94,6 +97,11 @@ impl ReceivedMessage {
         })
     }
 
+    /// Bytes by which the decompressed body is longer than the record.
+    pub(crate) fn inflated_len(&self) -> usize {
+        self.body.len().saturating_sub(self.store_size)
+    }
+
     /// The value of a property.
     pub fn property(&self, name: &str) -> Option<&str> {
         property_value(&self.properties, name)
@@ -132,11 +140,21 @@ impl ReceivedMessage {
 /// Stops at the first record that cannot be decoded, as Apache's clients do, and returns the error:
 /// the start of the next record is unknown.
 pub fn decode_records(mut bytes: Bytes) -> (Vec<ReceivedMessage>, Option<ReceiveError>) {
-    let mut messages = Vec::new();
-    while !bytes.is_empty() {
-        match ReceivedMessage::decode(&bytes) {
+    decode_some(&mut bytes, usize::MAX)
+}
+
+/// Like [`decode_records`], but also stops when decompressing has added more than `limit` bytes.
+/// Removes the decoded records from `bytes`.
+pub(crate) fn decode_some(
+    bytes: &mut Bytes,
+    limit: usize,
+) -> (Vec<ReceivedMessage>, Option<ReceiveError>) {
+    let (mut messages, mut inflated) = (Vec::new(), 0);
+    while !bytes.is_empty() && inflated <= limit {
+        match ReceivedMessage::decode(bytes) {
             Ok(message) => {
-                bytes = bytes.slice(message.store_size..);
+                *bytes = bytes.slice(message.store_size..);
+                inflated += message.inflated_len();
                 messages.push(message);
             }
             Err(error) => return (messages, Some(error)),

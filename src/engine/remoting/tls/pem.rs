@@ -1,5 +1,6 @@
 //! Reads keys and certificates from PEM files.
 
+use std::io;
 use std::sync::Arc;
 
 use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
@@ -11,6 +12,7 @@ use rustls::{Error, InconsistentKeys};
 
 use super::TlsError;
 use super::settings::{Files, Named, Secret};
+use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 
 /// First line of an encrypted private key, a section that rustls does not support.
 const SEALED_BEGIN: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
@@ -60,7 +62,9 @@ fn private_key(
     let bytes = read(file)?;
     let text = String::from_utf8_lossy(&bytes);
     let Some(at) = text.find(SEALED_BEGIN) else {
-        return PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| unusable(file, error));
+        return PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {
+            unusable(file, format!("it contains no private key in PEM format: {error}"))
+        });
     };
     let sealed = &text[at..];
     let end = sealed.find(SEALED_END).map_or(sealed.len(), |end| end + SEALED_END.len());
@@ -75,12 +79,14 @@ fn private_key(
     Ok(PrivatePkcs8KeyDer::from(opened.as_bytes().to_vec()).into())
 }
 
+/// Reads a file, without the spaces around its lines.
 fn read(file: &Named) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(&file.path).map_err(|source| TlsError::Read {
-        key: file.key,
-        path: file.path.clone(),
-        source,
-    })
+    let text = read_text(&file.path, MAX_FILE_LEN).map_err(|source| match source.kind() {
+        io::ErrorKind::InvalidData => unusable(file, format!("it is not in PEM format: {source}")),
+        _ => TlsError::Read { key: file.key, path: file.path.clone(), source },
+    })?;
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    Ok(lines.flat_map(|line| line.bytes().chain([b'\n'])).collect())
 }
 
 fn unusable(file: &Named, problem: impl std::fmt::Display) -> TlsError {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use super::TlsError;
 use crate::engine::util::config_keys::values::named_value;
-use crate::engine::util::config_keys::{ConfigValue, Key, SetError, config_keys};
+use crate::engine::util::config_keys::{ConfigValue, Key, SetError, config_keys, protection};
 use crate::engine::util::properties::{self, Property};
 
 /// Default of `tls.config.file`. This file may be missing.
@@ -119,15 +119,24 @@ impl TlsSettings {
     pub fn with_file(self) -> Result<Self, TlsError> {
         let named = self.config_file.as_deref();
         let path = named.unwrap_or(Path::new(DEFAULT_FILE)).to_owned();
-        let text = match std::fs::read(&path) {
-            Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        let text = match properties::read(&path) {
+            Ok(text) => text,
             Err(error) if named.is_none() && error.kind() == io::ErrorKind::NotFound => {
                 return Ok(self);
             }
             Err(source) => return Err(TlsError::Read { key: "tls.config.file", path, source }),
         };
         let mut merged = self.clone();
-        for Property { key, value, line } in properties::parse(&text) {
+        let known: Vec<_> = Self::key_names().collect();
+        for (Property { key, value, line }, trap) in properties::parse_with_traps(text.as_str()) {
+            if let Some(meant) = protection::meant(&key, &value, &known) {
+                let problem = format!("line {line}: {}", protection::refusal(&key, meant));
+                return Err(TlsError::File { key: "tls.config.file", path, problem });
+            }
+            if let Some(trap) = trap {
+                let (found, fix) = (trap.found(&key, &value), trap.fix());
+                tracing::warn!(path = %path.display(), line, key, "{found}; {fix}");
+            }
             let set = match self.value_of(&key) {
                 None => merged.set(&key, &value),
                 // The value has no effect, but must be valid too.
@@ -136,7 +145,12 @@ impl TlsSettings {
             match set {
                 Ok(()) => {}
                 Err(SetError::Invalid { key: Key { expected, .. }, .. }) => {
-                    return Err(TlsError::Setting { path, line, key, expected });
+                    let Some(trap) = trap else {
+                        return Err(TlsError::Setting { path, line, key, expected });
+                    };
+                    let problem =
+                        format!("line {line}: {key} must be {expected}, without {}", trap.name());
+                    return Err(TlsError::File { key: "tls.config.file", path, problem });
                 }
                 Err(SetError::Unknown) => {
                     tracing::warn!(path = %path.display(), line, key, "unknown key is ignored");

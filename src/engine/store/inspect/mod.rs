@@ -20,6 +20,8 @@ mod verify;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::engine::store::recovery::ownership::check_format;
+
 pub use dledger::{ConvertReport, convert, dledger_log, unconverted_log};
 pub use dump::{DumpFilter, DumpedEntry, DumpedMessage, DumpedRecord, DumpedTime, DumpedUnit};
 pub use finding::{Finding, MessagePlace, Severity};
@@ -60,6 +62,7 @@ impl Inspector {
                 return Err(StoreError::NoStore { path, missing });
             }
         }
+        check_format(&*disk, &config.root_dir)?;
         let lock = config.root_dir.join(layout::LOCK_FILE);
         let shared = if disk.exists(&lock).or_io("look for", &lock)? {
             match disk.lock_to_read(&lock).or_io("lock", &lock)? {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::engine::store::disk::{Disk, DiskLock, LockOutcome, create_dir_durably};
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout;
+use crate::engine::util::text::versioned;
 
 /// The lock on a store directory, released when dropped.
 pub struct Ownership {
@@ -13,6 +14,17 @@ pub struct Ownership {
     root: PathBuf,
     was_clean: bool,
     lock: Box<dyn DiskLock>,
+}
+
+/// Returns the format that the store in `root` names, or 0. Fails if it is newer than this release.
+pub(crate) fn check_format(disk: &dyn Disk, root: &Path) -> Result<u64, StoreError> {
+    let path = root.join(layout::FORMAT_FILE);
+    let text = disk.read(&path).or_io("read", &path)?.unwrap_or_default();
+    let digits = text.iter().take_while(|byte| byte.is_ascii_digit());
+    let found = digits
+        .fold(0_u64, |sum, digit| sum.saturating_mul(10).saturating_add(u64::from(digit - b'0')));
+    versioned::check_format(found, layout::STORE_FORMAT).or_io("use", &path)?;
+    Ok(found)
 }
 
 impl Ownership {
@@ -33,6 +45,15 @@ impl Ownership {
                 return Err(StoreError::InUse { path: root.to_owned(), pid });
             }
         };
+        if check_format(&*disk, root)? < layout::STORE_FORMAT {
+            let path = root.join(layout::FORMAT_FILE);
+            let scratch = root.join(format!("{}{}", layout::FORMAT_FILE, layout::UNFINISHED));
+            let text = format!("{}\n", layout::STORE_FORMAT);
+            if let Err(error) = disk.replace(&path, &scratch, text.as_bytes()) {
+                // A store on a full disk must still open for reading.
+                tracing::warn!(%error, path = %path.display(), "the format of the store is not noted");
+            }
+        }
         let scratch = root.join(format!("{}{}", layout::PID_FILE, layout::UNFINISHED));
         let pid = format!("{}\n", std::process::id());
         if let Err(error) = disk.replace(&pid_path, &scratch, pid.as_bytes()) {

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::{Key, SetError, When};
 use crate::engine::util::nearest::nearest;
 use crate::engine::util::properties::{self, Property};
-use crate::engine::util::text_file;
+use crate::engine::util::text_file::Replacement;
 
 /// The configuration in use and the one for the next start. They differ in changed keys that are
 /// only read at startup, so that the configuration in use is always the one that is shown.
@@ -112,11 +112,9 @@ impl<C: Clone> RunningConfig<C> {
 }
 
 impl<C> Change<'_, C> {
-    /// Writes the new values to the configuration file. Keeps its comments and order.
+    /// Writes the new values to the configuration file. Its other lines keep their bytes.
     pub fn save(&self, file: &Path) -> io::Result<()> {
-        let text = std::fs::read(file)?;
-        let text = properties::with_values(&String::from_utf8_lossy(&text), &self.entries);
-        text_file::replace(file, &text)
+        properties::set_in_file(file, Replacement::begin, &self.entries)
     }
 
     /// Puts the change into use.

@@ -11,6 +11,7 @@ use crate::engine::client::consume::push::{PushConfig, PushConsumer};
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 
 /// Time between two lines of output.
 const EVERY: Duration = Duration::from_secs(10);
@@ -96,7 +97,7 @@ fn filter(cli: &Cli, options: &BenchmarkOptions) -> CommandResult<Filter> {
     let (Some(kind), Some(path)) = (options.get('f'), options.get('e')) else {
         return Ok(Filter::All);
     };
-    let expression = std::fs::read_to_string(path)
+    let expression = read_text(path.as_ref(), MAX_FILE_LEN)
         .map_err(|error| CommandError::io(format!("reading {path}"), &error))?;
     let expression = expression.trim();
     let filter = match kind {

@@ -27,6 +27,7 @@ use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::names::check_len;
 use crate::engine::remoting::frame::MAX_FRAME_LEN;
+use crate::engine::util::text::versioned::UnknownKeys;
 use crate::engine::util::text_file;
 
 /// Bytes of recent changes after which the whole table is written at once.
@@ -50,6 +51,8 @@ pub struct VersionedTable<V: Settings> {
     /// Held while the file is replaced, so that it never becomes older. Locked after `recent`.
     replacing: Mutex<()>,
     changed: OnceLock<ChangeListener>,
+    /// Keys in the file that another program or a newer release has written.
+    unknown: Mutex<UnknownKeys>,
 }
 
 /// Is called with the name of each entry that was added, changed or removed, before readers see the
@@ -76,6 +79,7 @@ impl<V: Settings> VersionedTable<V> {
         entries.extend(shared(loaded));
         let table = Snapshot { version, entries };
         Ok(Self {
+            unknown: Mutex::new(UnknownKeys::of_file(&path, &V::to_file(&table).encode())),
             path,
             unsaved: AtomicBool::new(!is_saved),
             body_len: AtomicUsize::new(V::to_file(&table).encode().len()),
@@ -302,7 +306,7 @@ impl<V: Settings> VersionedTable<V> {
 
     /// Replaces the file. Returns whether that succeeded.
     fn replace(&self, table: &Snapshot<V>) -> bool {
-        let text = V::to_file(table).encode_as(Form::Pretty);
+        let text = self.unknown.lock().added_to(V::to_file(table).encode_as(Form::Pretty));
         let saved = text_file::replace(&self.path, &String::from_utf8_lossy(&text));
         if let Err(error) = &saved {
             tracing::error!(path = %self.path.display(), %error, "settings are not saved");

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use super::process_queue::ProcessQueue;
+use crate::engine::client::consume::pull::first_offset_since;
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::client::session::Session;
 use crate::engine::protocol::bodies::Body;
@@ -77,7 +78,9 @@ impl OffsetStore {
             StartAt::Last => self.session.max_offset(queue).await,
             StartAt::First => self.session.min_offset(queue).await,
             StartAt::Time(_) if is_retry => self.session.max_offset(queue).await,
-            StartAt::Time(time) => self.session.search_offset(queue, time).await,
+            StartAt::Time(time) => {
+                first_offset_since(&self.session, &self.group, queue, time).await
+            }
         }
     }
 

@@ -12,7 +12,7 @@ use crate::engine::node::StartError;
 use crate::engine::store::inspect::StoreSizes;
 use crate::engine::store::{OsDisk, StoreConfig, UNIT_LEN};
 use crate::engine::util::config_keys::When;
-use crate::engine::util::text_file;
+use crate::engine::util::text_file::Replacement;
 
 /// A correction of one line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -35,7 +35,8 @@ pub struct Correction {
 /// The corrections of a file, and the corrected text.
 pub struct Plan {
     file: PathBuf,
-    text: String,
+    /// The corrected file, in its encoding.
+    text: Vec<u8>,
     /// All possible corrections, including refused ones.
     pub corrections: Vec<Correction>,
 }
@@ -50,8 +51,7 @@ impl Plan {
     }
 
     fn for_file(file: &CheckedFile) -> Self {
-        // Splitting at `\n` only keeps the line ends of the file as they are.
-        let mut lines: Vec<String> = file.text.split('\n').map(str::to_owned).collect();
+        let mut lines: Vec<String> = file.text.as_str().split('\n').map(str::to_owned).collect();
         let mut corrections = Vec::new();
         for property in &file.properties {
             let key = property.key.as_str();
@@ -79,7 +79,7 @@ impl Plan {
                 refused,
             });
         }
-        Self { file: file.path.clone(), text: lines.join("\n"), corrections }
+        Self { file: file.path.clone(), text: file.text.rewritten(&lines.join("\n")), corrections }
     }
 
     /// Whether any line will be corrected.
@@ -92,7 +92,8 @@ impl Plan {
     /// # Errors
     /// The file cannot be written.
     pub fn write(&self) -> Result<(), StartError> {
-        text_file::replace(&self.file, &self.text)
+        Replacement::begin(&self.file)
+            .and_then(|file| file.finish_encoded(&self.text))
             .map_err(|source| StartError::File { path: self.file.clone(), source })
     }
 }
@@ -155,10 +156,14 @@ fn sizes_of(key: &str, sizes: &StoreSizes, config: &StoreConfig) -> Option<(u64,
 mod tests {
     use super::{CheckedFile, Plan};
     use crate::engine::util::properties::{parse, value};
+    use crate::engine::util::text::reading::Text;
     use std::path::Path;
 
     fn plan(text: &str) -> Plan {
-        Plan::for_file(&CheckedFile::new(Path::new("broker.conf"), text.to_owned()))
+        Plan::for_file(&CheckedFile::new(
+            Path::new("broker.conf"),
+            Text::decode(text.into()).expect("text"),
+        ))
     }
 
     #[test]
@@ -167,9 +172,12 @@ mod tests {
         let plan = plan(text);
         assert_eq!(
             plan.text,
-            "# kept: brokerIp1\n  brokerIP1 = 10.0.0.5 \n\nlistenPort:20911\nfileReservedTime=120\nnonsense=1\n"
+            b"# kept: brokerIp1\n  brokerIP1 = 10.0.0.5 \n\nlistenPort:20911\nfileReservedTime=120\nnonsense=1\n"
         );
-        assert_eq!(value(&parse(&plan.text), "brokerIP1"), Some("10.0.0.5"));
+        assert_eq!(
+            value(&parse(&String::from_utf8_lossy(&plan.text)), "brokerIP1"),
+            Some("10.0.0.5")
+        );
         let effects: Vec<&str> = plan.corrections.iter().map(|c| c.effect.as_str()).collect();
         assert_eq!(effects[1], "fileReservedTime=72 becomes 120");
         assert!(plan.changes_something());
@@ -179,7 +187,7 @@ mod tests {
     fn what_is_said_well_already_stays() {
         let text = "brokerIP1=10.0.0.5\nbrokerIp1=10.0.0.6\n";
         let plan = plan(text);
-        assert_eq!((plan.text.as_str(), plan.corrections.len()), (text, 0));
+        assert_eq!((plan.text.as_slice(), plan.corrections.len()), (text.as_bytes(), 0));
         assert!(!plan.changes_something());
     }
 
@@ -195,8 +203,11 @@ mod tests {
         let other = plan(&format!("{root}mapedFileSizeCommitLog=8192\nbrokerNames=b\n"));
         let refused: Vec<bool> = other.corrections.iter().map(|c| c.refused.is_some()).collect();
         assert_eq!(refused, [true, false]);
-        assert_eq!(other.text, format!("{root}mapedFileSizeCommitLog=8192\nbrokerName=b\n"));
+        assert_eq!(
+            other.text,
+            format!("{root}mapedFileSizeCommitLog=8192\nbrokerName=b\n").as_bytes()
+        );
         let same = plan(&format!("{root}mapedFileSizeCommitLog=4096\n"));
-        assert_eq!(same.text, format!("{root}mappedFileSizeCommitLog=4096\n"));
+        assert_eq!(same.text, format!("{root}mappedFileSizeCommitLog=4096\n").as_bytes());
     }
 }

@@ -14,9 +14,11 @@ use crate::engine::broker::config::BrokerConfig;
 use crate::engine::doctor::rule::Severity;
 use crate::engine::namesrv::config::NamesrvConfig;
 use crate::engine::node::{StartError, settings};
+use crate::engine::util::config_keys::protection;
 use crate::engine::util::config_keys::{Key, SetError, When};
 use crate::engine::util::nearest::nearest;
 use crate::engine::util::properties::{self, Property};
+use crate::engine::util::text::reading::Text;
 
 /// A problem in a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -41,7 +43,7 @@ pub struct Problem {
 /// A configuration file and its problems.
 pub struct CheckedFile {
     path: PathBuf,
-    text: String,
+    text: Text,
     properties: Vec<Property>,
     /// The resulting configuration. Rules between keys are applied as far as possible.
     config: BrokerConfig,
@@ -64,12 +66,12 @@ pub fn lint(files: &[PathBuf]) -> Result<Vec<Problem>, StartError> {
 
 /// Reads and checks one file.
 fn read(path: &Path) -> Result<CheckedFile, StartError> {
-    Ok(CheckedFile::new(path, settings::read(path)?))
+    Ok(CheckedFile::new(path, settings::read_file(path)?))
 }
 
 impl CheckedFile {
-    fn new(path: &Path, text: String) -> Self {
-        let properties = properties::parse(&text);
+    fn new(path: &Path, text: Text) -> Self {
+        let properties = properties::parse(text.as_str());
         let config = BrokerConfig::default();
         let mut file =
             Self { path: path.to_owned(), text, properties, config, problems: Vec::new() };
@@ -107,8 +109,23 @@ impl CheckedFile {
 
     fn check(&mut self) {
         let mut seen: BTreeMap<String, usize> = BTreeMap::new();
-        for Property { key, value, line } in self.properties.clone() {
+        let known: Vec<_> = BrokerConfig::key_names().collect();
+        for (Property { key, value, line }, trap) in
+            properties::parse_with_traps(self.text.as_str())
+        {
             let place = (Some(line), key.as_str());
+            if let Some(trap) = trap {
+                let found = trap.found(&key, &value);
+                self.note((Severity::Error, "literal-value"), place, found, trap.fix());
+            }
+            if let Some(meant) = protection::meant(&key, &value, &known)
+                && !self.given(meant).is_some_and(protection::asks)
+            {
+                let found =
+                    "the broker does not start: the line asks for protection but has no effect";
+                let fix = format!("set {meant} on a line of its own, or remove the line");
+                self.note((Severity::Error, "lost-protection"), place, found, fix);
+            }
             if let Some(earlier) = seen.insert(key.clone(), line) {
                 let found = format!("line {earlier} sets the same key and is ignored");
                 let fix = "delete one of the lines";
@@ -134,8 +151,8 @@ impl CheckedFile {
     }
 
     fn report_invalid(&mut self, place: (Option<usize>, &str), value: &str, key: &Key) {
-        let Key { expected, strict, .. } = key;
-        let effect = match strict {
+        let expected = key.expected;
+        let effect = match settings::is_fatal(key, value) {
             true => "the broker does not start".to_owned(),
             false => format!("the broker uses {}", self.in_force(place.1)),
         };
@@ -156,6 +173,10 @@ impl CheckedFile {
             let found = "it is a key of name servers: a broker ignores it";
             let fix = "move the line to the file of the name server";
             return self.note((Severity::Error, "unknown-key"), place, found, fix);
+        }
+        if key.contains(['＝', '：']) {
+            let found = "a full-width sign does not separate key and value, so the line is ignored";
+            return self.note((Severity::Error, "unknown-key"), place, found, "use an ASCII =");
         }
         let (found, fix) = match meant(key) {
             Some(meant) => {

@@ -1,5 +1,8 @@
-//! Reads text values from YAML files. As in Java programs, a value such as `12345678` is read as
+//! Reads and changes YAML files. As in Java programs, a value such as `12345678` is read as
 //! text, although it is a number in YAML.
+
+pub(crate) mod rewriting;
+pub(crate) mod tree;
 
 use serde_yaml_ng::Value;
 

@@ -1,6 +1,15 @@
 //! Reads and changes text in Java's `.properties` format. Configuration files (option `-c`) and the
 //! requests 25, 26, 318 and 319 use this format.
 
+pub(crate) mod literal;
+
+use std::io;
+use std::path::Path;
+
+use self::literal::Trap;
+use super::text::reading::{DAMAGED, MAX_SETTINGS_LEN, Text, is_damaged};
+use super::text_file::Replacement;
+
 /// A property and its line number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
@@ -16,8 +25,57 @@ pub struct Property {
 /// or a space after the key; lines that a backslash continues; `\uXXXX` escapes. Unlike Java,
 /// removes spaces after a value. Keeps the order and repeated keys.
 pub fn parse(text: &str) -> Vec<Property> {
+    parse_with_traps(text).into_iter().map(|(property, _)| property).collect()
+}
+
+/// Reads a file. Fails if a key or a value cannot be decoded.
+pub(crate) fn read(path: &Path) -> io::Result<Text> {
+    let file = Text::read(path, MAX_SETTINGS_LEN)?;
+    let is_unreadable = |p: &Property| is_damaged(&p.key) || is_damaged(&p.value);
+    match parse(file.as_str()).into_iter().find(is_unreadable) {
+        Some(Property { line, .. }) => {
+            Err(io::Error::new(io::ErrorKind::InvalidData, format!("line {line}: {DAMAGED}")))
+        }
+        None => Ok(file),
+    }
+}
+
+/// Sets keys in an existing file, as [`with_values`] does. The other lines keep their bytes.
+pub(crate) fn set_in_file(
+    path: &Path,
+    begin: impl FnOnce(&Path) -> io::Result<Replacement>,
+    changes: &[(String, String)],
+) -> io::Result<()> {
+    let file = Text::read(path, MAX_SETTINGS_LEN)?;
+    begin(path)?.finish_encoded(&file_with_values(&file, changes))
+}
+
+fn file_with_values(file: &Text, changes: &[(String, String)]) -> Vec<u8> {
+    // Short texts in GBK can be mistaken for UTF-8; escapes cannot.
+    let line = |key: &str, value: &str| match file.is_gbk() {
+        true => line(key, value).encode_utf16().map(ascii).collect(),
+        false => line(key, value),
+    };
+    file.rewritten(&with_lines(file.as_str(), changes, &line))
+}
+
+fn ascii(unit: u16) -> String {
+    match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii() => char::from(byte).into(),
+        _ => format!("\\u{unit:04x}"),
+    }
+}
+
+/// Splits `text` at LF, CRLF and CR.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    let text = text.trim_start_matches('\u{feff}');
+    text.split_terminator('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
+}
+
+/// Like [`parse`]. Also returns for each value what its author has probably not meant.
+pub(crate) fn parse_with_traps(text: &str) -> Vec<(Property, Option<Trap>)> {
     let mut properties = Vec::new();
-    let mut lines = text.lines().enumerate();
+    let mut lines = lines(text).enumerate();
     while let Some((number, first)) = lines.next() {
         let first = first.trim_start();
         if first.is_empty() || first.starts_with(['#', '!']) {
@@ -32,11 +90,9 @@ pub fn parse(text: &str) -> Vec<Property> {
             }
         }
         let (key, value) = split(&logical);
-        properties.push(Property {
-            key: unescape(key),
-            value: unescape(value).trim().to_owned(),
-            line: number + 1,
-        });
+        let (key, line) = (unescape(key), number + 1);
+        let trap = Trap::of(&key, value);
+        properties.push((Property { key, value: unescape(value).trim().to_owned(), line }, trap));
     }
     properties
 }
@@ -49,7 +105,16 @@ pub fn value<'p>(properties: &'p [Property], key: &str) -> Option<&'p str> {
 /// Sets each key in `changes` to its value. The rest of `text` stays unchanged, including comments
 /// and order. For a repeated key, only the last line is kept. New keys are added at the end.
 pub fn with_values(text: &str, changes: &[(String, String)]) -> String {
-    let lines: Vec<&str> = text.lines().collect();
+    with_lines(text, changes, &line)
+}
+
+/// Like [`with_values`]; `line` formats a key and its value.
+fn with_lines(
+    text: &str,
+    changes: &[(String, String)],
+    line: &dyn Fn(&str, &str) -> String,
+) -> String {
+    let lines: Vec<&str> = lines(text).collect();
     let mut out: Vec<String> = Vec::new();
     let mut done = 0;
     let properties = parse(text);
@@ -57,8 +122,11 @@ pub fn with_values(text: &str, changes: &[(String, String)]) -> String {
         let first = property.line - 1;
         let change = changes.iter().rev().find(|(key, _)| *key == property.key);
         let Some((key, value)) = change else { continue };
-        out.extend(lines[done..first].iter().map(|line| (*line).to_owned()));
         let repeated = properties[at + 1..].iter().any(|later| later.key == *key);
+        if !repeated && property.value == *value {
+            continue;
+        }
+        out.extend(lines[done..first].iter().map(|line| (*line).to_owned()));
         if !repeated {
             out.push(line(key, value));
         }
@@ -71,14 +139,15 @@ pub fn with_values(text: &str, changes: &[(String, String)]) -> String {
         let first = last.line - 1;
         first >= done && first + lines_of_one(&lines[first..]) == lines.len()
     };
-    if properties.last().is_some_and(reaches_end)
+    let is_new = |(key, _): &(String, String)| properties.iter().all(|known| known.key != *key);
+    if changes.iter().any(is_new)
+        && properties.last().is_some_and(reaches_end)
         && lines.last().is_some_and(|last| ends_in_continuation(last))
     {
         out.push(String::new());
     }
-    for (key, value) in changes {
-        let known = properties.iter().any(|property| property.key == *key);
-        if !known && !out.contains(&line(key, value)) {
+    for (at, change @ (key, value)) in changes.iter().enumerate() {
+        if is_new(change) && changes[at + 1..].iter().all(|(later, _)| later != key) {
             out.push(line(key, value));
         }
     }
@@ -166,7 +235,45 @@ fn unescape(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{parse, value, with_values};
+    use proptest::prelude::*;
+    use proptest::test_runner::{Config, RngSeed};
+
+    use super::{Text, file_with_values, parse, value, with_values};
+
+    /// Encodes `text` as UTF-8, GBK, or UTF-16 in one of its two byte orders.
+    fn encoded(text: &str, encoding: usize) -> Vec<u8> {
+        match encoding {
+            0 => text.as_bytes().to_vec(),
+            1 => encoding_rs::GBK.encode(text).0.into_owned(),
+            2 => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            _ => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        }
+    }
+
+    proptest! {
+        #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), cases: 2000, failure_persistence: None, ..Config::default() })]
+
+        #[test]
+        fn changing_a_key_keeps_all_other_bytes(
+            other in prop::collection::vec("([ \t]?[#!][ -~订单集群]{0,9}|[a-d] ?[=: ] ?[a-z订单 ]{0,5}|e=x\\\\\n y| ?)", 0..8),
+            (at, encoding, has_bom, has_last_end) in (0..8_usize, 0..4_usize, any::<bool>(), any::<bool>()),
+            end in "\n|\r\n|\r",
+            new in "[!-\\[\\]-~]{1,8}",
+        ) {
+            let saved = |value: &str| {
+                let mut lines = other.clone();
+                lines.insert(at.min(lines.len()), format!("key={value}"));
+                let bom = if encoding > 1 || (has_bom && encoding == 0) { "\u{feff}" } else { "" };
+                let text = format!("{bom}{}{}", lines.join("\n"), if has_last_end { "\n" } else { "" });
+                encoded(&text.replace('\n', &end), encoding)
+            };
+            let file = Text::decode(saved("old")).unwrap();
+            let changed = file_with_values(&file, &[("key".to_owned(), new.clone())]);
+            prop_assert_eq!(&changed, &saved(&new));
+            let read = parse(Text::decode(changed).unwrap().as_str());
+            prop_assert_eq!(value(&read, "key"), Some(new.as_str()));
+        }
+    }
 
     #[test]
     fn changes_touch_their_lines_only() {
@@ -175,6 +282,7 @@ mod tests {
         let changes = [change("b", "x\\y"), change("c", "7"), change("new", "8")];
         assert_eq!(with_values(text, &changes), "# head\na=1\n\n! b\nb=x\\\\y\nc=7\nd:6\nnew=8\n");
         assert_eq!(with_values("", &[change("a", "1")]), "a=1\n");
+        assert_eq!(with_values("b=\\\na=1", &[change("a", "1")]), "b=\\\na=1\na=1\n");
         let ends_badly = with_values("b=2\\", &[change("a", "1")]);
         assert_eq!(value(&parse(&ends_badly), "a"), Some("1"));
     }

@@ -1,0 +1,83 @@
+//! Completes the progress of a consumer group with the queues in which it has no offset yet.
+//!
+//! A broker reports only the topics in which a group has an offset on that broker. The messages of
+//! these topics on other brokers, and those of subscribed topics, wait for the group too. Every
+//! command that shows a lag uses this module, so that all show the same figure.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::admin::topics::topic::failed;
+use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
+use crate::engine::protocol::bodies::route::BrokerData;
+use crate::engine::protocol::bodies::stats::ConsumeStats;
+use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
+use crate::engine::protocol::names::{GroupName, MessageQueue, RETRY_TOPIC_PREFIX, TopicName};
+use crate::engine::util::generics::CollectSorted;
+
+/// Finds the missing queues of groups. Remembers the routes of their topics.
+#[derive(Clone)]
+pub(crate) struct MissingQueues {
+    admin: Admin,
+    /// Number of broker names. A topic that all of them have reported needs no route.
+    brokers: usize,
+    routes: Arc<Mutex<HashMap<TopicName, Vec<BrokerData>>>>,
+}
+
+impl MissingQueues {
+    pub(crate) fn new(admin: &Admin, brokers: usize) -> Self {
+        Self { admin: admin.clone(), brokers, routes: Arc::default() }
+    }
+
+    /// Returns the progress of `group` in the queues that `reported` lacks, for each topic and
+    /// broker. `online` has the subscriptions of the group.
+    pub(crate) async fn of(
+        &self,
+        group: &GroupName,
+        reported: &[MessageQueue],
+        online: Option<&ConsumerConnection>,
+    ) -> Vec<Result<ConsumeStats, Outcome>> {
+        let mut places = HashMap::<_, HashSet<_>>::new();
+        for queue in reported {
+            places.entry(&queue.topic).or_default().insert(&queue.broker_name);
+        }
+        // Broadcasting members keep their offsets to themselves.
+        let shared = online.filter(|online| online.message_model == MessageModel::Clustering);
+        let subscribed = shared.into_iter().flat_map(|online| online.subscription_table.keys());
+        let subscribed = subscribed.filter(|topic| !topic.starts_with(RETRY_TOPIC_PREFIX));
+        let topics: BTreeSet<&TopicName> =
+            places.keys().copied().chain(subscribed).collect_sorted();
+        let mut missing = Vec::new();
+        for topic in topics {
+            let known = places.remove(topic).unwrap_or_default();
+            if known.len() >= self.brokers {
+                continue;
+            }
+            let header =
+                GetConsumeStatsHeader { consumer_group: group.clone(), topic: Some(topic.clone()) };
+            for broker in self.brokers_of(topic).await {
+                if !known.contains(&broker.broker_name) {
+                    let stats = self.admin.consume_stats(&broker, &header).await;
+                    missing.push(stats.map_err(|error| failed(&broker, &error)));
+                }
+            }
+        }
+        missing
+    }
+
+    /// The brokers of `topic`; none if it has no route.
+    async fn brokers_of(&self, topic: &TopicName) -> Vec<BrokerData> {
+        if let Some(brokers) = self.routes.lock().get(topic) {
+            return brokers.clone();
+        }
+        let route = self.admin.topic_route(topic).await;
+        let brokers = route.map(|route| route.broker_datas).unwrap_or_default();
+        self.routes.lock().insert(topic.clone(), brokers.clone());
+        brokers
+    }
+}

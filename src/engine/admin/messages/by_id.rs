@@ -1,0 +1,103 @@
+//! Finds a message by one of its ids, without knowing its topic or its broker.
+
+use super::message::KeyQuery;
+use super::store_host::is_same;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::message::properties::property;
+use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::protocol::message::record::parse_offset_message_id;
+use crate::engine::protocol::name_rules::{
+    CHECK_MAX_TIME_TOPIC, HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC, hides_messages, holds_state,
+};
+use crate::engine::protocol::names::TopicName;
+use crate::engine::util::clock::TimestampMs;
+
+/// Most messages with the same id that each broker returns.
+const MOST: i32 = 32;
+/// The topics in which brokers keep messages that consumers cannot receive.
+const HIDING: [&str; 4] = [TIMER_TOPIC, SCHEDULE_TOPIC, HALF_TOPIC, CHECK_MAX_TIME_TOPIC];
+
+/// The topic for which a message in an internal topic waits; `None` for other messages.
+pub(crate) fn waits_for(message: &ReceivedMessage) -> Option<&str> {
+    message.property(property::REAL_TOPIC).filter(|_| hides_messages(&message.topic))
+}
+
+impl Admin {
+    /// Returns the message with the offset id `id`. Anybody can write an id, so only `brokers` are
+    /// asked, never the address in the id.
+    pub(crate) async fn message_by_offset_id(
+        &self,
+        brokers: &[BrokerAt],
+        id: &str,
+    ) -> Result<Option<ReceivedMessage>> {
+        let Some((host, offset)) = parse_offset_message_id(id) else { return Ok(None) };
+        match brokers.iter().find(|broker| is_same(&broker.address, host)) {
+            Some(broker) => self.message_on(&broker.address, offset).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Like [`Admin::message_by_offset_id`], for an id with an address under which no broker is
+    /// registered: the broker has a host name or an advertised address, or a copy of it remains.
+    pub(crate) async fn message_of_other_address(
+        &self,
+        brokers: &[BrokerAt],
+        id: &str,
+    ) -> Option<ReceivedMessage> {
+        let (host, offset) = parse_offset_message_id(id)?;
+        let found = for_all(brokers.to_vec(), |broker| {
+            let admin = self.clone();
+            async move { admin.message_on(&broker.address, offset).await.ok().flatten() }
+        });
+        found.await.into_iter().flatten().find(|message| message.store_host == host)
+    }
+
+    /// Returns the first message to which its producer gave `id`, in `topic` or in any topic. If it
+    /// is not delivered yet, returns it from the internal topic in which it waits.
+    ///
+    /// # Errors
+    /// No message is found, and a broker has failed. Topics that the account may not read are only
+    /// an error if the caller has named them.
+    pub(crate) async fn message_by_unique_id(
+        &self,
+        topic: Option<&str>,
+        id: &str,
+    ) -> Result<Option<ReceivedMessage>> {
+        let mut topics = match topic {
+            Some(topic) => vec![TopicName::from(topic)],
+            None => self.topic_names().await?,
+        };
+        topics.retain(|name| topic.is_some() || !holds_state(name));
+        let (found, mut errors) = self.with_unique_id(topics, id).await;
+        if let Some(first) = found.into_iter().min_by_key(|message| message.store_timestamp) {
+            return Ok(Some(first));
+        }
+        let (hidden, _) = self.with_unique_id(HIDING.map(TopicName::from).to_vec(), id).await;
+        let is_wanted = |m: &ReceivedMessage| topic.is_none() || waits_for(m) == topic;
+        let first = hidden.into_iter().filter(is_wanted).min_by_key(|m| m.store_timestamp);
+        let is_expected =
+            |e: &ClientError| e.is_refused() || matches!(e, ClientError::NoRoute { .. });
+        errors.retain(|error| first.is_none() && (topic.is_some() || !is_expected(error)));
+        errors.pop().map_or(Ok(first), Err)
+    }
+
+    async fn with_unique_id(
+        &self,
+        topics: Vec<TopicName>,
+        id: &str,
+    ) -> (Vec<ReceivedMessage>, Vec<ClientError>) {
+        let parts = for_all(topics, |topic| {
+            let (admin, key) = (self.clone(), id.to_owned());
+            let (begin, end) = (TimestampMs(0), TimestampMs(i64::MAX));
+            let query = KeyQuery { topic, key, unique: true, max: MOST, begin, end };
+            async move { admin.messages_by_key(&query).await }
+        });
+        let (mut found, mut errors) = (Vec::new(), Vec::new());
+        for part in parts.await {
+            part.map_or_else(|error| errors.push(error), |messages| found.extend(messages));
+        }
+        (found, errors)
+    }
+}

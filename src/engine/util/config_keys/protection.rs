@@ -1,0 +1,89 @@
+//! Recognizes settings that ask for protection but would have no effect. A server refuses to start
+//! with them, because it would otherwise accept clients that its operator wants to keep out.
+
+use crate::engine::util::nearest::nearest;
+
+/// The switch of access control.
+const ACL: &str = "aclEnable";
+/// Other names for [`ACL`], in lower case: those of RocketMQ 5, and frequent mistakes.
+const LIKE_ACL: [&str; 5] =
+    ["authenticationenable", "authorizationenable", "aclenable", "enableacl", "enableauth"];
+/// Words with which a value declines protection.
+const OFF: [&str; 8] = ["", "false", "no", "off", "0", "disabled", "permissive", "none"];
+
+/// Whether the key `name` decides who can use a server or read its traffic.
+pub(crate) fn protects(name: &str) -> bool {
+    [ACL, "useTLS", "slaveAllowList"].contains(&name) || name.starts_with("tls.")
+}
+
+/// Whether `value` may be meant to switch protection on, however it is written.
+pub(crate) fn asks(value: &str) -> bool {
+    let mut words = value.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+    !OFF.contains(&words.next().unwrap_or_default().to_lowercase().as_str())
+}
+
+/// For a line that sets no protecting key of `known`, returns the one that it seems to switch on.
+pub(crate) fn meant<'k>(key: &str, value: &str, known: &[&'k str]) -> Option<&'k str> {
+    let protecting = || known.iter().copied().filter(|name| protects(name));
+    // After a line that ends with a backslash, the next line is a part of its value.
+    let joined = protecting().find(|name| {
+        let rest = value.split_once(name).map(|(_, rest)| rest.trim_start());
+        rest.and_then(|rest| rest.strip_prefix('=')).is_some_and(asks)
+    });
+    if joined.is_some() || known.contains(&key) {
+        return joined;
+    }
+    // After a full-width sign, the value is a part of the key.
+    let (key, value) = match key.split_once(['＝', '：']) {
+        Some((key, rest)) => (key, format!("{rest} {value}")),
+        None => (key, value.to_owned()),
+    };
+    let letters =
+        |name: &str| name.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_lowercase();
+    // These signs are meant to begin a comment.
+    if !asks(&value) || key.starts_with([';', '/', '＃']) {
+        return None;
+    }
+    // Scripts pass the keys of TLS to Java with `-D`.
+    let key = key.strip_prefix("-D").unwrap_or(key);
+    let own = letters(key);
+    let is_acl = LIKE_ACL.iter().any(|name| own.starts_with(name));
+    protecting()
+        .find(|name| letters(name) == own || (is_acl && *name == ACL))
+        .or_else(|| nearest(key, known.iter().copied()).filter(|name| protects(name)))
+}
+
+/// Explains why a server does not start with `key`, which [`meant`] has taken for `name`.
+pub(crate) fn refusal(key: &str, name: &str) -> String {
+    format!(
+        "the line with `{key}` asks for protection but has no effect; set `{name}` on a line of \
+         its own with an ASCII `=`, or remove the line"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{asks, meant};
+
+    #[test]
+    fn lines_that_ask_for_protection_are_recognized() {
+        let known = ["aclEnable", "tls.server.mode", "tls.enable", "traceOn", "storePathRootDir"];
+        for (key, value, name) in [
+            ("authenticationEnabled", "true", Some("aclEnable")),
+            ("aclenable", "true", Some("aclEnable")),
+            ("acl.enabled", "yes", Some("aclEnable")),
+            ("aclEnable＝true", "", Some("aclEnable")),
+            ("aclEnable\u{200b}", "true", Some("aclEnable")),
+            ("storePathRootDir", "D:storeaclEnable=true", Some("aclEnable")),
+            ("-Dtls.server.mode", "enforcing", Some("tls.server.mode")),
+            ("tls.sever.mode", "enforcing", Some("tls.server.mode")),
+            ("authenticationEnabled", "false", None),
+            ("//aclEnable", "true", None),
+            ("tls.protocols", "TLSv1.3", None),
+            ("traceon", "true", None),
+        ] {
+            assert_eq!(meant(key, value, &known), name, "{key}={value}");
+        }
+        assert!(asks("true # 开启") && asks("\"true\"") && asks("开启") && !asks("False # 关闭"));
+    }
+}

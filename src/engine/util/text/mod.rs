@@ -1,0 +1,10 @@
+//! Handles text that comes from users: reads their files, escapes it for terminals and shells, and
+//! corrects misspelt words. Also versions the JSON files of rmq.
+
+pub(crate) mod escaping;
+pub mod nearest;
+pub(crate) mod reading;
+pub(crate) mod versioned;
+
+/// Log target of warnings about the files and the input of a user. Commands print them by default.
+pub(crate) const INPUT_LOG: &str = "rmq::input";

@@ -1,0 +1,223 @@
+//! Reads and writes the JSON files that only rmq has. Each names its version in the key `format`.
+//!
+//! A file without this key has version 1. A file with a newer version is refused and never
+//! replaced. Keys that this release does not know are kept when a file is rewritten.
+
+use std::io;
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::engine::util::text_file;
+
+/// The key with the version.
+pub(crate) const FORMAT_KEY: &str = "format";
+/// The version of these files.
+pub(crate) const FORMAT: u64 = 1;
+
+/// Fails if `found`, the version of stored data, is newer than `known`.
+pub(crate) fn check_format(found: u64, known: u64) -> io::Result<()> {
+    if found <= known {
+        return Ok(());
+    }
+    let problem = format!(
+        "a newer release of rmq has written it in format {found}, and this release reads up to \
+         format {known}; use the newer release"
+    );
+    Err(io::Error::new(io::ErrorKind::Unsupported, problem))
+}
+
+/// Whether `error` comes from [`check_format`].
+pub(crate) fn is_newer(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::Unsupported
+}
+
+/// Fails if `text` is a file with a newer version, or with a version that is not understood.
+fn check(text: &str) -> io::Result<()> {
+    #[derive(Deserialize)]
+    struct Head {
+        format: Option<u64>,
+    }
+    match serde_json::from_str::<Head>(text) {
+        Ok(head) => check_format(head.format.unwrap_or(FORMAT), FORMAT),
+        Err(error) if error.is_data() && text.trim_start().starts_with('{') => {
+            let problem = format!("its format is unknown, and may be of a newer release: {error}");
+            Err(io::Error::new(io::ErrorKind::Unsupported, problem))
+        }
+        // The caller reports a damaged file.
+        Err(_) => Ok(()),
+    }
+}
+
+/// Encodes `value` with the version as its first key.
+pub(crate) fn to_value(value: &impl Serialize) -> io::Result<Value> {
+    Ok(serde_json::to_value(Versioned { format: FORMAT, value })?)
+}
+
+#[derive(Serialize)]
+struct Versioned<T> {
+    format: u64,
+    #[serde(flatten)]
+    value: T,
+}
+
+/// Decodes `text`, unless it has a newer version.
+pub(crate) fn from_text<T: DeserializeOwned>(text: &str) -> io::Result<T> {
+    check(text)?;
+    Ok(serde_json::from_str(text)?)
+}
+
+/// Like [`text_file::load`]. A newer file is an error even if its backup can be read.
+pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+    current(path)?;
+    text_file::load(path, from_text)
+}
+
+/// Replaces the file by `value`, for its owner only.
+pub(crate) fn save<T: Serialize + DeserializeOwned>(path: &Path, value: &T) -> io::Result<()> {
+    let mut new = to_value(value)?;
+    if let Ok(old) = serde_json::from_str::<Value>(&current(path)?)
+        && let Ok(understood) = T::deserialize(&old)
+    {
+        let mut unknown = UnknownKeys::between(&old, &to_value(&understood)?);
+        unknown.report(path);
+        unknown.restore(&mut new);
+    }
+    text_file::replace_private(path, &format!("{new:#}"))
+}
+
+/// Like [`save`], for large files of figures: writes one line, and keeps no unknown keys.
+pub(crate) fn save_large(path: &Path, value: &impl Serialize) -> io::Result<()> {
+    current(path)?;
+    text_file::replace_private(path, &serde_json::to_string(&Versioned { format: FORMAT, value })?)
+}
+
+/// The text of the file; empty if it cannot be read. Fails if it is newer.
+fn current(path: &Path) -> io::Result<String> {
+    let text = std::fs::read_to_string(path).unwrap_or_default();
+    check(&text).map(|()| text)
+}
+
+/// The keys of a JSON file that are lost when it is decoded and encoded again.
+#[derive(Default)]
+pub(crate) struct UnknownKeys(Vec<UnknownKey>);
+
+struct UnknownKey {
+    /// The keys of the objects around the key, from the outside.
+    parents: Vec<String>,
+    key: String,
+    value: Value,
+}
+
+impl UnknownKeys {
+    /// Finds the keys that `file` has and `understood` lacks.
+    fn between(file: &Value, understood: &Value) -> Self {
+        let mut unknown = Self::default();
+        unknown.add(file, understood, &mut Vec::new());
+        unknown
+    }
+
+    fn add(&mut self, file: &Value, understood: &Value, parents: &mut Vec<String>) {
+        let (Value::Object(file), Value::Object(understood)) = (file, understood) else { return };
+        for (key, value) in file {
+            match understood.get(key) {
+                Some(known) => {
+                    parents.push(key.clone());
+                    self.add(value, known, parents);
+                    parents.pop();
+                }
+                // Known keys are left out too if they have no content.
+                None if value.is_null() || value.as_object().is_some_and(Map::is_empty) => {}
+                None => {
+                    let (parents, key, value) = (parents.clone(), key.clone(), value.clone());
+                    self.0.push(UnknownKey { parents, key, value });
+                }
+            }
+        }
+    }
+
+    /// Finds and logs the keys that the file at `path` has and the text `understood` lacks.
+    pub(crate) fn of_file(path: &Path, understood: &[u8]) -> Self {
+        let file = std::fs::read(path).unwrap_or_default();
+        let both = serde_json::from_slice(&file).ok().zip(serde_json::from_slice(understood).ok());
+        let mut unknown =
+            both.map_or_else(Self::default, |(file, known)| Self::between(&file, &known));
+        // An object that is missing among the entries of a table was dropped on purpose.
+        unknown.0.retain(|key| key.parents.len() != 1 || !key.value.is_object());
+        unknown.report(path);
+        unknown
+    }
+
+    /// Returns the JSON `text` with the keys.
+    pub(crate) fn added_to(&mut self, text: Vec<u8>) -> Vec<u8> {
+        let file = (!self.0.is_empty()).then(|| serde_json::from_slice(&text).ok()).flatten();
+        let Some(mut file) = file else { return text };
+        self.restore(&mut file);
+        format!("{file:#}").into_bytes()
+    }
+
+    /// Logs the names of the keys.
+    fn report(&self, path: &Path) {
+        let mut names: Vec<&str> = self.0.iter().map(|unknown| unknown.key.as_str()).collect();
+        names.sort_unstable();
+        names.dedup();
+        if !names.is_empty() {
+            let (path, keys) = (path.display(), names.join(", "));
+            tracing::warn!(target: super::INPUT_LOG, %path, keys, "unknown keys are kept, but have no effect");
+        }
+    }
+
+    /// Adds the keys to `file`. Forgets those whose object was removed.
+    fn restore(&mut self, file: &mut Value) {
+        self.0.retain(|UnknownKey { parents, key, value }| {
+            let parent = parents.iter().try_fold(&mut *file, |object, key| object.get_mut(key));
+            let parent = parent.and_then(Value::as_object_mut);
+            parent.map(|parent| parent.entry(key).or_insert_with(|| value.clone())).is_some()
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use serde::{Deserialize, Serialize};
+    use serde_json::{Value, json};
+
+    use super::{is_newer, load, save};
+
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Tree {
+        #[serde(default)]
+        parts: BTreeMap<String, Tree>,
+    }
+
+    #[test]
+    fn unknown_keys_stay_as_long_as_their_object() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x.json");
+        std::fs::write(&path, r#"{"x":1,"parts":{"a":{"y":2},"b":{"z":3}}}"#).unwrap();
+        let mut tree: Tree = load(&path).unwrap().unwrap();
+        tree.parts.remove("b");
+        save(&path, &tree).unwrap();
+        let saved: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        assert_eq!(saved, json!({"format": 1, "x": 1, "parts": {"a": {"y": 2, "parts": {}}}}));
+    }
+
+    #[test]
+    fn a_newer_file_is_neither_read_nor_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x.json");
+        for _with_backup in 0..2 {
+            save(&path, &Tree::default()).unwrap();
+        }
+        for newer in [r#"{"format":2,"parts":"other"}"#, r#"{"format":"2.0"}"#] {
+            std::fs::write(&path, newer).unwrap();
+            assert!(is_newer(&load::<Tree>(&path).unwrap_err()));
+            assert!(is_newer(&save(&path, &Tree::default()).unwrap_err()));
+            assert_eq!(std::fs::read_to_string(&path).unwrap(), newer);
+        }
+    }
+}
