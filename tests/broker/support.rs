@@ -142,7 +142,10 @@ impl TestBroker {
         let mut at = store.min_offset(topic, queue);
         while at < store.max_offset(topic, queue) {
             let read = store.read(topic, queue, at, &ReadLimits::default(), &|_| true);
-            assert_eq!(read.status, ReadStatus::Found);
+            // Cleaning may delete a file meanwhile.
+            let is_deleted =
+                matches!(read.status, ReadStatus::MessageWasRemoving | ReadStatus::OffsetTooSmall);
+            assert!(read.status == ReadStatus::Found || is_deleted, "{:?}", read.status);
             messages.extend(read.records.iter().map(|r| ReceivedMessage::decode(r).unwrap()));
             at = read.next_offset;
         }

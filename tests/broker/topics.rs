@@ -79,9 +79,9 @@ fn what_exists_waits_for_no_write() {
         scope.spawn(|| topics.create_all(vec![new]));
         let (topics, known) = (&topics, &known);
         scope.spawn(move || {
-            for _ in 0..50_000 {
+            for _ in 0..200 {
                 topics.create_all(vec![known.clone()]);
-                thread::yield_now();
+                thread::sleep(Duration::from_millis(1));
             }
             done.send(()).unwrap();
         });

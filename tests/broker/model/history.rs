@@ -149,6 +149,15 @@ impl History {
         self.step(Step::Clock(self.latest.since(self.clock.now()) / 1000 + 1000)).await?;
         self.handles.clear();
         for group in GROUPS {
+            self.consume_all(group).await?;
+        }
+        Ok(())
+    }
+
+    /// Consumes until the lag is 0. After a crash, repeated timer messages can still be arriving.
+    async fn consume_all(&mut self, group: Group) -> Result<(), Finding> {
+        let began = Instant::now();
+        loop {
             for topic in TOPICS {
                 while self.receive(group, topic, 32).await? > 0 {
                     while !self.handles.is_empty() {
@@ -157,12 +166,14 @@ impl History {
                 }
             }
             self.expected.all_consumed(group)?;
-            let lag = self.check_offsets(group).await?;
-            if lag != 0 {
-                return Err(format!("{group:?} has consumed everything, but its lag is {lag}"));
+            match self.check_offsets(group).await? {
+                0 => return Ok(()),
+                _ if began.elapsed() < self.patience => {}
+                lag => {
+                    return Err(format!("{group:?} has consumed everything, but its lag is {lag}"));
+                }
             }
         }
-        Ok(())
     }
 
     async fn step(&mut self, step: Step) -> Result<(), Finding> {
