@@ -28,7 +28,6 @@ use tokio::runtime::Runtime;
 use crate::support::connection::Peer;
 use crate::support::node_process::{self, NodeProcess};
 use crate::support::ports::free_ports;
-use crate::support::waiting::PATIENCE;
 use crate::support::waiting::eventually;
 use crate::support::waiting::until;
 
@@ -271,41 +270,65 @@ fn a_leader_that_stops_passes_messages_on_until_producers_know_the_next() {
     }
 }
 
-#[test]
-fn a_planned_change_of_the_leader_costs_a_producer_at_most_one_retry() {
-    let group = Group::start();
-    let runtime = Runtime::new().unwrap();
-    let client = Client::new(Arc::new(NoRequests));
-    let first = group.leader_after(None);
-    eventually("a message is accepted", || runtime.block_on(send(&client, &first, 0, "first")));
-    group.until_all_vote();
-    let stop = Arc::<AtomicBool>::default();
-    let accepted = Arc::<AtomicUsize>::default();
-    let keep_sending = |(queue, port): (i32, &u16)| {
-        let accepted = accepted.clone();
-        let (stop, client, address) = (stop.clone(), client.clone(), format!("127.0.0.1:{port}"));
-        runtime.spawn(async move {
-            while !stop.load(Ordering::Relaxed) {
-                let request = message(queue, "body");
-                let mut answer = client.call(&address, &request, PATIENCE).await.unwrap();
-                if answer.code != 0 {
-                    answer = client.call(&address, &request, PATIENCE).await.unwrap();
-                }
-                assert_eq!(answer.code, 0, "{:?}", answer.remark);
-                accepted.fetch_add(1, Ordering::Relaxed);
+/// Lets another member lead while a producer sends to each member. Returns the first refusal that a retry
+/// has not overcome, and the longest time that a send has taken.
+fn transfer_under_load(ports: &[u16]) -> (Option<String>, Duration) {
+    let (stop, accepted) = (AtomicBool::default(), AtomicUsize::default());
+    let keep_sending = |queue: i32, port: u16| {
+        let (mut peer, mut refusal, mut slowest) = (Peer::local(port), None, Duration::ZERO);
+        while !stop.load(Ordering::Relaxed) {
+            let (request, began) = (message(queue, "body"), Instant::now());
+            let mut answer = peer.ask(&request);
+            if answer.code != 0 {
+                answer = peer.ask(&request);
             }
-        })
+            slowest = slowest.max(began.elapsed());
+            match answer.code {
+                0 => _ = accepted.fetch_add(1, Ordering::Relaxed),
+                _ => _ = refusal.get_or_insert(answer.remark.unwrap_or_default()),
+            }
+        }
+        (refusal, slowest)
     };
-    let producers: Vec<_> = (0..).zip(&group.ports).map(keep_sending).collect();
-    for _ in 0..4 {
+    let until_more_are_accepted = || {
         let wanted = accepted.load(Ordering::Relaxed) + 100;
         until("more messages are accepted", || accepted.load(Ordering::Relaxed) >= wanted);
-        let transfer = Request::new(RequestCode::TransferLeader, &TransferLeaderHeader::default());
-        let answer = Peer::local(port_of(&first)).ask(&transfer);
-        assert_eq!(answer.code, 0, "{:?}", answer.remark);
+    };
+    std::thread::scope(|scope| {
+        let start = |(queue, &port)| scope.spawn(move || keep_sending(queue, port));
+        let producers: Vec<_> = (0..).zip(ports).map(start).collect();
+        let transferring = scope.spawn(|| {
+            until_more_are_accepted();
+            let header = TransferLeaderHeader::default();
+            let answer =
+                Peer::local(ports[0]).ask(&Request::new(RequestCode::TransferLeader, &header));
+            until_more_are_accepted();
+            (answer.code != 0).then(|| answer.remark.unwrap_or_default())
+        });
+        let refusal = transferring.join();
+        stop.store(true, Ordering::Relaxed);
+        let results = producers.into_iter().map(|producer| producer.join().unwrap());
+        results.fold((refusal.unwrap(), Duration::ZERO), |all, one| {
+            (all.0.or(one.0), all.1.max(one.1))
+        })
+    })
+}
+
+#[test]
+fn a_planned_change_of_the_leader_costs_a_producer_at_most_one_retry() {
+    /// A member that stalls for this long can cause an election, which is no planned change.
+    const STALL: Duration = Duration::from_millis(300);
+    let group = Group::start();
+    let first = port_of(&group.leader_after(None));
+    until("a message is accepted", || Peer::local(first).ask(&message(0, "first")).code == 0);
+    for _ in 0..4 {
+        until("a change refuses no producer twice", || {
+            group.until_all_vote();
+            let (refusal, slowest) = transfer_under_load(&group.ports);
+            assert!(refusal.is_none() || slowest >= STALL, "{refusal:?}");
+            refusal.is_none()
+        });
     }
-    stop.store(true, Ordering::Relaxed);
-    producers.into_iter().for_each(|producer| runtime.block_on(producer).unwrap());
 }
 
 #[test]
