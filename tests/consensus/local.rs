@@ -34,6 +34,8 @@ pub struct Model {
     pub log: Vec<u8>,
     pub acked: BTreeSet<u64>,
     pub problems: Vec<String>,
+    /// A member whose dispatch hangs.
+    pub undispatched: Option<u64>,
 }
 
 pub struct SimLog {
@@ -174,7 +176,7 @@ impl LocalLog for SimLog {
         model.acked.extend(state.waiting.drain(..count).map(|(_, id)| id));
     }
     fn is_dispatched(&self) -> bool {
-        true
+        self.model.lock().undispatched != Some(self.member)
     }
     fn lead(&self, term: u64) -> io::Result<()> {
         let mut state = self.state.lock();

@@ -182,6 +182,15 @@ impl Group {
         let _ = node.member.raft.shutdown().await;
     }
 
+    async fn elect_one_that_cannot_serve(&self) {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        if let Some(leader) = self.leader() {
+            let next = (leader.log.member + 1) % self.size;
+            self.model.lock().undispatched = Some(next);
+            let _ = leader.member.raft.trigger().transfer_leader(next).await;
+        }
+    }
+
     fn leader(&self) -> Option<&Node> {
         self.nodes.values().find(|node| node.leadership.borrow().is_mine)
     }
@@ -307,6 +316,9 @@ async fn history(seed: u64, size: u64, flush: FlushMode) -> Outcome {
     group.net.cut.lock().clear();
     while let Some((id, disk)) = group.off.pop_first() {
         group.start(id, disk).await;
+    }
+    if seed.is_multiple_of(7) {
+        group.elect_one_that_cannot_serve().await;
     }
     // All members have the same log in the end, with a last message.
     let mut sent_in = None;

@@ -2,6 +2,7 @@
 //! and changed settings.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,8 @@ const RETRY: Duration = Duration::from_millis(10);
 const MAJORITY_CHECK: Duration = Duration::from_millis(200);
 /// Pause between checks whether dispatch has caught up.
 const DISPATCH_CHECK: Duration = Duration::from_millis(2);
+/// Time after its election within which a leader must be ready to serve.
+const SLOW_START: Duration = Duration::from_secs(5);
 
 /// What the leader has to do, oldest first.
 pub type ToDo = mpsc::UnboundedReceiver<Work>;
@@ -83,18 +86,16 @@ async fn lead(
     leadership: &watch::Sender<Leadership>,
 ) -> io::Result<()> {
     member.storage.elected(term);
-    // When this entry is applied, all earlier ones are.
-    if let Err(error) = member.raft.write_blank().await {
-        // The library may not have saved the result of the election yet.
-        tracing::debug!(%error, term, "this member does not lead yet");
+    let is_ready = tokio::select! {
+        biased;
+        is_ready = catch_up(member, term, to_do) => is_ready,
+        () = until_replaced(member, term) => false,
+        never = offer_leadership(member) => match never {},
+    };
+    if !is_ready {
         return Ok(());
     }
     let log = member.storage.log.clone();
-    // Pieces of an earlier leadership were cut off, and its settings will be proposed.
-    while to_do.try_recv().is_ok() {}
-    while !log.is_dispatched() {
-        tokio::time::sleep(DISPATCH_CHECK).await;
-    }
     cut_unproposed(member, term)?;
     log.lead(term)?;
     leadership.send_modify(|now| now.is_mine = true);
@@ -110,6 +111,35 @@ async fn lead(
     member.storage.log.follow(term);
     cut_unproposed(member, term)?;
     result
+}
+
+/// Waits until this member has applied and dispatched all entries of earlier leaders. Returns false if it
+/// does not lead.
+async fn catch_up(member: &Member, term: u64, to_do: &mut ToDo) -> bool {
+    // When this entry is applied, all earlier ones are.
+    if let Err(error) = member.raft.write_blank().await {
+        // The library may not have saved the result of the election yet.
+        tracing::debug!(%error, term, "this member does not lead yet");
+        return false;
+    }
+    // Pieces of an earlier leadership were cut off, and its settings will be proposed.
+    while to_do.try_recv().is_ok() {}
+    while !member.storage.log.is_dispatched() {
+        tokio::time::sleep(DISPATCH_CHECK).await;
+    }
+    true
+}
+
+/// Asks another member to lead while this one is elected and cannot serve, as with a disk that hangs.
+/// Its heartbeats would prevent an election.
+async fn offer_leadership(member: &Member) -> Infallible {
+    loop {
+        tokio::time::sleep(SLOW_START).await;
+        if let Some(next) = member.most_complete_follower(None) {
+            tracing::warn!(next, "this member is elected, but not ready; another one should lead");
+            drop(member.raft.trigger().transfer_leader(next).await);
+        }
+    }
 }
 
 /// Removes what this member has written, but not proposed. In a later term, that is up to the next

@@ -121,6 +121,15 @@ impl Expected {
         })
     }
 
+    /// Notes that `count` messages have arrived in a queue and were cleaned between two checks. Only those
+    /// without an exact time can do that.
+    pub fn cleaned_unseen(&mut self, (topic, queue): (&str, QueueId), count: i64) {
+        let unseen = self.of(topic).filter(|m| {
+            m.queue == queue && m.copies.is_empty() && !m.is_cleaned && m.may_be_stored()
+        });
+        unseen.take(usize::try_from(count).unwrap_or(0)).for_each(|m| m.is_cleaned = true);
+    }
+
     /// Checks that all messages that are due have arrived.
     pub fn arrived(&self, now: TimestampMs) -> Result<(), Finding> {
         self.find("is not in its queue", |m| {

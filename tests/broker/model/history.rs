@@ -55,6 +55,8 @@ pub struct History {
     /// The latest time that the clock has shown.
     latest: TimestampMs,
     queues: BTreeMap<&'static str, i32>,
+    /// The end of each queue at the last check.
+    seen: BTreeMap<(&'static str, QueueId), QueueOffset>,
     /// All transactions, also decided ones, each with the number of its message.
     transactions: Vec<(usize, EndTransactionHeader)>,
     /// All timer messages, each with its number and its time.
@@ -96,6 +98,7 @@ impl History {
             expected,
             latest,
             queues,
+            seen: BTreeMap::new(),
             transactions,
             timers,
             handles,
@@ -177,6 +180,9 @@ impl History {
     }
 
     async fn step(&mut self, step: Step) -> Result<(), Finding> {
+        if std::env::var_os("RMQ_MODEL_SEED").is_some() {
+            println!("{step:?}");
+        }
         self.act(step).await.map_err(|finding| format!("at {step:?}: {finding}"))?;
         self.check().await.map_err(|finding| format!("after {step:?}: {finding}"))
     }
@@ -239,9 +245,17 @@ impl History {
         loop {
             let mut copies = BTreeMap::<usize, Vec<_>>::new();
             for (topic, &queues) in &self.queues {
-                for message in (0..queues).flat_map(|queue| running.stored(topic, queue)) {
-                    let place = (message.queue_offset, message.physical_offset);
-                    copies.entry(number_of(&message)).or_default().push(place);
+                for queue in (0..queues).map(QueueId) {
+                    let end = running.broker.store.max_offset(topic, queue);
+                    let stored = running.stored(topic, queue.0);
+                    let first = stored.first().map_or(end, |first| first.queue_offset);
+                    let end = stored.last().map_or(end, |last| last.queue_offset.plus(1));
+                    let seen = self.seen.insert((topic, queue), end).unwrap_or_default();
+                    self.expected.cleaned_unseen((topic, queue), first.0 - seen.0);
+                    for message in stored {
+                        let place = (message.queue_offset, message.physical_offset);
+                        copies.entry(number_of(&message)).or_default().push(place);
+                    }
                 }
             }
             self.expected.stored(
