@@ -81,6 +81,7 @@ fn what_exists_waits_for_no_write() {
         scope.spawn(move || {
             for _ in 0..200 {
                 topics.create_all(vec![known.clone()]);
+                #[expect(clippy::disallowed_methods, reason = "lets the other thread run")]
                 thread::sleep(Duration::from_millis(1));
             }
             done.send(()).unwrap();
