@@ -15,6 +15,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 
 use crate::broker::support::{Peer, TestBroker};
+use crate::support::waiting::Wait;
 
 fn open(root: &std::path::Path, properties: &str) -> (BrokerConfig, Topics) {
     let text = format!("brokerName=b\nstorePathRootDir={}\n{properties}", root.display());
@@ -79,10 +80,10 @@ fn what_exists_waits_for_no_write() {
         scope.spawn(|| topics.create_all(vec![new]));
         let (topics, known) = (&topics, &known);
         scope.spawn(move || {
+            let mut wait = Wait::begin();
             for _ in 0..200 {
                 topics.create_all(vec![known.clone()]);
-                #[expect(clippy::disallowed_methods, reason = "lets the other thread run")]
-                thread::sleep(Duration::from_millis(1));
+                wait.pause("the other thread writes");
             }
             done.send(()).unwrap();
         });

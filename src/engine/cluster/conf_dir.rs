@@ -28,8 +28,7 @@ pub fn read(dir: &Path) -> Result<Vec<ConfFile>, ClusterError> {
         let mut keys = Vec::new();
         for (Property { key, value, line }, trap) in properties::parse_with_traps(text.as_str()) {
             if let Some(trap) = trap {
-                let (found, fix) = (trap.found(&key, &value), trap.fix());
-                tracing::warn!(target: INPUT_LOG, file = name, line, key, "{found}; {fix}");
+                tracing::warn!(target: INPUT_LOG, file = name, line, key, "{}", trap.warning(&key, &value));
             }
             keys.push((key, value));
         }

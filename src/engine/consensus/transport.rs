@@ -28,6 +28,13 @@ pub const CLIENT_REQUEST: i32 = 51_101;
 /// Field with the address of the client, in a frame that one member sends for it to another.
 pub(crate) const CLIENT_ADDRESS: &str = "clientAddress";
 
+/// Wraps `request` in a [`CLIENT_REQUEST`], so that the broker of another member handles it.
+pub(crate) fn for_broker(request: &frame::Request) -> frame::Request {
+    // The body is a frame without its length.
+    let inner = request.encode(0, false).split_off(4);
+    frame::Request::bare(RequestCode::Unknown(CLIENT_REQUEST)).with_body(inner)
+}
+
 /// Sends requests to other members.
 #[derive(Clone)]
 pub struct RemotingDial(pub Arc<Client>);

@@ -13,11 +13,10 @@ use crate::engine::admin::Admin;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::topics::topic::failed;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::bodies::stats::ConsumeStats;
 use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
-use crate::engine::protocol::names::{GroupName, MessageQueue, RETRY_TOPIC_PREFIX, TopicName};
+use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
 use crate::engine::util::generics::CollectSorted;
 
 /// Finds the missing queues of groups. Remembers the routes of their topics.
@@ -46,10 +45,7 @@ impl MissingQueues {
         for queue in reported {
             places.entry(&queue.topic).or_default().insert(&queue.broker_name);
         }
-        // Broadcasting members keep their offsets to themselves.
-        let shared = online.filter(|online| online.message_model == MessageModel::Clustering);
-        let subscribed = shared.into_iter().flat_map(|online| online.subscription_table.keys());
-        let subscribed = subscribed.filter(|topic| !topic.starts_with(RETRY_TOPIC_PREFIX));
+        let subscribed = online.into_iter().flat_map(ConsumerConnection::shared_topics);
         let topics: BTreeSet<&TopicName> =
             places.keys().copied().chain(subscribed).collect_sorted();
         let mut missing = Vec::new();

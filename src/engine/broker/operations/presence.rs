@@ -20,7 +20,7 @@ use crate::engine::util::clock::TimestampMs;
 /// Clients are dropped after this long without a heartbeat (`CHANNEL_EXPIRED_TIMEOUT`).
 pub const SILENCE_LIMIT: Duration = Duration::from_secs(120);
 
-/// How long a consumer stays a member after its way to the leader has ended. Java clients send a
+/// How long a consumer stays a member after its relayed connection has ended. Java clients send a
 /// heartbeat every 30 s.
 const NEXT_HEARTBEAT: Duration = Duration::from_secs(35);
 

@@ -10,7 +10,6 @@ use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::producers::Producers;
 use crate::engine::broker::stats::Stats;
 use crate::engine::broker::{Broker, Phase};
-use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
 use crate::engine::protocol::name_rules::is_system_topic;
 use crate::engine::protocol::names::{
@@ -154,9 +153,7 @@ fn consumed_topics(broker: &Broker) -> Vec<(TopicName, GroupName)> {
     });
     for group in broker.consumers.online_groups() {
         let online = broker.consumers.connections(&group);
-        let shared = online.filter(|online| online.message_model == MessageModel::Clustering);
-        let topics = shared.iter().flat_map(|online| online.subscription_table.keys());
-        let topics = topics.filter(|topic| !topic.starts_with(RETRY_TOPIC_PREFIX));
+        let topics = online.iter().flat_map(|online| online.shared_topics());
         pairs.extend(topics.map(|topic| (topic.clone(), group.clone())));
     }
     pairs.order();

@@ -261,8 +261,7 @@ pub(crate) fn gather_with_warnings(
         for (Property { key, value, line }, trap) in properties::parse_with_traps(&read(path)?) {
             let origin = Origin::File { path: path.to_owned(), line };
             if let Some(trap) = trap {
-                let (found, fix) = (trap.found(&key, &value), trap.fix());
-                let warning = format!("`{key}` ({origin}): {found}; {fix}");
+                let warning = format!("`{key}` ({origin}): {}", trap.warning(&key, &value));
                 warnings.push(Warning::Other(one_line(&warning).into_owned()));
             }
             given.push(Given { key, value, origin });

@@ -134,8 +134,7 @@ impl TlsSettings {
                 return Err(TlsError::File { key: "tls.config.file", path, problem });
             }
             if let Some(trap) = trap {
-                let (found, fix) = (trap.found(&key, &value), trap.fix());
-                tracing::warn!(path = %path.display(), line, key, "{found}; {fix}");
+                tracing::warn!(path = %path.display(), line, key, "{}", trap.warning(&key, &value));
             }
             let set = match self.value_of(&key) {
                 None => merged.set(&key, &value),

@@ -73,6 +73,11 @@ impl Trap {
         let problem = format!("the value contains {}", self.name());
         if is_secret(key) { problem } else { format!("{problem}, and is read as `{value}`") }
     }
+
+    /// The problem and its fix, as one sentence for a warning.
+    pub(crate) fn warning(self, key: &str, value: &str) -> String {
+        format!("{}; {}", self.found(key, value), self.fix())
+    }
 }
 
 fn is_secret(key: &str) -> bool {

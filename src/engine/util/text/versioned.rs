@@ -138,7 +138,8 @@ impl UnknownKeys {
         }
     }
 
-    /// Finds and logs the keys that the file at `path` has and the text `understood` lacks.
+    /// Finds and logs the unknown keys of the file at `path`. `understood` is the content of the file
+    /// after this release has decoded it and encoded it again.
     pub(crate) fn of_file(path: &Path, understood: &[u8]) -> Self {
         let file = std::fs::read(path).unwrap_or_default();
         let both = serde_json::from_slice(&file).ok().zip(serde_json::from_slice(understood).ok());

@@ -1,7 +1,8 @@
 //! The connections on which the calls of one client are passed on to other brokers.
 //!
-//! While the client has a telemetry stream, each connection has one too, with the settings of the
-//! client. The other broker thereby knows the client, and can ask it about open transactions.
+//! While the client has a telemetry stream, each connection carries a copy of it with the settings of the
+//! client. The other broker registers the client from these settings, and sends its transaction checks
+//! over this stream.
 
 use std::collections::HashMap;
 use std::future::pending;

@@ -91,8 +91,8 @@ where
     parts.pop().ok_or_else(|| status(Code::InternalServerError, "the master has sent no answer"))
 }
 
-/// Repeats a call about the client on its master, and on the brokers to which its calls were passed
-/// on. Does not wait for their answers.
+/// Sends a copy of a heartbeat or a goodbye to the master of this broker, and to every broker that has
+/// served calls of the client through this one. Does not wait for their answers.
 pub fn repeat<Q: Message + Clone + 'static>(call: Call, name: &'static str, request: Q) {
     if is_master(&call.broker) {
         call.session.links.remove(&call.broker.config().broker_name);

@@ -13,7 +13,8 @@ use crate::engine::broker::acl::Acl;
 use crate::engine::protocol::request::signature::Credentials;
 use crate::engine::util::addresses::Ends;
 
-/// Header with the addresses of the client's connection, the number of hops, and the flag.
+/// Header with the addresses of the client's connection, the number of hops, and
+/// [`Origin::is_placed`].
 const ORIGIN: &str = "x-rmq-origin";
 /// Header with an account and its signature of [`ORIGIN`] and the client id.
 const SIGNATURE: &str = "x-rmq-origin-signature";

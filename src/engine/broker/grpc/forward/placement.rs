@@ -17,6 +17,7 @@ use crate::engine::broker::grpc::caller::Call;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::parts::appends::hidden_messages::INDEXING;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
+use crate::engine::broker::peers::group::settings::confirm;
 use crate::engine::protocol::bodies::route::{QueueData, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
 use crate::engine::protocol::names::{BrokerName, GroupName, QueueId};
@@ -74,7 +75,7 @@ async fn begin_to_place(broker: &Arc<Broker>, topic: Arc<TopicConfig>) -> bool {
             let mut changed = (*now).clone();
             changed.attributes.insert(PLACED.to_owned(), "placed".to_owned());
             broker.topics.put(changed);
-            broker.group.get().map_or(Ok(()), |group| group.changes.confirm())?;
+            confirm(broker)?;
         }
         Ok(is_done || is_set)
     });

@@ -54,7 +54,7 @@ pub enum NotPut {
 /// The result of submitted [`Puts`], which arrives later.
 pub struct Outcome(oneshot::Receiver<Result<Vec<Appended>, RefusedReason>>);
 
-/// The way into the commit log.
+/// Appends records to the commit log, and counts them.
 pub struct Appender {
     pub store: Arc<Store>,
     pub stats: Arc<Stats>,

@@ -40,7 +40,7 @@ pub struct ChangedProgress {
     pub offsets: BTreeSet<(TopicName, GroupName)>,
 }
 
-/// The changes, and the way to the task that proposes them.
+/// Collects changes, and wakes the task that proposes them to the group.
 pub struct Changes {
     changed: Mutex<Changed>,
     progress: Mutex<ChangedProgress>,

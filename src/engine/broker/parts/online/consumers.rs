@@ -99,9 +99,10 @@ impl Consumers {
         group: &GroupName,
         client: &ClientId,
     ) -> bool {
-        let key = (group.clone(), client.clone());
-        self.present.lock().get(&key).is_some_and(|known| known.strong_count() > 0)
-            || self.member(group, client).is_some()
+        self.member(group, client).is_some() || {
+            let key = (group.clone(), client.clone());
+            self.present.lock().get(&key).is_some_and(|known| known.strong_count() > 0)
+        }
     }
 
     /// The groups that have changed since the last call.
@@ -110,7 +111,7 @@ impl Consumers {
     }
 
     /// Keeps the members on a closed connection as if their last heartbeat was at `last_seen`. Their
-    /// clients connect again by another way, but send their next heartbeat only later.
+    /// clients reconnect through another member, but send their next heartbeat only later.
     pub(in crate::engine::broker) fn keep_closed(&self, connection: u64, last_seen: Instant) {
         for group in self.groups.write().values_mut() {
             if let Some(member) = group.members.remove(connection)

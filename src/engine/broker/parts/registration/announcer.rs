@@ -180,7 +180,8 @@ impl Announcer<'_> {
         self.route_for(topic, None).await
     }
 
-    /// Like [`Announcer::route`], with the addresses that `advertise` gives to `client`.
+    /// Asks a name server for the route of `topic`. With `client`, the route has the broker addresses that
+    /// the `advertise` rules select for that client.
     pub async fn route_for(&self, topic: &str, client: Option<Ends>) -> Option<TopicRouteData> {
         let known = self.registration.status().into_iter().filter(|(_, knows)| *knows);
         let header = GetRouteInfoHeader { topic: topic.into(), accept_standard_json_only: None };

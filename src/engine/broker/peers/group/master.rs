@@ -10,14 +10,14 @@ use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::parts::membership::{GroupPlace, Master};
 use crate::engine::broker::parts::registration::Registration;
 use crate::engine::consensus::leader::Leadership;
-use crate::engine::consensus::transport::{CLIENT_ADDRESS, CLIENT_REQUEST};
+use crate::engine::consensus::transport::{CLIENT_ADDRESS, for_broker};
 use crate::engine::consensus::types::MemberId;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 
-/// Request code, inside a [`CLIENT_REQUEST`]: asks the leader for its address. It answers once it serves.
+/// Request code, sent with [`for_broker`]: asks the leader for its address. It answers once it serves.
 const ASK_MASTER: i32 = 51_102;
 /// Request code on the port for clients: all further requests are those of the named client.
 pub const BEGIN_RELAY: i32 = 51_103;
@@ -79,8 +79,7 @@ fn publish(place: &GroupPlace, new: Master) {
 
 /// Asks `leader` until it has named its address.
 async fn address_of(place: &GroupPlace, registration: &Registration, leader: MemberId) -> String {
-    let question = Request::bare(RequestCode::Unknown(ASK_MASTER)).encode(0, false).split_off(4);
-    let request = Request::bare(RequestCode::Unknown(CLIENT_REQUEST)).with_body(question);
+    let request = for_broker(&Request::bare(RequestCode::Unknown(ASK_MASTER)));
     let mut pause = PAUSE.0;
     loop {
         tokio::time::sleep(pause).await;

@@ -1,8 +1,9 @@
 //! What a new leader needs besides settings and messages: the owners of queue locks, the online
 //! consumers, the offsets that an operator has set, and the ends of queues.
 //!
-//! It is JSON that follows the settings in an entry, where members of earlier releases ignore it. Locks
-//! and consumers are kept in memory only, so a member that has started gets all of them again.
+//! The leader appends this state as JSON to the settings in a Raft entry. Members of earlier releases
+//! ignore the JSON. Locks and consumers are kept in memory only, so the leader sends all of them again
+//! when a member has restarted.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Instant;

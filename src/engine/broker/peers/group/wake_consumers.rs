@@ -8,13 +8,13 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::parts::membership::GroupPlace;
 use crate::engine::broker::parts::membership::cut_off::CutOff;
 use crate::engine::broker::parts::online::consumers::Consumers;
-use crate::engine::consensus::transport::CLIENT_REQUEST;
+use crate::engine::consensus::transport::for_broker;
 use crate::engine::protocol::names::{ClientId, GroupName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::util::generics::spawn;
 
-/// Request code, inside a [`CLIENT_REQUEST`]: asks a member to notify the consumers in the body.
+/// Request code, sent with [`for_broker`]: asks a member to notify the consumers in the body.
 pub const WAKE: i32 = 51_105;
 /// Pause between two notifications.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -54,9 +54,7 @@ pub fn note_lost(consumers: &Consumers, cut_off: &CutOff, connection: u64) {
 
 fn tell_others(place: &GroupPlace, batch: &[(GroupName, ClientId)]) {
     let Ok(body) = serde_json::to_vec(batch) else { return };
-    let inner = Request::bare(RequestCode::Unknown(WAKE)).with_body(body);
-    let request = Request::bare(RequestCode::Unknown(CLIENT_REQUEST))
-        .with_body(inner.encode(0, false).split_off(4));
+    let request = for_broker(&Request::bare(RequestCode::Unknown(WAKE)).with_body(body));
     let (own, silent) = (place.member.storage.member, place.member.silent_members());
     for (member, address) in place.member.members() {
         if member != own && !silent.contains(&member) {

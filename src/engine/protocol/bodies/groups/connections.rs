@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::heartbeat::{ConsumeFromWhere, ConsumeType, MessageModel, SubscriptionData};
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
+use crate::engine::protocol::names::{ClientId, GroupName, RETRY_TOPIC_PREFIX, TopicName};
 use crate::engine::protocol::version::Language;
 use crate::engine::util::clock::TimestampMs;
 
@@ -38,6 +38,16 @@ pub struct ConsumerConnection {
     pub message_model: MessageModel,
     /// Subscriptions by topic.
     pub subscription_table: BTreeMap<TopicName, SubscriptionData>,
+}
+
+impl ConsumerConnection {
+    /// The subscribed topics in which the group has a lag, without its retry topic. A broadcasting
+    /// group has none, because its members keep their own offsets.
+    pub(crate) fn shared_topics(&self) -> impl Iterator<Item = &TopicName> {
+        let is_shared = self.message_model == MessageModel::Clustering;
+        let topics = self.subscription_table.keys();
+        topics.filter(move |topic| is_shared && !topic.starts_with(RETRY_TOPIC_PREFIX))
+    }
 }
 
 /// The members of a producer group.
