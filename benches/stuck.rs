@@ -57,7 +57,7 @@ async fn flood(clients: usize, window: usize) {
     first.write_all(&send(0)).await.expect("written");
     read(&mut first).await.expect("the topic is made");
     let before = memory();
-    gate.shut();
+    let shut = gate.shut();
     first.write_all(&send(1)).await.expect("written");
     while gate.waiting() == 0 {
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -93,7 +93,7 @@ async fn flood(clients: usize, window: usize) {
         );
     }
     println!("memory: {} MiB before, {} MiB at most", before >> 10, most >> 10);
-    gate.open();
+    drop(shut);
     read(&mut first).await.expect("the send that hung");
     println!("the send that hung was answered {:.1?} after the disk hung", began.elapsed());
     broker.stop().await;

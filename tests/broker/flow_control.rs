@@ -15,8 +15,8 @@ use rmq::engine::remoting::connection::{Connection, Router};
 use rmq::engine::remoting::frame::{Frame, Reply, Request};
 use rmq::engine::remoting::server::Server;
 
-use crate::broker::support::{Raw, TestBroker};
-use crate::support::gated_disk::{Gate, GatedDisk};
+use crate::broker::support::{PATIENT, Raw, TestBroker};
+use crate::support::gated_disk::{Gate, GatedDisk, Shut};
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
 
@@ -72,12 +72,12 @@ fn stored(broker: &TestBroker, topic: &str) -> BTreeSet<String> {
 
 /// Blocks writes to the commit log, and waits until the write of `first` hangs. Returns the
 /// connection, on which the response is still due.
-async fn hang(broker: &TestBroker, gate: &Gate, first: &Request) -> Raw {
-    gate.shut();
+async fn hang<'a>(broker: &TestBroker, gate: &'a Gate, first: &Request) -> (Raw, Shut<'a>) {
+    let shut = gate.shut();
     let mut stuck = Raw::connect(&broker.address).await;
     stuck.send(first, 1).await;
     until("a write hangs", || gate.waiting() == 1).await;
-    stuck
+    (stuck, shut)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,8 +86,8 @@ async fn a_send_that_waits_too_long_is_given_up_and_not_stored() {
     let (broker, gate) = gated(&root, "").await;
     let mut raw = Raw::connect(&broker.address).await;
     assert_eq!(raw.ask(&send("before"), 0).await.code, 0);
+    let (mut stuck, shut) = hang(&broker, &gate, &send("hangs")).await;
     change(&mut raw, "waitTimeMillsInSendQueue=40").await;
-    let mut stuck = hang(&broker, &gate, &send("hangs")).await;
     // One by one, so that each is appended on its own. None of them reaches the disk.
     for opaque in 0..20 {
         raw.send(&send(&format!("late {opaque}")), opaque).await;
@@ -103,8 +103,9 @@ async fn a_send_that_waits_too_long_is_given_up_and_not_stored() {
     }
     assert!(sizes.iter().all(|size| *size < 20), "{sizes:?}");
     assert_eq!(sizes.last(), Some(&0));
-    gate.open();
+    drop(shut);
     assert_eq!(stuck.frame().await.code, 0);
+    change(&mut raw, PATIENT).await;
     assert_eq!(raw.ask(&send("after"), 1).await.code, 0);
     assert_eq!(stored(&broker, "T"), ["after", "before", "hangs"].map(str::to_owned).into());
     let info = runtime_info(&mut raw).await;
@@ -118,25 +119,26 @@ async fn a_connection_is_served_while_a_network_thread_hangs_in_its_append() {
     let (broker, gate) = gated(&root, "").await;
     let mut raw = Raw::connect(&broker.address).await;
     assert_eq!(raw.ask(&send("before"), 0).await.code, 0);
-    change(&mut raw, "waitTimeMillsInSendQueue=40").await;
     // The append thread takes a message itself if it happens to be awake.
     let wait = Wait::begin();
-    loop {
-        gate.shut();
+    let shut = loop {
+        let shut = gate.shut();
         raw.send(&send("hangs"), 1).await;
         until("a write hangs", || gate.waiting() == 1).await;
         if !gate.is_append_thread_writing() {
-            break;
+            break shut;
         }
         wait.check("no network thread appends");
-        gate.open();
+        drop(shut);
         assert_eq!(raw.frame().await.code, 0);
-    }
+    };
+    change(&mut raw, "waitTimeMillsInSendQueue=40").await;
     assert_eq!(runtime_info(&mut raw).await["sendThreadPoolQueueSize"], "0");
     assert_eq!(cleaned(&raw.ask(&send("late"), 2).await).0, "TIMEOUT_CLEAN_QUEUE");
-    gate.open();
+    drop(shut);
     let answer = raw.frame().await;
     assert_eq!((answer.opaque, answer.code), (1, 0));
+    change(&mut raw, PATIENT).await;
     assert_eq!(raw.ask(&send("after"), 3).await.code, 0);
     assert_eq!(stored(&broker, "T"), ["after", "before", "hangs"].map(str::to_owned).into());
     broker.broker.stop().await;
@@ -148,7 +150,7 @@ async fn a_stuck_append_clears_the_queue_and_refuses_what_comes() {
     let (broker, gate) = gated(&root, "").await;
     let mut raw = Raw::connect(&broker.address).await;
     assert_eq!(raw.ask(&send("before"), 0).await.code, 0);
-    let mut stuck = hang(&broker, &gate, &send("hangs")).await;
+    let (mut stuck, shut) = hang(&broker, &gate, &send("hangs")).await;
     for opaque in 0..3 {
         raw.send(&send("queued"), opaque).await;
     }
@@ -176,8 +178,9 @@ async fn a_stuck_append_clears_the_queue_and_refuses_what_comes() {
     let info = runtime_info(&mut other).await;
     assert!(info["pageCacheLockTimeMills"].parse::<u64>().unwrap() > 30);
     assert_eq!(info["sendThreadPoolQueueSize"], "0");
-    gate.open();
+    drop(shut);
     assert_eq!(stuck.frame().await.code, 0);
+    change(&mut other, PATIENT).await;
     until("the disk is trusted again", || !broker.broker.store.is_stuck()).await;
     assert_eq!(raw.ask(&send("after"), 20).await.code, 0);
     assert_eq!(stored(&broker, "T"), ["after", "before", "hangs"].map(str::to_owned).into());
@@ -192,7 +195,7 @@ async fn without_fast_failure_sends_wait_as_long_as_it_takes() {
     let (broker, gate) = gated(&root, properties).await;
     let mut raw = Raw::connect(&broker.address).await;
     assert_eq!(raw.ask(&send("before"), 0).await.code, 0);
-    let mut stuck = hang(&broker, &gate, &send("hangs")).await;
+    let (mut stuck, shut) = hang(&broker, &gate, &send("hangs")).await;
     raw.send(&send("waits"), 1).await;
     until("it waits", || broker.broker.store.waiting_appends().requests == 1).await;
     // Like Apache, the broker still rejects new sends when a write hangs for too long.
@@ -201,7 +204,7 @@ async fn without_fast_failure_sends_wait_as_long_as_it_takes() {
     until("the disk counts as stuck", || broker.broker.store.is_stuck()).await;
     assert_eq!(other.ask(&send("refused"), 2).await.code, 2);
     assert_eq!(broker.broker.store.waiting_appends().requests, 1);
-    gate.open();
+    drop(shut);
     assert_eq!(stuck.frame().await.code, 0);
     assert_eq!(raw.frame().await.code, 0);
     broker.broker.stop().await;
@@ -213,7 +216,7 @@ async fn no_more_sends_wait_than_the_queue_holds() {
     let (broker, gate) = gated(&root, "sendThreadPoolQueueCapacity=5\n").await;
     let mut raw = Raw::connect(&broker.address).await;
     assert_eq!(raw.ask(&send("before"), 0).await.code, 0);
-    let mut stuck = hang(&broker, &gate, &send("hangs")).await;
+    let (mut stuck, shut) = hang(&broker, &gate, &send("hangs")).await;
     for opaque in 0..9 {
         let mut one = Raw::connect(&broker.address).await;
         one.send(&send("x"), opaque).await;
@@ -226,7 +229,7 @@ async fn no_more_sends_wait_than_the_queue_holds() {
             assert_eq!((answer.code, answer.remark.as_deref()), (2, Some(remark)));
         }
     }
-    gate.open();
+    drop(shut);
     assert_eq!(stuck.frame().await.code, 0);
     broker.broker.stop().await;
 }
@@ -247,14 +250,22 @@ async fn the_end_of_a_transaction_waits_for_its_own_time() {
         ..EndTransactionHeader::default()
     };
     let end = Request::new(RequestCode::EndTransaction, &end);
-    let mut stuck = hang(&broker, &gate, &send("hangs")).await;
+    let (mut stuck, shut) = hang(&broker, &gate, &send("hangs")).await;
     let mut other = Raw::connect(&broker.address).await;
     change(&mut other, "waitTimeMillsInTransactionQueue=20").await;
-    let answer = raw.ask(&end, 1).await;
+    // On a busy machine, the time can be over before a thread has taken the request.
+    let wait = Wait::begin();
+    let answer = loop {
+        match raw.ask(&end, 1).await {
+            answer if answer.code == 2 => wait.check(cleaned(&answer).0),
+            answer => break answer,
+        }
+    };
     let remark = "OS page cache busy, please try another machine";
     assert_eq!((answer.code, answer.remark.as_deref()), (1, Some(remark)));
-    gate.open();
+    drop(shut);
     assert_eq!(stuck.frame().await.code, 0);
+    change(&mut other, PATIENT).await;
     assert_eq!(raw.ask(&end, 2).await.code, 0);
     assert_eq!(stored(&broker, "T"), ["half", "hangs"].map(str::to_owned).into());
     broker.broker.stop().await;

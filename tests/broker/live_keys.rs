@@ -169,13 +169,13 @@ async fn changes_sends(key: &str) -> bool {
             let raw = Raw::connect(&broker.address).await;
             let mut running = Running { broker, raw, _root: root };
             assert_eq!(running.send("T", "").await.code, 0);
-            gate.shut();
+            let shut = gate.shut();
             let mut stuck = Raw::connect(&running.broker.address).await;
             stuck.send(&send("T", ""), 1).await;
             until("a write hangs", || gate.waiting() == 1).await;
             running.change("brokerFastFailureEnable=true").await;
             assert_eq!(running.send("T", "").await.code, 2);
-            gate.open();
+            drop(shut);
         }
         _ => return false,
     }

@@ -38,7 +38,7 @@ pub fn config(text: &str) -> BrokerConfig {
 }
 
 /// Keeps a broker on a machine with a slow disk from rejecting sends.
-const PATIENT: &str = "waitTimeMillsInSendQueue=600000\nwaitTimeMillsInTransactionQueue=600000\n\
+pub const PATIENT: &str = "waitTimeMillsInSendQueue=600000\nwaitTimeMillsInTransactionQueue=600000\n\
                        osPageCacheBusyTimeOutMills=600000\n";
 
 /// A running broker and the address of its client port.

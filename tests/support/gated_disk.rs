@@ -36,15 +36,10 @@ impl Gate {
         self.skipped_ms.fetch_add(ms, Ordering::SeqCst);
     }
 
-    /// Blocks writes from now on.
-    pub fn shut(&self) {
+    /// Blocks writes until the result is dropped. A test that fails therefore does not hang.
+    pub fn shut(&self) -> Shut<'_> {
         self.state.lock().is_shut = true;
-    }
-
-    /// Releases blocked writes, and lets new ones pass.
-    pub fn open(&self) {
-        self.state.lock().is_shut = false;
-        self.changed.notify_all();
+        Shut(self)
     }
 
     /// Returns the number of blocked writes.
@@ -71,6 +66,17 @@ impl Gate {
             self.changed.wait(&mut state);
         }
         state.waiting -= 1;
+    }
+}
+
+/// Keeps a [`Gate`] shut.
+#[must_use]
+pub struct Shut<'a>(&'a Gate);
+
+impl Drop for Shut<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().is_shut = false;
+        self.0.changed.notify_all();
     }
 }
 
