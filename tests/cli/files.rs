@@ -106,6 +106,9 @@ fn contexts_keep_comments_and_unknown_keys() {
         read(&world, "contexts.toml").escape_ascii().to_string(),
         added.escape_ascii().to_string()
     );
+    write(&world, "contexts.toml", b"# \xff\n[contexts.a]\nnamesrv = \"a\xff:1\"\n");
+    let (is_done, said) = run("context add c -n c:1");
+    assert!(!is_done && said.contains("line 3: the text is not UTF-8"), "{said}");
     write(&world, "contexts.toml", "format = 2\n");
     let (is_done, said) = run("context add c -n c:1");
     assert!(!is_done && said.contains("a newer release"), "{said}");

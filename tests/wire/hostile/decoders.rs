@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 
 use bytes::{Bytes, BytesMut};
 use rmq::commands::cli::values;
+use rmq::commands::messages::message_format::MessageFormat;
 use rmq::commands::messages::payload::Payload;
 use rmq::engine::broker::acl::Acl;
 use rmq::engine::broker::filter::Expression;
@@ -30,6 +31,7 @@ use rmq::engine::protocol::message::received::decode_records;
 use rmq::engine::protocol::message::record::{Record, parse_offset_message_id};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
+use rmq::engine::remoting::tls::{ClientTls, Dialling, Files, Named, ServerTrust};
 use rmq::engine::util::properties as properties_text;
 
 use super::table::{Again, Retold, retell_request, retell_response};
@@ -149,8 +151,29 @@ pub fn text_file(bytes: &[u8]) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), bytes).unwrap();
     let _ = rmq::engine::node::settings::gather(&[], Some(file.path()), &[]);
+    let _ = rmq::engine::node::settings::config_lint::lint(&[file.path().to_owned()]);
     let mut payload = Payload::file(file.path(), "%g=%v".parse().ok()).unwrap();
     while let Ok(Some(_)) = payload.next(1) {}
+}
+
+/// The format of `rmq produce -f`, a zero byte, and the input.
+pub fn formatted_input(bytes: &[u8]) {
+    let (format, mut input) = bytes.split_at(bytes.iter().position(|b| *b == 0).unwrap_or(0));
+    input.split_off_first();
+    if let Ok(format) = String::from_utf8_lossy(format).parse::<MessageFormat>()
+        && format.check_readable().is_ok()
+    {
+        while let Ok(Some(_)) = format.read(&mut input) {}
+    }
+}
+
+/// A PEM file with certificates and a key.
+pub fn pem(bytes: &[u8]) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), bytes).unwrap();
+    let named = || Some(Named { key: "file", path: file.path().to_owned() });
+    let own = Files { key: named(), password: None, certificates: named(), trust: None };
+    let _ = ClientTls::new(&Dialling { trust: ServerTrust::Everyone, own });
 }
 
 /// An SQL92 expression.
@@ -171,6 +194,10 @@ pub fn accounts(bytes: &[u8]) {
         let question = Frame::decode(Bytes::copy_from_slice(&question[4..])).unwrap();
         let _ = acl.check(&question, Ipv4Addr::LOCALHOST.into());
         let _ = acl.config();
+        if acl.set_white_list(&["10.1.2.3".to_owned()], None).is_ok() {
+            let changed = Acl::open(home.path()).expect("a changed file can be read");
+            assert_eq!(changed.config().plain_access_configs, acl.config().plain_access_configs);
+        }
     }
 }
 

@@ -55,6 +55,9 @@ fn seeds() -> Vec<Seed> {
     let file = "# rocketmq\nbrokerName = broker-a\r\n! x\nkey\\ a : b\\\n  c\\u00e4\nempty\n";
     add(".properties", file.into(), decoders::properties_file);
     add("text", "\u{feff}a=订单\r\n\r\nb=c\r".into(), decoders::text_file);
+    add("format", "%g\\t%k=%v\\n\0a\tb=c\n".into(), decoders::formatted_input);
+    let pem = |kind| format!("-----BEGIN {kind}-----\r\nMAMCAQE=\r\n-----END {kind}-----\r\n");
+    add("pem", (pem("CERTIFICATE") + &pem("PRIVATE KEY")).into(), decoders::pem);
     add("time", "2026/12/26 2:00:00.5 UTC+08:00".into(), decoders::times);
     let zlib = rmq::engine::protocol::message::compression::deflate(&[7; 5000]);
     let expression =

@@ -9,7 +9,7 @@ use toml_edit::{DocumentMut, Item, TableLike};
 
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::engine::util::text::INPUT_LOG;
-use crate::engine::util::text::reading::{MAX_SETTINGS_LEN, Text};
+use crate::engine::util::text::reading::{DAMAGED, MAX_SETTINGS_LEN, Text, is_damaged};
 use crate::engine::util::text::versioned::{FORMAT, FORMAT_KEY, check_format};
 
 /// The file, and the part of it that this release understands.
@@ -37,7 +37,14 @@ impl<T: Serialize + DeserializeOwned> ContextFile<T> {
         check_format(format.map_or(FORMAT, i64::unsigned_abs), FORMAT).map_err(failed)?;
         let content = toml::from_str(text.as_str());
         let content = content.map_err(|error| invalid(error.span(), error.message()))?;
-        let keys = unknown_keys(document.as_table(), encoded(&content)?.as_table()).join(", ");
+        let understood = encoded(&content)?;
+        if is_damaged(&understood.to_string()) {
+            let mut lines = text.as_str().lines();
+            let line = lines.find(|line| is_damaged(line) && !line.trim_start().starts_with('#'));
+            let at = line.and_then(|line| text.as_str().find(line));
+            return Err(invalid(at.map(|at| at..at), DAMAGED));
+        }
+        let keys = unknown_keys(document.as_table(), understood.as_table()).join(", ");
         if !keys.is_empty() {
             static REPORTED: Once = Once::new();
             let path = path.display();

@@ -78,6 +78,13 @@ impl Text {
     pub(crate) fn decode(bytes: Vec<u8>) -> io::Result<Self> {
         let (encoding, bom_len) = encoding_of(&bytes);
         let mut file = Self { bytes, encoding, bom_len, text: String::new() };
+        if file.is_utf16() && !file.bytes.len().is_multiple_of(2) {
+            let problem = format!(
+                "line {} ends in half a character of UTF-16; save the file as UTF-8",
+                file.lines().count()
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
+        }
         let mut text = String::with_capacity(file.bytes.len());
         for (at, (content, _)) in file.lines().enumerate() {
             let line = file.decoded(content);
@@ -132,6 +139,9 @@ impl Text {
         let had_no_last_end = self.lines().last().is_some_and(|(_, end)| end.is_empty());
         if had_no_last_end && !changed.is_empty() {
             bytes.truncate(bytes.len() - end.len());
+        }
+        if self.is_utf16() && !bytes.is_empty() && encoding_of(&bytes).0 != self.encoding {
+            bytes.splice(..0, self.encoded(&BOM.to_string()));
         }
         bytes
     }
@@ -239,6 +249,14 @@ mod tests {
         file.as_file().set_len(4 << 30).expect("a sparse file");
         let error = read_text(file.path(), 1 << 20).expect_err("too large");
         assert_eq!(error.to_string(), "the file is larger than the limit of 1 MiB");
+    }
+
+    #[test]
+    fn utf16_stays_readable_when_it_is_changed() {
+        let error = Text::decode(b"a\0\n\0b\0\n".to_vec()).err().expect("a stray byte");
+        assert!(error.to_string().starts_with("line 2 ends in half a character"), "{error}");
+        let file = Text::decode(b"a\0\n\0".to_vec()).expect("text");
+        assert_eq!(text(&file.rewritten("a\n订单目录\n")), "a\n订单目录\n");
     }
 
     #[test]
