@@ -69,6 +69,22 @@ fn offsets_of_a_java_broker_are_read_and_written_back() {
 }
 
 #[test]
+fn unknown_keys_of_the_offsets_are_kept() {
+    let root = java_store();
+    let config = config(root.path());
+    let path = config.config_file("consumerOffset.json");
+    std::fs::write(&path, r#"{"offsetTable":{"T@G":{0:1}},"later":{"T@G":{0:"订单"}}}"#).unwrap();
+    for offset in [2, 3].map(QueueOffset) {
+        let offsets = Offsets::open(&config).unwrap();
+        offsets.commit("G", "T", QueueId(0), offset);
+        offsets.save();
+        assert_eq!(Offsets::open(&config).unwrap().get("G", "T", QueueId(0)), Some(offset));
+        let text = std::fs::read_to_string(&path).unwrap();
+        assert_eq!(text.matches(r#""later":{"T@G":{"0":"订单"}},"#).count(), 1, "{text}");
+    }
+}
+
+#[test]
 fn settings_of_a_java_broker_are_kept() {
     let root = java_store();
     let config = config(root.path());

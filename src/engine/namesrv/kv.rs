@@ -15,6 +15,7 @@ use super::NameServer;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::json::fastjson;
 use crate::engine::protocol::bodies::json::fastjson::Form;
+use crate::engine::protocol::bodies::json::other_keys::OtherKeys;
 use crate::engine::protocol::bodies::lists::{KvConfigFile, KvTable};
 use crate::engine::protocol::headers::kv::{
     GetKvConfigReply, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
@@ -38,6 +39,7 @@ const MAX_FILE_LEN: usize = 8 * 1024 * 1024;
 #[derive(Debug)]
 pub struct KvConfig {
     path: PathBuf,
+    other_keys: OtherKeys,
     /// Size of the file in bytes.
     len: AtomicUsize,
     current: RwLock<Arc<KvConfigFile>>,
@@ -49,11 +51,18 @@ impl KvConfig {
     /// Loads the file at `path`. If there is none, the configuration is empty.
     pub fn load(path: PathBuf) -> io::Result<Self> {
         let file = text_file::load(&path, |text| {
-            KvConfigFile::decode(text.as_bytes()).map(|file| (file, text.len()))
+            let others = || OtherKeys::of(text, &["configTable"], &path);
+            KvConfigFile::decode(text.as_bytes()).map(|file| (file, others(), text.len()))
         })?;
-        let (file, len) = file.unwrap_or_default();
+        let (file, other_keys, len) = file.unwrap_or_default();
         let current = RwLock::new(Arc::new(file));
-        Ok(Self { path, len: AtomicUsize::new(len), current, changing: Mutex::default() })
+        Ok(Self {
+            path,
+            other_keys,
+            len: AtomicUsize::new(len),
+            current,
+            changing: Mutex::default(),
+        })
     }
 
     /// The value of `key` in `namespace`.
@@ -72,6 +81,7 @@ impl KvConfig {
         let mut next = KvConfigFile::clone(&self.current.read());
         change(&mut next);
         let text = fastjson::write(&next, Form::Compact).map_err(io::Error::other)?;
+        let text = self.other_keys.added_to(text);
         if text.len() > MAX_FILE_LEN.max(self.len.load(Ordering::Relaxed)) {
             let full = format!("it may have {MAX_FILE_LEN} bytes, and would have {}", text.len());
             return Err(io::Error::other(full));

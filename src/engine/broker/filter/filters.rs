@@ -25,6 +25,7 @@ use crate::engine::protocol::bodies::groups::consumer_filter::{
 };
 use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SubscriptionData};
 use crate::engine::protocol::bodies::json::fastjson::Form;
+use crate::engine::protocol::bodies::json::other_keys::OtherKeys;
 use crate::engine::protocol::names::{GroupName, TopicName, check_len};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
@@ -57,6 +58,7 @@ type Table = HashMap<GroupName, HashMap<TopicName, Arc<GroupFilter>>>;
 /// The filters of all groups.
 pub struct Filters {
     path: PathBuf,
+    other_keys: OtherKeys,
     bloom: Bloom,
     table: RwLock<Table>,
     /// Whether the table has changes that are not in the file.
@@ -91,10 +93,14 @@ impl Filters {
     /// all filters are dropped.
     pub fn open(config: &BrokerConfig, now: TimestampMs) -> io::Result<Self> {
         let path = config.config_file("consumerFilter.json");
-        let file = text_file::load(&path, |text| ConsumerFilterFile::decode(text.as_bytes()))?;
+        let file = text_file::load(&path, |text| {
+            let others = || OtherKeys::of(text, &["filterDataByTopic"], &path);
+            ConsumerFilterFile::decode(text.as_bytes()).map(|file| (file, others()))
+        })?;
+        let (file, other_keys) = file.unwrap_or_default();
         let bloom = Bloom::new(config);
         let mut table = Table::new();
-        let topics = file.unwrap_or_default().filter_data_by_topic;
+        let topics = file.filter_data_by_topic;
         let filters = topics.into_values().flat_map(|topic| topic.group_filter_data.into_values());
         let is_usable = |data: &ConsumerFilterData| {
             check_len(&data.consumer_group).is_ok() && check_len(&data.topic).is_ok()
@@ -120,6 +126,7 @@ impl Filters {
         }
         Ok(Self {
             path,
+            other_keys,
             bloom,
             table: RwLock::new(table),
             changed: AtomicBool::new(false),
@@ -261,7 +268,7 @@ impl Filters {
         if !self.changed.swap(false, Ordering::AcqRel) {
             return;
         }
-        let text = self.to_file().encode_as(Form::Pretty);
+        let text = self.other_keys.added_to(self.to_file().encode_as(Form::Pretty));
         if let Err(error) = text_file::replace(&self.path, &String::from_utf8_lossy(&text)) {
             self.changed.store(true, Ordering::Release);
             tracing::error!(path = %self.path.display(), %error, "filters are not saved");

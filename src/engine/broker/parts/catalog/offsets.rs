@@ -21,6 +21,7 @@ use crate::engine::protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR,
 };
 use crate::engine::protocol::bodies::json::fastjson::Form;
+use crate::engine::protocol::bodies::json::other_keys::OtherKeys;
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName, check_len};
 use crate::engine::remoting::frame::MAX_FRAME_LEN;
 use crate::engine::store::Store;
@@ -56,6 +57,7 @@ impl Body for MarkedTable {}
 /// The committed offsets of all consumer groups.
 pub struct Offsets {
     path: PathBuf,
+    other_keys: OtherKeys,
     table: RwLock<Table>,
     /// Approximate size of the saved table in bytes.
     len: AtomicUsize,
@@ -70,10 +72,15 @@ impl Offsets {
     /// Loads the table from `consumerOffset.json`.
     pub fn open(config: &BrokerConfig) -> io::Result<Self> {
         let path = config.config_file("consumerOffset.json");
-        let file = text_file::load(&path, |text| MarkedTable::decode(text.as_bytes()))?;
-        let MarkedTable { offset_table, agrees_with_cursors } = file.unwrap_or_default();
+        let file = text_file::load(&path, |text| {
+            let others = || OtherKeys::of(text, &["offsetTable", "agreesWithCursors"], &path);
+            MarkedTable::decode(text.as_bytes()).map(|table| (table, others()))
+        })?;
+        let (MarkedTable { offset_table, agrees_with_cursors }, other_keys) =
+            file.unwrap_or_default();
         let offsets = Self {
             path,
+            other_keys,
             table: RwLock::default(),
             len: AtomicUsize::new(0),
             changed: AtomicBool::new(false),
@@ -340,7 +347,7 @@ impl Offsets {
         if !self.changed.swap(false, Ordering::AcqRel) {
             return;
         }
-        let text = self.marked().encode_as(Form::Pretty);
+        let text = self.other_keys.added_to(self.marked().encode_as(Form::Pretty));
         if !prepare() {
             return self.changed.store(true, Ordering::Release);
         }

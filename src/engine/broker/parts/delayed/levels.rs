@@ -18,6 +18,7 @@ use crate::engine::broker::parts::appends::hidden_messages::Detour;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::{DelayOffsetTable, TimerProgress};
 use crate::engine::protocol::bodies::json::fastjson::Form;
+use crate::engine::protocol::bodies::json::other_keys::OtherKeys;
 use crate::engine::protocol::delay_level::DelayLevels;
 use crate::engine::protocol::message::properties::{property, with_properties};
 use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
@@ -29,6 +30,7 @@ use crate::engine::util::text_file;
 pub struct Delay {
     levels: DelayLevels,
     path: PathBuf,
+    other_keys: OtherKeys,
     progress: Mutex<Progress>,
     /// Notified when a message arrives in the schedule topic.
     pub news: Notify,
@@ -50,11 +52,14 @@ impl Delay {
     /// Reads the delay levels from `config` and the progress from `delayOffset.json`.
     pub fn open(config: &BrokerConfig) -> io::Result<Self> {
         let path = config.config_file("delayOffset.json");
-        let file = text_file::load(&path, |text| DelayOffsetTable::decode(text.as_bytes()))?;
-        let saved = file.unwrap_or_default();
+        let file = text_file::load(&path, |text| {
+            let others = || OtherKeys::of(text, &["offsetTable", "timer"], &path);
+            DelayOffsetTable::decode(text.as_bytes()).map(|table| (table, others()))
+        })?;
+        let (saved, other_keys) = file.unwrap_or_default();
         let levels = config.delay_levels().map_err(io::Error::other)?;
         let progress = Mutex::new(Progress { current: saved.clone(), saved });
-        Ok(Self { levels, path, progress, news: Notify::new() })
+        Ok(Self { levels, path, other_keys, progress, news: Notify::new() })
     }
 
     /// The delay levels.
@@ -150,7 +155,7 @@ impl Delay {
     }
 
     pub(in crate::engine::broker) fn save(&self, table: DelayOffsetTable) {
-        let text = table.encode_as(Form::Pretty);
+        let text = self.other_keys.added_to(table.encode_as(Form::Pretty));
         match text_file::replace(&self.path, &String::from_utf8_lossy(&text)) {
             Ok(()) => self.progress.lock().saved = table,
             Err(error) => {
