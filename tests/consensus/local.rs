@@ -1,6 +1,6 @@
 //! The commit log and the settings of a simulated member, and the model that checks all commit logs.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::Path;
@@ -21,12 +21,38 @@ use tokio::sync::mpsc;
 use crate::store::disk::MemDisk;
 
 const LOG_SIZE: u64 = 1 << 16;
+/// The records that begin in the same part of this length count as one file, and are deleted together.
+const FILE_SIZE: u64 = 1024;
+/// Contains the offset at which the log begins.
+const START: &str = "/start";
 /// Bytes of a record before its body: length and checksum.
-pub const HEAD: usize = 8;
+const HEAD: usize = 8;
 /// Id of the last message of a history, for which the log always has room.
 pub const LAST: u64 = u64::MAX;
 /// Time in which settings are encoded or saved.
 const SETTINGS_TIME: Duration = Duration::from_millis(3);
+
+/// The end of the last record of each queue.
+pub type QueueEnds = BTreeMap<u64, u64>;
+
+/// The id and the place of each record in `bytes`, which begin at the offset `at`.
+pub fn records(bytes: &[u8], at: u64) -> impl Iterator<Item = (u64, Range<u64>)> {
+    let mut next = 0;
+    std::iter::from_fn(move || {
+        let (head, body) = bytes.get(next..)?.split_at_checked(HEAD)?;
+        let body = body.get(..u32::from_be_bytes(head[..4].try_into().unwrap()) as usize)?;
+        let id = u64::from_be_bytes(*body.first_chunk()?);
+        let start = at + next as u64;
+        next += HEAD + body.len();
+        (crc32fast::hash(body).to_be_bytes() == head[4..]).then_some((id, start..at + next as u64))
+    })
+}
+
+/// Most messages are in queue 0. The others are quiet, so that cleaning leaves them empty.
+fn queue_ends(bytes: &[u8], at: u64) -> QueueEnds {
+    let queue = |id: u64| if id % 11 == 3 { 1 + id % 7 } else { 0 };
+    records(bytes, at).map(|(id, place)| (queue(id), place.end)).collect()
+}
 
 /// What all members have committed, and what was acknowledged.
 #[derive(Default)]
@@ -40,7 +66,9 @@ pub struct Model {
 
 pub struct SimLog {
     pub member: u64,
+    disk: MemDisk,
     pub file: Arc<dyn DiskFile>,
+    settings: Arc<SimSettings>,
     model: Arc<Mutex<Model>>,
     to_do: mpsc::UnboundedSender<Work>,
     pub state: Mutex<LogState>,
@@ -48,6 +76,7 @@ pub struct SimLog {
 
 #[derive(Default)]
 pub struct LogState {
+    pub start: u64,
     end: u64,
     pub committed: u64,
     term: u64,
@@ -58,7 +87,7 @@ pub struct LogState {
 impl SimLog {
     pub fn open(
         member: u64,
-        disk: &MemDisk,
+        (disk, settings): (&MemDisk, &Arc<SimSettings>),
         model: Arc<Mutex<Model>>,
         to_do: mpsc::UnboundedSender<Work>,
     ) -> Self {
@@ -69,20 +98,43 @@ impl SimLog {
         };
         let mut bytes = vec![0; LOG_SIZE as usize];
         file.read_at(&mut bytes, 0).unwrap();
-        let mut end = 0;
-        while let Some(head) = bytes.get(end..end + HEAD) {
-            let len = u32::from_be_bytes(head[..4].try_into().unwrap()) as usize;
-            let crc = u32::from_be_bytes(head[4..].try_into().unwrap());
-            let Some(body) = bytes.get(end + HEAD..end + HEAD + len) else { break };
-            if len == 0 || crc32fast::hash(body) != crc {
-                break;
-            }
-            end += HEAD + len;
-        }
-        file.zero(end as u64, LOG_SIZE - end as u64).unwrap();
+        let start = disk.read(Path::new(START)).unwrap();
+        let start = start.map_or(0, |bytes| u64::from_be_bytes(bytes.try_into().unwrap()));
+        let last = records(&bytes[start as usize..], start).last();
+        let end = last.map_or(start, |(_, place)| place.end);
+        file.zero(end, LOG_SIZE - end).unwrap();
         file.sync_data().unwrap();
-        let state = Mutex::new(LogState { end: end as u64, ..LogState::default() });
-        Self { member, file, model, to_do, state }
+        let state = Mutex::new(LogState { start, end, committed: start, ..LogState::default() });
+        Self { member, disk: disk.clone(), file, settings: settings.clone(), model, to_do, state }
+    }
+
+    /// Deletes the files before the one with the last committed record, but for `kept` of them.
+    pub fn delete_old_files(&self, kept: u64) {
+        let mut state = self.state.lock();
+        let committed = self.content(state.start..state.committed);
+        let starts: Vec<u64> = records(&committed, state.start).map(|(_, at)| at.start).collect();
+        let Some(first_kept) = starts.last().map(|last| (last / FILE_SIZE).saturating_sub(kept))
+        else {
+            return;
+        };
+        state.start = starts.into_iter().find(|start| start / FILE_SIZE >= first_kept).unwrap();
+        self.file.sync_data().unwrap();
+        self.save_start(state.start).unwrap();
+    }
+
+    fn save_start(&self, start: u64) -> io::Result<()> {
+        self.disk.replace(Path::new(START), Path::new("/start.new"), &start.to_be_bytes())
+    }
+
+    /// Notes a problem unless this member knows where all queues end in the committed log.
+    pub fn check_queue_ends(&self, model: &mut Model, committed: u64) {
+        let (known, right) =
+            (self.settings.ends.lock(), queue_ends(&model.log[..committed as usize], 0));
+        if *known != right {
+            model
+                .problems
+                .push(format!("member {} has ends {known:?}, not {right:?}", self.member));
+        }
     }
 
     pub fn send(&self, id: u64, padding: usize) -> bool {
@@ -117,14 +169,21 @@ impl LocalLog for SimLog {
         PhysicalOffset(self.state.lock().end as i64)
     }
     fn start(&self) -> PhysicalOffset {
-        PhysicalOffset(0)
+        PhysicalOffset(self.state.lock().start as i64)
     }
     fn first_piece(&self, range: &Range<PhysicalOffset>) -> Option<Bytes> {
-        self.read(range.start, u32::try_from(range.end.since(range.start)).ok()?)
+        let at = range.start.0 as u64;
+        let bytes = self.read(range.start, u32::try_from(range.end.since(range.start)).ok()?)?;
+        let in_file =
+            records(&bytes, at).take_while(|(_, r)| r.start / FILE_SIZE == at / FILE_SIZE);
+        let end = in_file.last()?.1.end;
+        Some(bytes.slice(..(end - at) as usize))
     }
     fn read(&self, at: PhysicalOffset, len: u32) -> Option<Bytes> {
         let end = at.0 as u64 + u64::from(len);
-        (end <= self.state.lock().end).then(|| self.content(at.0 as u64..end).into())
+        let state = self.state.lock();
+        (state.start <= at.0 as u64 && end <= state.end)
+            .then(|| self.content(at.0 as u64..end).into())
     }
     fn replicate(&self, at: PhysicalOffset, bytes: &Bytes) -> io::Result<()> {
         self.cut(at)?;
@@ -150,8 +209,12 @@ impl LocalLog for SimLog {
         }
         Ok(())
     }
-    fn restart_at(&self, _: PhysicalOffset) -> io::Result<()> {
-        Err(io::Error::other("no part of a simulated log is deleted"))
+    fn restart_at(&self, start: PhysicalOffset) -> io::Result<()> {
+        let (mut state, start) = (self.state.lock(), start.0 as u64);
+        self.file.zero(0, LOG_SIZE)?;
+        self.file.sync_data()?;
+        (state.start, state.end, state.committed) = (start, start, start);
+        self.save_start(start)
     }
     fn flush(&self) -> io::Result<()> {
         self.file.sync_data()
@@ -172,6 +235,7 @@ impl LocalLog for SimLog {
             model.log.extend_from_slice(&bytes[common..]);
         }
         state.committed = to;
+        self.settings.continue_queues(queue_ends(&bytes, from));
         let count = state.waiting.iter().take_while(|(end, _)| *end <= to).count();
         model.acked.extend(state.waiting.drain(..count).map(|(_, id)| id));
     }
@@ -188,6 +252,7 @@ impl LocalLog for SimLog {
                 format!("member {} leads with {} of {}", self.member, state.committed, state.end);
             self.model.lock().problems.push(problem);
         }
+        self.check_queue_ends(&mut self.model.lock(), state.committed);
         (state.term, state.leads) = (term, true);
         Ok(())
     }
@@ -199,14 +264,30 @@ impl LocalLog for SimLog {
     }
 }
 
-/// The settings are a set of numbers, to which each change adds one. They survive crashes.
+/// The settings are a set of numbers, to which each change adds one, and the ends of the queues. They
+/// survive crashes.
 #[derive(Default)]
 pub struct SimSettings {
     pub all: Mutex<BTreeSet<u64>>,
     changed: Mutex<BTreeSet<u64>>,
+    ends: Mutex<QueueEnds>,
 }
 
 impl SimSettings {
+    /// What is left after a crash.
+    pub fn saved(&self) -> Self {
+        let (all, ends) = (self.all.lock().clone().into(), self.ends.lock().clone().into());
+        Self { all, ends, changed: Mutex::default() }
+    }
+
+    fn continue_queues(&self, later: QueueEnds) {
+        let mut ends = self.ends.lock();
+        for (queue, end) in later {
+            let known = ends.entry(queue).or_default();
+            *known = end.max(*known);
+        }
+    }
+
     pub fn add(&self, change: u64) {
         self.all.lock().insert(change);
         self.changed.lock().insert(change);
@@ -218,15 +299,21 @@ impl LocalSettings for SimSettings {
         let changed = std::mem::take(&mut *self.changed.lock());
         let is_all = scope == Scope::All;
         let numbers = if is_all { self.all.lock().clone() } else { changed };
-        let content = postcard::to_allocvec(&(is_all, numbers)).unwrap();
+        let ends = if is_all { self.ends.lock().clone() } else { QueueEnds::new() };
+        let content = postcard::to_allocvec(&(is_all, numbers, ends)).unwrap();
         Box::pin(tokio::time::sleep(SETTINGS_TIME).map(|()| content))
     }
     fn adopt(&self, content: Vec<u8>) -> BoxFuture<'_, ()> {
-        let (is_all, numbers): (bool, BTreeSet<u64>) = postcard::from_bytes(&content).unwrap();
+        let (is_all, numbers, ends): (bool, BTreeSet<u64>, _) =
+            postcard::from_bytes(&content).unwrap();
+        self.continue_queues(ends);
         let mut all = self.all.lock();
         all.retain(|_| !is_all);
         all.extend(numbers);
         Box::pin(tokio::time::sleep(SETTINGS_TIME))
+    }
+    fn is_all(&self, content: &[u8]) -> bool {
+        postcard::from_bytes(content).unwrap()
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod local;
 mod simulation;
+mod storage;
 
 #[test]
 fn the_watch_channel_passes_the_tests_of_the_raft_library() {

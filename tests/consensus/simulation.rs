@@ -19,6 +19,7 @@ use rmq::engine::consensus::journal::Journal;
 use rmq::engine::consensus::leader::{self, Leadership};
 use rmq::engine::consensus::local::{LocalLog, Scope, Work};
 use rmq::engine::consensus::member::{Member, Timing};
+use rmq::engine::consensus::members::Step;
 use rmq::engine::consensus::peers::{Dial, Peer, Request, Response};
 use rmq::engine::consensus::storage::Storage;
 use rmq::engine::consensus::types::runtime::Runtime;
@@ -26,7 +27,7 @@ use rmq::engine::store::FlushMode;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::consensus::local::{HEAD, LAST, Model, SimLog, SimSettings, SlowFlush};
+use crate::consensus::local::{LAST, Model, SimLog, SimSettings, SlowFlush, records};
 use crate::store::disk::{Crash, MemDisk};
 
 /// Simulated time in which things fail.
@@ -134,7 +135,7 @@ impl Group {
         let seed = self.net.random.lock().random();
         disk.seed(seed);
         let (to_do, work) = mpsc::unbounded_channel();
-        let log = Arc::new(SimLog::open(id, &disk, self.model.clone(), to_do.clone()));
+        let log = Arc::new(SimLog::open(id, (&disk, &settings), self.model.clone(), to_do.clone()));
         let journal =
             Journal::open(Arc::new(disk.clone()), PathBuf::from("/consensus"), 128).unwrap();
         if journal.vote().map(|vote| vote.leader_id.term) < self.net.votes.lock().get(&id).copied()
@@ -157,7 +158,7 @@ impl Group {
         let member = Member::start(storage, dial.clone(), Timing::default()).await.unwrap();
         let member = Arc::new(member);
         self.net.members.lock().insert(id, member.clone());
-        let members = (0..self.size).map(|id| (id, format!("node-{id}"))).collect();
+        let members = (0..self.size.max(id + 1)).map(|id| (id, format!("node-{id}"))).collect();
         let mut tasks = JoinSet::new();
         tasks.spawn(catch_up::run(member.clone(), dial, members));
         let (sender, leadership) = watch::channel(Leadership::default());
@@ -173,9 +174,7 @@ impl Group {
         }
         let seed = self.net.random.lock().random();
         let image = node.disk.image(crash, &mut StdRng::seed_from_u64(seed));
-        let settings = SimSettings::default();
-        settings.all.lock().clone_from(&node.settings.all.lock());
-        self.off.insert(id, (MemDisk::from_image(&image), Arc::new(settings)));
+        self.off.insert(id, (MemDisk::from_image(&image), Arc::new(node.settings.saved())));
         drop(node.tasks);
         // What the dead process still does has no effect on the new disk.
         node.log.follow(u64::MAX);
@@ -189,6 +188,19 @@ impl Group {
             self.model.lock().undispatched = Some(next);
             let _ = leader.member.raft.trigger().transfer_leader(next).await;
         }
+    }
+
+    /// Does what an operator repeats until the late member votes. Returns whether it does.
+    async fn add_late_member(&mut self) -> bool {
+        let id = self.size;
+        if !self.nodes.contains_key(&id) {
+            self.start(id, new_disk()).await;
+        }
+        let Some(leader) = self.leader() else { return false };
+        let (address, dial) =
+            (format!("node-{id}"), SimDial { from: leader.log.member, net: self.net.clone() });
+        let step = leader.member.add(id, &address, &mut dial.dial(id, &address)).await;
+        step.is_ok_and(|step| step == Step::Done)
     }
 
     fn leader(&self) -> Option<&Node> {
@@ -206,7 +218,7 @@ fn prefill(disk: &MemDisk, count: u64) {
     if count == 0 {
         return;
     }
-    let log = SimLog::open(0, disk, Arc::default(), mpsc::unbounded_channel().0);
+    let log = SimLog::open(0, (disk, &Arc::default()), Arc::default(), mpsc::unbounded_channel().0);
     log.state.lock().leads = true;
     assert!((0..count).all(|id| log.send(id, 100)));
     log.file.sync_data().unwrap();
@@ -240,6 +252,8 @@ async fn history(seed: u64, size: u64, flush: FlushMode) -> Outcome {
         prefill(&disk.0, copied);
         group.start(id, disk).await;
     }
+    // A member with older messages that the leader no longer has is refused, and needs an operator.
+    let (cleans, grows) = (older == 0 && random.random_bool(0.8), random.random_bool(0.3));
     let mut next = older;
     let (mut last_change, mut changes) = (0, Vec::new());
     let began = tokio::time::Instant::now();
@@ -310,6 +324,13 @@ async fn history(seed: u64, size: u64, flush: FlushMode) -> Outcome {
                     node.member.clean(&node.to_do).await;
                 }
             }
+            30..35 if cleans => {
+                let any = group.nodes.get(&random.random_range(0..size));
+                if let Some(node) = group.leader().filter(|_| random.random()).or(any) {
+                    node.log.delete_old_files(random.random_range(0..3));
+                }
+            }
+            35..38 if grows && began.elapsed() > LENGTH / 3 => _ = group.add_late_member().await,
             _ => {}
         }
     }
@@ -321,9 +342,16 @@ async fn history(seed: u64, size: u64, flush: FlushMode) -> Outcome {
         group.elect_one_that_cannot_serve().await;
     }
     // All members have the same log in the end, with a last message.
-    let mut sent_in = None;
-    for _ in 0..4000 {
+    let (mut sent_in, mut has_all_members) = (None, !grows);
+    for round in 0..4000 {
         tokio::time::sleep(Duration::from_millis(5)).await;
+        if round % 50 == 0 {
+            // A member that lacks deleted messages waits until their entries are removed too.
+            for node in group.nodes.values() {
+                node.member.clean(&node.to_do).await;
+            }
+            has_all_members = has_all_members || group.add_late_member().await;
+        }
         // A leader may not know yet that it is replaced: the next one gets the message again.
         let now = group.leader().map(|leader| *leader.leadership.borrow());
         if now != sent_in && group.leader().is_none_or(|leader| leader.log.send(LAST, 8)) {
@@ -335,12 +363,12 @@ async fn history(seed: u64, size: u64, flush: FlushMode) -> Outcome {
         let are_equal = settings.clone().max() == settings.min();
         let all =
             || are_equal && group.nodes.values().all(|node| node.log.state.lock().committed == len);
-        if !model.problems.is_empty() || (model.acked.contains(&LAST) && all()) {
+        if !model.problems.is_empty() || (model.acked.contains(&LAST) && has_all_members && all()) {
             break;
         }
     }
     let mut model = group.model.lock();
-    if !model.acked.contains(&LAST) {
+    if !model.acked.contains(&LAST) || !has_all_members {
         let states: Vec<_> = group.nodes.values().map(|node| node.member.progress()).collect();
         model.problems.push(format!("the group does not continue: {states:?}"));
     }
@@ -352,24 +380,19 @@ async fn history(seed: u64, size: u64, flush: FlushMode) -> Outcome {
         model.problems.push(format!("the settings are {settings:?}, confirmed were {confirmed:?}"));
     }
     let log = model.log.clone();
-    let mut stored = BTreeSet::new();
-    let mut at = 0;
-    while at < log.len() {
-        let len = u32::from_be_bytes(log[at..at + 4].try_into().unwrap()) as usize;
-        stored.insert(u64::from_be_bytes(log[at + HEAD..at + HEAD + 8].try_into().unwrap()));
-        at += HEAD + len;
-    }
+    let stored = records(&log, 0).map(|(id, _)| id).collect();
     let lost = model.acked.difference(&stored).count();
     if lost > 0 {
         model.problems.push(format!("{lost} acknowledged messages are lost"));
     }
     for node in group.nodes.values() {
         let state = node.log.state.lock();
-        if node.log.content(0..state.committed) != log[..state.committed as usize]
-            || state.committed != log.len() as u64
+        if state.committed != log.len() as u64
+            || node.log.content(state.start..state.committed) != log[state.start as usize..]
         {
             model.problems.push(format!("member {} ends with another log", node.log.member));
         }
+        node.log.check_queue_ends(&mut model, state.committed);
     }
     let problems = std::mem::take(&mut model.problems);
     let network_state = group.net.random.lock().random();

@@ -54,6 +54,7 @@ use self::parts::transactions::Transactions;
 use self::parts::waiting::lanes::BlockingLanes;
 use self::parts::waiting::long_poll::LongPolls;
 use self::stats::Stats;
+use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::names::QueueId;
 use crate::engine::replication::acknowledged::Acknowledged;
@@ -130,6 +131,12 @@ impl Broker {
     /// The current configuration.
     pub fn config(&self) -> CurrentConfig {
         self.live_config.current()
+    }
+
+    /// The member of a group that this broker is. Tests stop it to simulate a crash.
+    #[doc(hidden)]
+    pub fn group_member(&self) -> Option<Arc<Member>> {
+        self.group.get().map(|group| group.member.clone())
     }
 
     fn announcer(&self) -> Announcer<'_> {

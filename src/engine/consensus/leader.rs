@@ -124,19 +124,34 @@ async fn catch_up(member: &Member, term: u64, to_do: &mut ToDo) -> bool {
     }
     // Pieces of an earlier leadership were cut off, and its settings will be proposed.
     while to_do.try_recv().is_ok() {}
-    while !member.storage.log.is_dispatched() {
+    while !member.storage.log.is_dispatched() || waits_for_settings(member) {
         tokio::time::sleep(DISPATCH_CHECK).await;
     }
     true
+}
+
+/// Whether another member must lead first, because this one would replace the settings of the group
+/// with outdated ones. Without such a member, these are the best that exist.
+fn waits_for_settings(member: &Member) -> bool {
+    let lacks_settings = member.storage.journal.lock().lacks_settings();
+    lacks_settings && member.voters().len() > 1 && member.lost.lock().is_empty()
 }
 
 /// Asks another member to lead while this one is elected and cannot serve, as with a disk that hangs.
 /// Its heartbeats would prevent an election.
 async fn offer_leadership(member: &Member) -> Infallible {
     loop {
-        tokio::time::sleep(SLOW_START).await;
-        if let Some(next) = member.most_complete_follower(None) {
-            tracing::warn!(next, "this member is elected, but not ready; another one should lead");
+        let lacks_settings = waits_for_settings(member);
+        tokio::time::sleep(if lacks_settings { SLOW_START / 10 } else { SLOW_START }).await;
+        // In turn, since the next one may not be able to serve either.
+        let (voters, own) = (member.voters(), member.storage.member);
+        let mut others = voters.range(own..).chain(voters.range(..own));
+        if let Some(next) = others.find_map(|id| member.most_complete_follower(Some(&[*id]))) {
+            tracing::warn!(
+                next,
+                lacks_settings,
+                "this member is elected, but not ready; another one should lead"
+            );
             drop(member.raft.trigger().transfer_leader(next).await);
         }
     }

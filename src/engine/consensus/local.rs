@@ -3,7 +3,8 @@
 //!
 //! Most entries with settings contain only changes. Each leader proposes all of its settings when it
 //! begins to lead, which undoes the changes that an earlier leader could not commit. It does so again
-//! before old entries are removed, for members that join later.
+//! before old entries are removed, for members that join later. A member that has missed entries does not
+//! serve as the leader before it has applied one with all settings.
 
 use std::io;
 use std::ops::Range;
@@ -91,6 +92,11 @@ pub trait LocalSettings: Send + Sync + 'static {
 
     /// Applies and saves the content of an entry of another leader.
     fn adopt(&self, content: Vec<u8>) -> BoxFuture<'_, ()>;
+
+    /// Whether the content of an entry has the scope [`Scope::All`].
+    fn is_all(&self, _content: &[u8]) -> bool {
+        true
+    }
 }
 
 impl LocalLog for GroupLog {

@@ -55,11 +55,15 @@ impl Machine {
     /// Adopts the settings of an entry, unless this member has proposed it: then it may have newer
     /// ones already.
     async fn adopt(&self, id: LogId, content: Vec<u8>) {
+        let lacks_settings = self.storage.journal.lock().lacks_settings();
+        let completes = lacks_settings && self.storage.settings.is_all(&content);
         if self.storage.led.load(Ordering::Acquire) != id.leader_id.term {
             self.storage.settings.adopt(content).await;
         }
+        let mut journal = self.storage.journal.lock();
+        let noted = if completes { journal.set_lacks_settings(false) } else { Ok(()) };
         // Without this note, they are adopted again after a restart.
-        if let Err(error) = self.storage.journal.lock().set_applied(id) {
+        if let Err(error) = noted.and_then(|()| journal.set_applied(id)) {
             tracing::warn!(%error, "the journal cannot be written");
         }
     }
@@ -67,7 +71,9 @@ impl Machine {
     /// Makes a snapshot that replaces the entries of deleted commit log files.
     fn take_snapshot(&mut self) -> io::Result<Option<SnapshotOf>> {
         let journal = self.storage.journal.lock();
-        if let Some((last, start)) = journal.last_before(self.storage.log.start())? {
+        let start = self.storage.log.start();
+        if let Some(last) = journal.last_removable(start, self.applied)? {
+            let start = journal.end_after(last.index)?;
             self.snapshot = Some(snapshot_at(last, journal.membership_at(Some(last)), start));
         }
         Ok(self.snapshot.clone())
@@ -139,6 +145,10 @@ impl RaftStateMachine<Types> for Machine {
             log.flush()?;
         }
         if let Some(last) = meta.last_log_id {
+            // The first entry contains no settings.
+            if last.index > 0 {
+                journal.set_lacks_settings(true)?;
+            }
             journal.remove_to(last, end)?;
         }
         drop(journal);

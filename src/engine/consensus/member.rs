@@ -28,7 +28,7 @@ use crate::engine::store::FlushMode;
 use crate::engine::util::generics::CollectSorted;
 
 /// Longest time that the removal of old entries waits until the settings are committed.
-const CONFIRMATION: Duration = Duration::from_secs(10);
+const CONFIRMATION: Duration = Duration::from_secs(3);
 /// Why a member takes no messages of the group.
 const OTHER_MESSAGES: &str =
     "this member has messages that the group does not have: give it an empty store";
@@ -197,7 +197,7 @@ impl Member {
                 tracing::warn!(%error, "the journal cannot be written");
             }
             start > journal.removed_end()
-                && journal.last_before(start).is_ok_and(|last| last.is_some())
+                && journal.last_removable(start, applied).is_ok_and(|last| last.is_some())
         };
         if has_old && let Err(error) = self.remove_old(to_do).await {
             tracing::warn!(%error, "old entries stay in the journal");
@@ -220,7 +220,8 @@ impl Member {
             let (sender, confirmed) = oneshot::channel();
             drop(to_do.send(Work::Settings(Scope::All)));
             drop(to_do.send(Work::Confirm(Box::new(move || _ = sender.send(())))));
-            tokio::time::timeout(CONFIRMATION, confirmed).await?.map_err(io::Error::other)?;
+            // No confirmation comes while the majority needs a member that waits for the snapshot.
+            drop(tokio::time::timeout(CONFIRMATION, confirmed).await);
         }
         self.raft.trigger().snapshot().await.map_err(io::Error::other)
     }
@@ -272,7 +273,7 @@ impl Member {
             _ if self.doubt() == Doubt::LostVote => {
                 Response::Failed("this member does not know the current term yet".to_owned())
             }
-            Request::Append(rpc) if !rpc.entries.iter().all(is_intact) => {
+            Request::Append(rpc) if !rpc.entries.iter().all(|entry| self.can_take(entry)) => {
                 Response::Failed("a piece of the commit log was changed on its way".to_owned())
             }
             // The first entry would replace these messages.
@@ -319,6 +320,15 @@ impl Member {
                     Err(error) => failed(&error),
                 }
             }
+        }
+    }
+
+    /// Whether `entry` is intact, or this member has it already. A new leader finds out where the logs
+    /// of the others end by sending old entries, also those whose bytes it has deleted.
+    fn can_take(&self, entry: &Entry) -> bool {
+        is_intact(entry) || {
+            let (journal, id) = (self.storage.journal.lock(), Some(entry.log_id));
+            id <= journal.removed() || journal.contains(id).unwrap_or(false)
         }
     }
 
@@ -380,8 +390,9 @@ fn reconcile(storage: &Storage) -> io::Result<()> {
     if journal.has_older_messages() {
         return Ok(());
     }
-    if end < journal.removed_end() {
-        // A snapshot was being installed, or somebody has deleted the commit log.
+    if end < journal.removed_end() || journal.log_end() < storage.log.start() {
+        // A snapshot was being installed, or somebody has deleted the commit log, or a power cut has
+        // taken the entries of a file that was deleted right after it was written.
         let removed = journal.removed();
         if removed.is_some_and(|removed| removed.index == 0) {
             // The group does not send them again to a member that it knows.

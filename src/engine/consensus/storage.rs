@@ -91,8 +91,8 @@ impl Storage {
     }
 
     /// Adds the bytes of pieces to entries that are sent to a follower. A piece whose file was
-    /// deleted is sent without its bytes. The follower refuses it, and gets a snapshot as soon as the
-    /// entry is deleted too. An error here would stop the Raft library.
+    /// deleted is sent without its bytes. A follower that lacks it refuses it, and gets a snapshot as
+    /// soon as the entry is deleted too. An error here would stop the Raft library.
     fn with_bytes(&self, mut entries: Vec<Entry>) -> Vec<Entry> {
         for entry in &mut entries {
             if let EntryPayload::Normal(Change::Piece(piece)) = &mut entry.payload {
@@ -191,6 +191,18 @@ impl RaftLogStorage<Types> for LogStore {
             self.0.log.follow(vote.leader_id.term);
         }
         Ok(())
+    }
+
+    /// Only committed pieces are deleted. After a restart, their entries are applied at once, so that a
+    /// snapshot can replace them even if the majority needs a member that waits for this snapshot.
+    async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
+        let (journal, start) = (self.0.journal.lock(), self.0.log.start());
+        if start <= journal.removed_end() {
+            return Ok(None);
+        }
+        let before = journal.last_before(start.plus(-1))?.map(|(id, _)| id).or(journal.removed());
+        let last_piece = before.map_or(0, |id| id.index + 1);
+        Ok(journal.read(last_piece..last_piece + 1, 0)?.first().map(RaftEntry::log_id))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), io::Error>

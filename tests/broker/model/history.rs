@@ -35,7 +35,8 @@ use rmq::engine::util::java_hash::string_hash;
 use super::Finding;
 use super::expected::{Expected, Fate, Message};
 use super::machine::{Clock, Machine};
-use super::steps::{GROUPS, Group, Kind, Step, Stop, TOPICS, WANTED_TAG};
+use super::members::{Change, Members, Ports};
+use super::steps::{GROUPS, Group, Kind, MemberStep, Step, Stop, TOPICS, WANTED_TAG};
 use crate::broker::grpc_client;
 use crate::broker::java_store::place_of;
 use crate::broker::replication::{SLAVE, caught_up, start_namesrv};
@@ -50,6 +51,8 @@ pub struct History {
     /// The master.
     machine: Machine,
     slave: Option<Machine>,
+    /// The other members, if the master leads a group.
+    members: Option<Members>,
     namesrv: Running,
     expected: Expected,
     /// The latest time that the clock has shown.
@@ -64,6 +67,7 @@ pub struct History {
     /// Deliveries that are not acknowledged, also those that have expired.
     handles: Vec<(Group, usize, AckMessageHeader)>,
     patience: Duration,
+    is_disturbed: bool,
 }
 
 fn number_of(message: &ReceivedMessage) -> usize {
@@ -84,16 +88,22 @@ fn pop_header(group: Group, topic: &str, max: i32) -> PopMessageHeader<'_> {
 }
 
 impl History {
-    pub async fn begin(port: u16, patience: Duration) -> Self {
+    pub async fn begin(steps: &[Step], ports: Ports, patience: Duration) -> Self {
         let (clock, namesrv) = (Clock::new(), start_namesrv().await);
         let role = format!("namesrvAddr={}\n", namesrv.local_addr());
-        let machine = Machine::start(&clock, port, role).await;
+        let (machine, members) = if steps.iter().any(|step| matches!(step, Step::Member(_))) {
+            let (leader, members) = Members::found(&clock, ports, &role).await;
+            (leader, Some(members))
+        } else {
+            (Machine::start(&clock, ports[0], role).await, None)
+        };
         let (latest, queues) = (clock.now(), TOPICS.map(|topic| (topic, 2)).into());
         let (slave, expected, transactions, timers, handles) = Default::default();
         Self {
             clock,
             machine,
             slave,
+            members,
             namesrv,
             expected,
             latest,
@@ -103,12 +113,37 @@ impl History {
             timers,
             handles,
             patience,
+            is_disturbed: false,
         }
     }
 
     pub async fn end(self) {
-        for machine in self.slave.iter().chain([&self.machine]) {
+        let followers = self.members.iter().flat_map(Members::followers);
+        for machine in self.slave.iter().chain(followers).chain([&self.machine]) {
             machine.running.broker.stop().await;
+        }
+    }
+
+    /// Whether the leader has stepped down because the machine of the test is too busy.
+    pub fn is_disturbed(&self) -> bool {
+        self.is_disturbed
+            || self.members.as_ref().is_some_and(|members| members.is_disturbed(&self.machine))
+    }
+
+    async fn change_members(&mut self, step: MemberStep) {
+        self.is_disturbed = self.is_disturbed();
+        let (Some(members), leader) = (&mut self.members, &mut self.machine) else { return };
+        let change = match step {
+            MemberStep::RestartLeader(stop) => members.restart(leader, stop).await,
+            MemberStep::FillLeader => members.fill(leader).await,
+            MemberStep::Transfer(to) => members.transfer(leader, to).await,
+            MemberStep::CleanFollower(which) => return members.clean_follower(leader, which).await,
+            MemberStep::ReplaceFollower(which) => {
+                return members.replace_follower(which).await;
+            }
+        };
+        if change == Change::Unplanned {
+            self.expected.crashed();
         }
     }
 
@@ -219,6 +254,7 @@ impl History {
                 }
             }
             Step::Promote => self.promote().await?,
+            Step::Member(step) => self.change_members(step).await,
             Step::FillDisk { stays_full } => {
                 if let Some(slave) = &self.slave {
                     caught_up(&self.machine.running, &slave.running).await;

@@ -130,6 +130,20 @@ impl Machine {
             self.disk = MemDisk::from_image(&image);
             self.disk.set_hook(self.conditions.clone());
         }
+        self.start_again().await;
+    }
+
+    /// Starts again with an empty disk.
+    pub async fn replace_disk(&mut self) {
+        self.running.broker.stop().await;
+        fs::remove_dir_all(self.root.path()).unwrap();
+        fs::create_dir(self.root.path()).unwrap();
+        self.disk = MemDisk::new(false);
+        self.disk.set_hook(self.conditions.clone());
+        self.start_again().await;
+    }
+
+    async fn start_again(&mut self) {
         self.running = start(&self.disk, self.root.path(), self.port, &self.role).await;
         self.peer = Peer::new(&self.running.address);
     }

@@ -1,42 +1,45 @@
-//! Runs random histories on a whole broker and its slave, with simulated disks and clock, and compares the broker
-//! with a model after every step.
+//! Runs random histories on a whole broker and its slave, or on a group, with simulated disks and clock, and
+//! compares the master with a model after every step.
 //!
 //! `RMQ_MODEL_SECONDS=600` tries histories for ten minutes. A failure prints its seed and the
-//! shortest list of steps that still fails; `RMQ_MODEL_SEED=<seed>` repeats the steps.
+//! shortest list of steps that still fails; `RMQ_MODEL_SEED=<seed>` repeats the steps, and `RMQ_MODEL_LOG=1`
+//! shows the logs of the brokers.
 #![allow(clippy::print_stdout, reason = "a run prints how many histories it has checked")]
 
 mod expected;
 mod history;
 mod machine;
+mod members;
 mod steps;
 
 use std::time::{Duration, Instant};
 
 use self::history::History;
+use self::members::Ports;
 use self::steps::Step;
 use crate::support::ports::free_ports;
 use crate::support::waiting::PATIENCE;
 
-/// Number of histories without `RMQ_MODEL_SECONDS`. Their steps are the same in every run.
-const HISTORIES: u64 = 12;
 /// Longest search for a shorter history, and longest wait for the broker during that search.
 const SHRINKING: (Duration, Duration) = (Duration::from_secs(40), Duration::from_secs(2));
 
 /// What the broker did wrong.
 type Finding = String;
 
-fn run(steps: &[Step], ports: [u16; 2], patience: Duration) -> Result<(), Finding> {
+/// Returns false if the history proves nothing, because a leader has stepped down by chance.
+fn run(steps: &[Step], ports: Ports, patience: Duration) -> Result<bool, Finding> {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime.worker_threads(1).enable_all().build().unwrap().block_on(async {
-        let mut history = History::begin(ports[0], patience).await;
+        let mut history = History::begin(steps, ports, patience).await;
         let result = history.play(steps, ports[1]).await;
+        let is_void = result.is_err() && history.is_disturbed();
         history.end().await;
-        result
+        if is_void { Ok(false) } else { result.map(|()| true) }
     })
 }
 
 /// Leaves out ever smaller parts of a history as long as it still fails.
-fn shrink(mut steps: Vec<Step>, mut finding: Finding, ports: [u16; 2]) -> (Vec<Step>, Finding) {
+fn shrink(mut steps: Vec<Step>, mut finding: Finding, ports: Ports) -> (Vec<Step>, Finding) {
     let (began, mut part) = (Instant::now(), steps.len() / 2);
     while part > 0 {
         let mut end = steps.len();
@@ -55,23 +58,42 @@ fn shrink(mut steps: Vec<Step>, mut finding: Finding, ports: [u16; 2]) -> (Vec<S
 
 #[test]
 fn no_history_loses_a_message() {
+    check(steps::random, 12);
+}
+
+#[test]
+fn no_failover_loses_a_message() {
+    check(steps::for_group, 2);
+}
+
+/// Without `RMQ_MODEL_SECONDS`, checks `count` histories, whose steps are the same in every run.
+fn check(steps_of: fn(u64) -> Vec<Step>, count: u64) {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let (seed, seconds) = (number("RMQ_MODEL_SEED"), number("RMQ_MODEL_SECONDS"));
-    let first = seed.or(seconds.map(|_| rand::random::<u32>().into())).unwrap_or(0);
-    let (began, ports, mut done) = (Instant::now(), free_ports(), 0);
-    let goes_on = |done: u64| match seconds {
-        Some(seconds) => began.elapsed().as_secs() < seconds,
-        None => done < seed.map_or(HISTORIES, |_| 1),
-    };
-    while goes_on(done) {
-        let (seed, steps) = (first + done, steps::random(first + done));
-        done += 1;
-        if let Err(finding) = run(&steps, ports, PATIENCE) {
-            println!("history {done}, RMQ_MODEL_SEED={seed}: {finding}");
-            let (steps, finding) = shrink(steps, finding, ports);
-            let steps: Vec<String> = steps.iter().map(|step| format!("  {step:?}")).collect();
-            panic!("{finding}\n{}", steps.join("\n"));
-        }
+    if std::env::var_os("RMQ_MODEL_LOG").is_some() {
+        tracing_subscriber::fmt().with_test_writer().init();
     }
-    println!("{done} histories from RMQ_MODEL_SEED={first}");
+    let first = seed.or(seconds.map(|_| rand::random::<u32>().into())).unwrap_or(0);
+    let (began, ports, mut checked) = (Instant::now(), free_ports(), 0);
+    let goes_on = |checked: u64| match seconds {
+        Some(seconds) => began.elapsed().as_secs() < seconds,
+        None => checked < seed.map_or(count, |_| 1),
+    };
+    let mut seed = first;
+    while goes_on(checked) {
+        let steps = steps_of(seed);
+        match run(&steps, ports, PATIENCE) {
+            Ok(is_checked) => checked += u64::from(is_checked),
+            Err(finding) => {
+                println!("history {}, RMQ_MODEL_SEED={seed}: {finding}", checked + 1);
+                let (steps, finding) = shrink(steps, finding, ports);
+                let steps: Vec<String> = steps.iter().map(|step| format!("  {step:?}")).collect();
+                panic!("{finding}\n{}", steps.join("\n"));
+            }
+        }
+        seed += 1;
+        let void = seed - first - checked;
+        assert!(void <= checked + 5, "leaders have stepped down in {void} histories");
+    }
+    println!("{checked} of {} histories checked, from RMQ_MODEL_SEED={first}", seed - first);
 }

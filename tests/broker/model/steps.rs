@@ -105,6 +105,41 @@ pub enum Step {
     CleanSlave,
     /// The slave replaces the master. Only histories with this step have a slave.
     Promote,
+    /// A step that only a group with automatic failover can take.
+    Member(MemberStep),
+}
+
+/// The numbers select a follower.
+#[derive(Clone, Copy, Debug)]
+pub enum MemberStep {
+    RestartLeader(Stop),
+    /// Fills the disk of the leader, which cleans and gives way.
+    FillLeader,
+    Transfer(u8),
+    CleanFollower(u8),
+    /// Gives the follower an empty disk.
+    ReplaceFollower(u8),
+}
+
+/// Steps for a group. One history in four gets a late member, which can take 10 s to catch up.
+pub fn for_group(seed: u64) -> Vec<Step> {
+    let random = &mut StdRng::seed_from_u64(seed);
+    let mut steps: Vec<Step> = (0..STEPS).map(|_| step(random)).collect();
+    for step in &mut steps {
+        *step = Step::Member(match *step {
+            Step::Restart(stop) => MemberStep::RestartLeader(stop),
+            Step::FillDisk { .. } => MemberStep::FillLeader,
+            Step::FreeDisk if random.random() => MemberStep::Transfer(random.random()),
+            Step::FreeDisk => MemberStep::CleanFollower(random.random()),
+            _ => continue,
+        });
+    }
+    if seed.is_multiple_of(4) {
+        let (at, late) = (random.random_range(STEPS / 4..STEPS), random.random());
+        let takes_over = [MemberStep::ReplaceFollower(late), MemberStep::Transfer(late)];
+        steps.splice(at..at, takes_over.map(Step::Member));
+    }
+    steps
 }
 
 pub fn random(seed: u64) -> Vec<Step> {

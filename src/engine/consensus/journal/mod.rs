@@ -49,6 +49,10 @@ struct State {
     complete: Complete,
     /// Whether the commit log has messages from before the group, and none of the group yet.
     has_older_messages: bool,
+    /// Whether a snapshot has replaced entries that were not applied, and no entry with all settings
+    /// has followed yet.
+    #[serde(default)]
+    lacks_settings: bool,
 }
 
 /// Whether this member has everything that it ever confirmed to the others.
@@ -277,6 +281,16 @@ impl Journal {
             return Ok(());
         }
         self.save(State { has_older_messages: true, ..self.state.clone() })
+    }
+
+    /// Whether this member may have missed changes of the settings.
+    pub(super) fn lacks_settings(&self) -> bool {
+        self.state.lacks_settings
+    }
+
+    /// Sets [`Journal::lacks_settings`] durably.
+    pub(super) fn set_lacks_settings(&mut self, lacks_settings: bool) -> io::Result<()> {
+        self.save(State { lacks_settings, ..self.state.clone() })
     }
 
     /// Whether this member has never belonged to a group.
@@ -522,6 +536,17 @@ impl Journal {
             return Ok(None);
         };
         self.record(index).map(|record| Some((record.id, record.end)))
+    }
+
+    /// The last entry that is among the `applied` ones and not needed by a commit log that begins at
+    /// `start`, unless it is removed already.
+    pub(super) fn last_removable(
+        &self,
+        start: PhysicalOffset,
+        applied: Option<LogId>,
+    ) -> io::Result<Option<LogId>> {
+        let deleted = self.last_before(start)?.map(|(last, _)| last);
+        Ok(deleted.min(applied).filter(|last| Some(*last) > self.removed()))
     }
 
     /// Flushes all entries to disk.

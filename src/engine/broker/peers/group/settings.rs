@@ -155,6 +155,11 @@ impl LocalSettings for BrokerSettings {
             }
         }))
     }
+
+    fn is_all(&self, content: &[u8]) -> bool {
+        let entry = Compression::Zlib.inflate(content).unwrap_or_default();
+        matches!(postcard::from_bytes(&entry), Ok(Content::Settings { topics, .. }) if topics.names.is_none())
+    }
 }
 
 fn content(broker: &Broker, scope: Scope, changed: Changed) -> Content {
