@@ -236,8 +236,11 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
         assert!(ours.remove(key).is_some(), "{key} is missing");
         assert!(theirs.remove(key).is_some(), "{key} is not theirs");
     }
-    // A key of version 5.
+    // Keys of version 5.
     ours.remove("timerWheelEnable");
+    assert_eq!(ours.remove("priorityOrderAsc").as_deref(), Some("true"));
+    assert_eq!(ours.remove("timerPrecisionMs").as_deref(), Some("1000"));
+    assert_eq!(ours.remove("mappedFileSizeTimerLog").as_deref(), Some("104857600"));
     ours.remove("rocketmqHome");
     theirs.remove("rocketmqHome");
     assert_eq!(ours, theirs);

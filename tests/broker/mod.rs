@@ -15,6 +15,7 @@ mod diverged_logs;
 mod figures;
 mod files;
 mod filters;
+mod five;
 mod flow_control;
 mod forwarding;
 mod golden;

@@ -318,3 +318,25 @@ async fn a_write_allow_list_keeps_strangers_from_changing_anything() {
     let mut operator = server.peer_from([127, 0, 1, 7]).await;
     assert_eq!(operator.call(&update).await.code, 16);
 }
+
+#[tokio::test]
+async fn a_broker_of_rocketmq_5_registers_one_topic_and_finds_its_members() {
+    let server = TestServer::start().await;
+    let mut broker = server.peer().await;
+    broker.register(&master("broker-a", "127.0.0.1:10911"), &table(1, [topic("old", 4)])).await;
+    let request = |code: i32, name: &'static str, value: &'static str| {
+        let mut request = Request::bare(RequestCode::from(code));
+        request.fields.set(name, value);
+        request
+    };
+    for (name, code) in [("broker-b", 1), ("broker-a", 0)] {
+        let queues = format!(r#"{{"queueDatas":[{{"brokerName":"{name}","readQueueNums":3}}]}}"#);
+        assert_eq!(broker.call(&request(217, "topic", "new").with_body(queues)).await.code, code);
+    }
+    let queues = broker.route("new").await.unwrap().queue_datas;
+    assert_eq!((queues.len(), queues[0].read_queue_nums), (1, 3));
+    assert_eq!(broker.call(&request(904, "brokerAddr", "127.0.0.1:10911")).await.code, 0);
+    let members = broker.call(&request(901, "brokerName", "broker-a")).await;
+    let members = String::from_utf8_lossy(members.body());
+    assert!(members.starts_with(r#"{"brokerMemberGroup":{"brokerAddrs":{0:"127.0.0.1:10911"}"#));
+}

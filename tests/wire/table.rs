@@ -249,6 +249,17 @@ retell! {
     Notification Long NotificationHeader<'_> [Nothing] => NotificationReply [Nothing];
     PollingInfo Long PollingInfoHeader [Nothing] => PollingInfoReply [Nothing];
     BatchAckMessage Long NoFields [BatchAckBody] => NoFields [Nothing];
+    LitePullMessage Long PullMessageHeader<'_> [Nothing] => PullMessageReply [Records];
+    // The types of these bodies are private. `tests/broker/five/` checks their JSON.
+    UpdateAndCreateTopicList Long NoFields [Opaque] => NoFields [Nothing];
+    UpdateAndCreateGroupList Long NoFields [Opaque] => NoFields [Nothing];
+    QueryTopicsByConsumer Long GroupHeader [Nothing] => NoFields [TopicList];
+    QuerySubscriptionByConsumer Long GroupTopicHeader [Nothing] => NoFields [Opaque];
+    UpdateGroupForbidden Long GroupTopicHeader [Nothing] => NoFields [Opaque];
+    GetReplicationStatus Long NoFields [Nothing] => NoFields [Opaque];
+    RegisterTopicInNamesrv Long TopicHeader [TopicRouteData] => NoFields [Nothing];
+    GetBrokerMemberGroup Long BrokerNameHeader [Nothing] => NoFields [Opaque];
+    BrokerHeartbeat Long BrokerIdentityHeader [Nothing] => NoFields [Nothing];
     TransferLeader Long TransferLeaderHeader [Nothing] => TransferLeaderReply [Nothing];
     ChangeGroupMembers Long ChangeMembersHeader [Nothing] => ChangeMembersReply [Nothing];
 }

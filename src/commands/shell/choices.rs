@@ -19,7 +19,9 @@ pub(super) fn of(path: &str, id: &str) -> Option<Choices> {
         ("up", "nodes") => |_| owned(&["1", "3", "5", "7"]),
         ("kill", "signal") => |_| owned(&["KILL", "TERM", "INT", "STOP", "CONT"]),
         (_, "perm") => |_| owned(&["rw", "r", "w"]),
-        ("topic create", "kind") => |_| owned(&["normal", "fifo", "delay", "transaction"]),
+        ("topic create", "kind") => {
+            |_| owned(&["normal", "fifo", "delay", "transaction", "priority"])
+        }
         ("acl set", "default_topic" | "default_group") => |_| owned(PERMISSIONS),
         ("acl set", "topic_rights" | "group_rights") => {
             |typed| after_name(typed, |_| PERMISSIONS.to_vec())

@@ -45,6 +45,7 @@ use self::parts::membership::GroupPlace;
 use self::parts::online::consumers::Consumers;
 use self::parts::online::order_locks::OrderLocks;
 use self::parts::online::producers::Producers;
+use self::parts::online::resets::Resets;
 use self::parts::progress::Pops;
 use self::parts::progress::journal::Journal;
 use self::parts::registration::Registration;
@@ -90,6 +91,8 @@ pub struct Broker {
     pub producers: Producers,
     /// Queues locked for ordered consumption.
     pub order_locks: OrderLocks,
+    /// Moves of groups that their pulling members have not followed yet.
+    resets: Resets,
     /// The message store.
     pub store: Arc<Store>,
     /// Appends to the store, and counts what is stored.

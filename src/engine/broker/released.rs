@@ -12,7 +12,8 @@ use crate::engine::broker::parts::appends::copies::{Undeliverable, check_stored,
 use crate::engine::broker::parts::appends::hidden_messages::records_with_id;
 use crate::engine::broker::parts::appends::{NotPut, Puts};
 use crate::engine::broker::parts::catalog::settings::Snapshot;
-use crate::engine::broker::parts::delayed::timer_state::{NotDelivered, State, entry_of};
+use crate::engine::broker::parts::delayed::timer_records::entry_of;
+use crate::engine::broker::parts::delayed::timer_state::{NotDelivered, State};
 use crate::engine::broker::parts::registration::Registration;
 use crate::engine::broker::parts::registration::announcer::Announcer;
 use crate::engine::protocol::bodies::route::TopicRouteData;

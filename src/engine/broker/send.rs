@@ -153,6 +153,9 @@ fn write_stored(
             sink.text("msgId", &ids);
             sink.number("queueId", i64::from(stored.queue_id.0));
             sink.number("queueOffset", queue_offset);
+            if let Some(handle) = stored.recall_handle {
+                sink.text("recallHandle", &handle.to_string());
+            }
             sink.text("MSG_REGION", &config.region_id);
             sink.text("TRACE_ON", if config.trace_on { "true" } else { "false" });
         }),

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use serde::{Deserialize, Serialize};
+
 use crate::engine::namesrv::NameServer;
 use crate::engine::namesrv::kv::ORDER_NAMESPACE;
 use crate::engine::namesrv::routes::{
@@ -13,6 +15,7 @@ use crate::engine::namesrv::routes::{
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::bodies::register_broker::{RegisterBrokerBody, RegisterBrokerHead};
+use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
 use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::headers::register::{
@@ -22,6 +25,7 @@ use crate::engine::protocol::headers::register::{
 use crate::engine::protocol::headers::route::{
     DeleteTopicInNamesrvHeader, FOR_CLIENT, GetRouteInfoHeader, GetTopicsByClusterHeader,
 };
+use crate::engine::protocol::headers::topics::TopicHeader;
 use crate::engine::protocol::message::record::body_crc;
 use crate::engine::protocol::names::check_len;
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -143,6 +147,54 @@ pub fn unregister_broker(
     let header: BrokerIdentityHeader = request.header()?;
     server.routes.write().unregister(&header.broker_addr);
     Ok(Reply::success())
+}
+
+/// REGISTER_TOPIC_IN_NAMESRV: a broker of RocketMQ 5 registers one topic.
+pub(super) fn register_topic(
+    server: &NameServer,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let TopicHeader { topic } = request.header()?;
+    check_len(&topic)?;
+    let queues = TopicRouteData::decode(request.body())?.queue_datas;
+    if !server.routes.write().add_topic(&topic, &queues) {
+        let remark = "the topic has queues on a broker that is not registered";
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    }
+    Ok(Reply::success())
+}
+
+/// BROKER_HEARTBEAT: a registered broker of RocketMQ 5 is alive.
+pub(super) fn heartbeat(
+    server: &NameServer,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let header: BrokerIdentityHeader = request.header()?;
+    server.routes.write().heard_of(&header.broker_addr, Instant::now());
+    Ok(Reply::success())
+}
+
+/// Body of the answer to GET_BROKER_MEMBER_GROUP.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Members {
+    broker_member_group: BrokerData,
+}
+
+impl Body for Members {}
+
+/// GET_BROKER_MEMBER_GROUP: the addresses of a master and its slaves.
+pub(super) fn members(
+    server: &NameServer,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let BrokerIdentityHeader { broker_name, cluster_name, .. } = request.header()?;
+    let broker_addrs = server.routes.read().members_of(&broker_name);
+    let broker_member_group = BrokerData { broker_addrs, broker_name, cluster: cluster_name };
+    Ok(Reply::with_body(Members { broker_member_group }.encode()))
 }
 
 /// QUERY_DATA_VERSION: tells a broker whether it must register again. If not, the request shows

@@ -199,6 +199,29 @@ impl Routes {
         Some(Master { address, ha_address })
     }
 
+    /// Adds or replaces queues of `topic`. Returns false, and changes nothing, if one of their brokers
+    /// is unknown.
+    pub(super) fn add_topic(&mut self, topic: &TopicName, queues: &[QueueData]) -> bool {
+        if !queues.iter().all(|queues| self.brokers.contains_key(&queues.broker_name)) {
+            return false;
+        }
+        for queues in queues {
+            let settings = TopicConfig {
+                perm: queues.perm,
+                topic_sys_flag: queues.topic_sys_flag,
+                write_queue_nums: queues.write_queue_nums,
+                ..TopicConfig::new(topic.clone(), queues.read_queue_nums)
+            };
+            self.put_queues(&queues.broker_name, &settings);
+        }
+        true
+    }
+
+    /// The registered addresses of `broker`, by broker id.
+    pub(super) fn members_of(&self, broker: &str) -> BTreeMap<i64, String> {
+        self.brokers.get(broker).map(|data| data.broker_addrs.clone()).unwrap_or_default()
+    }
+
     /// Whether a broker is registered with this `version` of its topics. Registering it again then
     /// needs no topics.
     pub fn is_registered(&self, who: &Registration, version: DataVersion) -> bool {

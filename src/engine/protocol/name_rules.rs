@@ -24,6 +24,11 @@ pub const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
 pub(crate) const TIMER_PROGRESS_TOPIC: &str = "rmq_sys_timer_progress";
 /// Topic with the progress of groups that acknowledge messages one by one.
 pub(crate) const POP_PROGRESS_TOPIC: &str = "rmq_sys_pop_progress";
+/// Prefix of the topic in which Apache 5 notes deliveries and acknowledgements of POP consumers. The
+/// name of the cluster follows.
+pub(crate) const REVIVE_TOPIC_PREFIX: &str = "rmq_sys_REVIVE_LOG_";
+/// Prefix of the topics that Apache 5 creates for transactions in RocksDB.
+const ROCKSDB_TOPIC_PREFIX: &str = "RMQ_SYS_ROCKSDB_";
 /// Topic for benchmarks.
 pub const BENCHMARK_TOPIC: &str = "BenchmarkTest";
 /// Topic that holds half messages.
@@ -184,7 +189,9 @@ pub fn check_group(group: &str) -> Result<(), NameError> {
 
 /// Whether `topic` is a system topic on every broker; see [`SYSTEM_TOPICS`].
 pub fn is_system_topic(topic: &str) -> bool {
-    SYSTEM_TOPICS.contains(&topic) || topic.starts_with(SYSTEM_TOPIC_PREFIX)
+    SYSTEM_TOPICS.contains(&topic)
+        || topic.starts_with(SYSTEM_TOPIC_PREFIX)
+        || topic.starts_with(ROCKSDB_TOPIC_PREFIX)
 }
 
 /// The topic for replies to requests in `cluster`.
@@ -205,7 +212,7 @@ pub fn hides_messages(topic: &str) -> bool {
 
 /// Checks that clients may send to `topic`.
 pub fn check_open_to_send(topic: &str) -> Result<(), NameError> {
-    if purpose(topic) != Purpose::Open {
+    if purpose(topic) != Purpose::Open || topic.starts_with(REVIVE_TOPIC_PREFIX) {
         return Err(NameError::ClosedTopic(topic.to_owned()));
     }
     Ok(())

@@ -231,6 +231,16 @@ pub fn dead_letter_topic(group: &str) -> TopicName {
     TopicName::from(format!("{DEAD_LETTER_TOPIC_PREFIX}{group}"))
 }
 
+/// The topics in which Apache 5 keeps the retries of a POP group for one topic, in both of its forms.
+pub(crate) fn pop_retry_topics(group: &str, topic: &str) -> [String; 2] {
+    ['_', '+'].map(|separator| format!("{RETRY_TOPIC_PREFIX}{group}{separator}{topic}"))
+}
+
+/// The topic whose retries are in `retries`, if that is one of the [`pop_retry_topics`] of `group`.
+pub(crate) fn topic_of_pop_retries<'t>(group: &str, retries: &'t str) -> Option<&'t str> {
+    retries.strip_prefix(RETRY_TOPIC_PREFIX)?.strip_prefix(group)?.strip_prefix(['_', '+'])
+}
+
 #[cfg(test)]
 mod tests {
     use super::{ClientId, TopicName};

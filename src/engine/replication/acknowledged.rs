@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::slave_list::SlaveList;
 use crate::engine::protocol::names::PhysicalOffset;
 
 /// Interval at which waiters are checked for timeouts.
@@ -24,6 +25,7 @@ pub type Told = Box<dyn FnOnce(bool) + Send>;
 #[derive(Default)]
 pub struct Acknowledged {
     connected: AtomicUsize,
+    pub(crate) slaves: SlaveList,
     /// The highest offset that any slave has acknowledged (`push2SlaveMaxOffset`).
     furthest: AtomicI64,
     /// The highest offset from which any slave has requested the log. It shows how far behind the

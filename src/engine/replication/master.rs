@@ -161,7 +161,7 @@ async fn replicate(
     let (reading, writing) = stream.into_split();
     let (first, asked) = oneshot::channel();
     tokio::select! {
-        parting = read_reports(shared, reading, first) => parting,
+        parting = read_reports(shared, reading, peer, first) => parting,
         parting = transfer(shared, writing, peer, asked) => parting,
     }
 }
@@ -170,10 +170,12 @@ async fn replicate(
 async fn read_reports(
     shared: &Shared,
     mut reading: OwnedReadHalf,
+    peer: SocketAddr,
     first: oneshot::Sender<PhysicalOffset>,
 ) -> Result<Never, Parting> {
     let mut first = Some(first);
     let mut connected = None;
+    let row = shared.acknowledged.slaves.row(peer);
     let mut received = BytesMut::with_capacity(PAGE);
     loop {
         let housekeeping = (shared.settings)().housekeeping;
@@ -187,6 +189,7 @@ async fn read_reports(
         if offset == wire::CAN_SIGN {
             continue;
         }
+        row.set(offset);
         let max = shared.store.max_physical_offset();
         if let Some(first) = first.take() {
             // If the offset is out of range, `transfer` ends the connection.

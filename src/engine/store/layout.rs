@@ -502,6 +502,12 @@ pub fn key_hashes(topic: &str, properties: &str) -> KeyHashes {
     hashes
 }
 
+/// The index hash of the tag of a message. Only Apache 5 writes entries for tags.
+pub(super) fn tag_key_hash(topic: &str, properties: &str) -> Option<i32> {
+    let tag = properties::property_value(properties, property::TAGS)?;
+    Some(key_hash(topic, &format!("T#{tag}")))
+}
+
 /// The tags code of a message: Java's string hash, sign-extended; 0 without tags.
 pub fn tags_hash(tags: Option<&str>) -> i64 {
     tags.map_or(0, |tags| i64::from(string_hash(tags)))

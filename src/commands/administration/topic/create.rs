@@ -39,7 +39,7 @@ pub struct TopicCreate {
     /// Permission: rw, r, w, or Apache's numbers 6, 4, 2
     #[arg(short, long, default_value = "rw", value_parser = parse_perm)]
     perm: i32,
-    /// Only type of message for RocketMQ 5: normal, fifo, delay, transaction
+    /// Only type of message for RocketMQ 5: normal, fifo, delay, transaction, priority
     #[arg(long = "type", value_name = "TYPE", value_parser = parse_type)]
     kind: Option<TopicType>,
     /// Change the topic if it exists
@@ -117,7 +117,7 @@ async fn before(admin: &Admin, topic: &TopicName) -> CommandResult<Before> {
 /// Parses the type of a topic.
 fn parse_type(text: &str) -> Result<TopicType, String> {
     let known = TopicType::from_name(&text.to_ascii_uppercase());
-    known.ok_or_else(|| "expected normal, fifo, delay or transaction".to_owned())
+    known.ok_or_else(|| "expected normal, fifo, delay, transaction or priority".to_owned())
 }
 
 /// Returns name and address of the selected masters.

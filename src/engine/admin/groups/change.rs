@@ -21,6 +21,9 @@ impl Admin {
         target: &Target,
         group: &SubscriptionGroupConfig,
     ) -> Result<Vec<Outcome>> {
+        // Brokers expect changes of attributes, such as `+name`, and keep the other attributes.
+        let mut group = group.clone();
+        group.attributes.retain(|name, _| name.starts_with(['+', '-']));
         let request =
             Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(group.encode());
         Ok(self.on_each(&self.masters_of(target).await?, request).await)

@@ -1,20 +1,31 @@
 //! Handles the requests about the settings of consumer groups. Request code 200 creates or changes
-//! a group, 207 deletes a group, 201 lists all groups, and 352 returns one.
+//! a group, 225 several groups, 207 deletes a group, 201 lists all groups, and 352 returns one.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{check_master, check_queues};
+use serde::{Deserialize, Serialize};
+
+use super::{check_list_len, check_master, check_queues};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::operations::receive::LONGEST_INVISIBLE_MS;
+use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::broker::peers::group::settings::{confirm, share};
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::groups::retry_policy::GroupRetryPolicy;
+use crate::engine::protocol::bodies::groups::subscription_group::{
+    PRIORITY_FACTOR, SubscriptionGroupConfig,
+};
 use crate::engine::protocol::headers::groups::{DeleteSubscriptionGroupHeader, GroupHeader};
 use crate::engine::protocol::names::check_len;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+
+/// Most pauses in a retry policy.
+const MAX_PAUSES: usize = 1000;
 
 /// UPDATE_AND_CREATE_SUBSCRIPTIONGROUP (200).
 pub fn update(
@@ -26,20 +37,104 @@ pub fn update(
     if request.body().is_empty() {
         return Ok(Reply::success());
     }
-    let mut settings = SubscriptionGroupConfig::decode(request.body())?;
-    if settings.group_name.is_empty() {
-        return Err(Reply::refuse(ResponseCode::SystemError, "The specified group is blank."));
-    }
-    check_len(&settings.group_name)?;
-    check_queues("retryQueueNums", settings.retry_queue_nums)?;
-    if let Some(before) = broker.groups.get(&settings.group_name) {
-        // Only the request 401 changes them.
-        settings.pop_topics.clone_from(&before.pop_topics);
-    }
+    let settings = changed(&broker.groups, SubscriptionGroupConfig::decode(request.body())?)?;
     tracing::info!(group = %settings.group_name, from = %connection.peer(), "group created or changed");
     broker.groups.put(settings);
     confirm(broker)?;
     Ok(Reply::success())
+}
+
+/// Body of the request 225.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct GroupConfigList {
+    group_config_list: Vec<SubscriptionGroupConfig>,
+}
+
+impl Body for GroupConfigList {}
+
+/// UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST (225). Changes all groups or none.
+pub(in crate::engine::broker) fn update_all(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    check_master(broker)?;
+    let asked = GroupConfigList::decode(request.body())?.group_config_list;
+    check_list_len(asked.len())?;
+    let named = |group: SubscriptionGroupConfig| (group.group_name.clone(), group);
+    let groups = asked.into_iter().map(|asked| changed(&broker.groups, asked).map(named));
+    let groups: Vec<_> = groups.collect::<Result<_, _>>()?;
+    tracing::info!(groups = groups.len(), from = %connection.peer(), "groups created or changed");
+    broker.groups.table().put_all(groups);
+    confirm(broker)?;
+    Ok(Reply::success())
+}
+
+/// Checks the settings in a request, and completes them. Tools of RocketMQ 4 do not send the settings
+/// of RocketMQ 5, which then stay.
+fn changed(
+    groups: &Groups,
+    asked: SubscriptionGroupConfig,
+) -> Result<SubscriptionGroupConfig, Reply> {
+    let refuse = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
+    if asked.group_name.is_empty() {
+        return Err(refuse("The specified group is blank.".to_owned()));
+    }
+    check_len(&asked.group_name)?;
+    check_queues("retryQueueNums", asked.retry_queue_nums)?;
+    asked.group_retry_policy.iter().try_for_each(check_policy).map_err(refuse)?;
+    let before = groups.get(&asked.group_name);
+    let before = before.map(|before| (*before).clone()).unwrap_or_default();
+    Ok(SubscriptionGroupConfig {
+        attributes: changed_attributes(before.attributes, &asked.attributes).map_err(refuse)?,
+        consume_timeout_minute: asked.consume_timeout_minute.or(before.consume_timeout_minute),
+        group_retry_policy: asked.group_retry_policy.or(before.group_retry_policy),
+        group_sys_flag: asked.group_sys_flag.or(before.group_sys_flag),
+        // Only the requests 353 and 401 change these.
+        forbidden_topics: before.forbidden_topics,
+        pop_topics: before.pop_topics,
+        ..asked
+    })
+}
+
+/// Refuses pauses for which a consumer cannot make a message invisible.
+fn check_policy(policy: &GroupRetryPolicy) -> Result<(), String> {
+    let listed = policy.customized_retry_policy.as_ref().map_or(&[][..], |list| &list.next);
+    let growing = policy.exponential_retry_policy.unwrap_or_default();
+    if listed.len() > MAX_PAUSES {
+        return Err(format!("a retry policy may list {MAX_PAUSES} pauses, found {}", listed.len()));
+    }
+    if growing.multiplier < 1 {
+        return Err(format!("the multiplier must be at least 1, found `{}`", growing.multiplier));
+    }
+    let mut pauses = listed.iter().chain([&growing.initial, &growing.max]);
+    match pauses.find(|pause| !(0..=LONGEST_INVISIBLE_MS).contains(*pause)) {
+        Some(pause) => Err(format!("a pause must be between 0 ms and 12 h, found `{pause}` ms")),
+        None => Ok(()),
+    }
+}
+
+/// Applies `changes`, whose names begin with `+` to set an attribute and with `-` to remove it.
+fn changed_attributes(
+    mut attributes: BTreeMap<String, String>,
+    changes: &BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>, String> {
+    for (change, value) in changes {
+        let name = change.strip_prefix(['+', '-']).unwrap_or(change);
+        if change.starts_with('-') {
+            attributes.remove(name);
+        } else if attributes.get(name) == Some(value) {
+            continue;
+        } else if name != PRIORITY_FACTOR {
+            return Err(format!("the attribute {name:?} is not supported, only {PRIORITY_FACTOR}"));
+        } else if value.parse::<u8>().is_ok_and(|factor| factor <= 100) {
+            attributes.insert(name.to_owned(), value.clone());
+        } else {
+            return Err(format!("{PRIORITY_FACTOR} must be between 0 and 100, found {value:?}"));
+        }
+    }
+    Ok(attributes)
 }
 
 /// DELETE_SUBSCRIPTIONGROUP (207).

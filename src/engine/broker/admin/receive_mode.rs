@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use super::check_master;
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::apache::receive_modes;
 use crate::engine::broker::peers::group::settings::confirm;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::assignment::{
     AssignmentReply, QueryAssignmentBody, QueueAssignment, ReceiveMode, ReceiveModeBody,
-    ReceiveModes,
 };
 use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
 use crate::engine::protocol::names::{BrokerName, MessageQueue};
@@ -67,19 +67,12 @@ pub fn set(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Re
     }
     tracing::info!(group = %consumer_group, %topic, ?mode, from = %connection.peer(), "group receives differently");
     broker.groups.put(group);
+    receive_modes::hand_over(&broker.groups, &broker.config());
     confirm(broker)?;
     Ok(Reply::success())
 }
 
 /// GET_ALL_MESSAGE_REQUEST_MODE (402).
 pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
-    let mut modes = ReceiveModes::default();
-    for (group, settings) in &broker.groups.snapshot().entries {
-        for topic in &settings.pop_topics {
-            let (consumer_group, topic, mode) = (group.clone(), topic.clone(), ReceiveMode::Pop);
-            let of_topic = modes.message_request_mode_map.entry(topic.clone()).or_default();
-            of_topic.insert(group.clone(), ReceiveModeBody { consumer_group, mode, topic });
-        }
-    }
-    Reply::with_body(modes.encode())
+    Reply::with_body(broker.groups.receive_modes().encode())
 }

@@ -11,7 +11,7 @@ use crate::engine::broker::stats::Stats;
 use crate::engine::broker::stats::broker_rates::java_double;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::lists::KvTable;
-use crate::engine::protocol::version::{CURRENT_VERSION, CURRENT_VERSION_NAME};
+use crate::engine::protocol::version::{CURRENT_VERSION, CURRENT_VERSION_NAME, VERSION_5};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::store::{DiskSpace, StoreError};
@@ -19,11 +19,14 @@ use crate::engine::util::platform;
 
 /// GET_BROKER_RUNTIME_INFO (28). Keys and formats: `broker.md` 5.12. The keys that begin with `group`
 /// or `timer` are from rmq.
-pub fn info(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
     let mut table = Table::default();
     counters(&broker.stats, &mut table);
     lanes(broker, &mut table);
     store(broker, &mut table);
+    if request.version >= VERSION_5 {
+        keys_of_version_5(broker, &mut table);
+    }
     if let Some(group) = broker.group.get() {
         table.0.extend(group.figures());
         table.put("groupPeers", group.peers());
@@ -93,6 +96,13 @@ fn lanes(broker: &Broker, table: &mut Table) {
     table.put("startAcceptSendRequestTimeStamp", config.start_accept_send_request_time_stamp);
     // rmq has no transient store pool. Apache shows this value if its pool is off.
     table.put("remainTransientStoreBufferNumbs", i32::MAX);
+}
+
+/// Keys that the tools of RocketMQ 5 read.
+fn keys_of_version_5(broker: &Broker, table: &mut Table) {
+    table.put("getTransferredTps", broker.stats.rates().text(|s| s.got));
+    table.put("brokerActive", !broker.config().is_slave());
+    table.put("timerCongestNum", broker.timers.waiting());
 }
 
 fn store(broker: &Broker, table: &mut Table) {

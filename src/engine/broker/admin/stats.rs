@@ -5,10 +5,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::pull::query::await_dispatch;
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::json::queue_map::QueueMap;
 use crate::engine::protocol::bodies::lists::GroupList;
 use crate::engine::protocol::bodies::stats::{
     ConsumeStats, OffsetWrapper, TopicOffset, TopicStatsTable,
@@ -20,6 +23,7 @@ use crate::engine::protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
 use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::version::VERSION_5;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
 use crate::engine::store::Store;
@@ -45,19 +49,72 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
         let last_update_timestamp = last_store_time(&broker.store, &queue, max_offset);
         (queue, TopicOffset { last_update_timestamp, max_offset, min_offset })
     });
-    Ok(Reply::with_body(TopicStatsTable { offset_table: offset_table.collect() }.encode()))
+    let offset_table = offset_table.collect();
+    if request.version < VERSION_5 {
+        return Ok(Reply::with_body(TopicStatsTable { offset_table }.encode()));
+    }
+    let puts = broker.stats.figures(&broker.config().broker_cluster_name, "TOPIC_PUT_NUMS", &topic);
+    let topic_put_tps = puts.map_or(0.0, |puts| puts.stats_minute.tps);
+    Ok(Reply::with_body(TopicStats5 { offset_table, topic_put_tps }.encode()))
 }
+
+/// [`TopicStatsTable`] for the tools of RocketMQ 5.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TopicStats5 {
+    offset_table: QueueMap<TopicOffset>,
+    topic_put_tps: f64,
+}
+
+impl Body for TopicStats5 {}
 
 /// GET_CONSUME_STATS (208).
 pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: GetConsumeStatsHeader = request.header()?;
     let group = header.consumer_group;
-    let topics = match header.topic {
-        Some(topic) if !topic.trim().is_empty() => vec![topic],
+    let listed = request.fields().get("topicList")?.filter(|list| !list.trim().is_empty());
+    let topics = match (listed, header.topic) {
+        (Some(list), _) => {
+            let known = list.split(';').filter(|topic| broker.topics.get(topic).is_some());
+            Vec::from_iter(known.map(TopicName::from).collect::<BTreeSet<_>>())
+        }
+        (None, Some(topic)) if !topic.trim().is_empty() => vec![topic],
         _ => broker.offsets.topics_of(&group),
     };
     await_dispatch(&broker.store);
-    Ok(Reply::with_body(consume_stats(broker, &group, &topics)?.encode()))
+    let stats = consume_stats(broker, &group, &topics)?;
+    if request.version < VERSION_5 {
+        return Ok(Reply::with_body(stats.encode()));
+    }
+    let rows = stats.offset_table.iter().map(|(queue, offsets)| {
+        let OffsetWrapper { broker_offset, consumer_offset, last_timestamp } = *offsets;
+        let progress = broker.pops.get(&queue.topic, &group);
+        let open = progress.map_or(0, |progress| progress.in_flight_in(queue.queue_id));
+        let pull_offset = consumer_offset.plus(open as i64);
+        (queue.clone(), Progress5 { broker_offset, consumer_offset, last_timestamp, pull_offset })
+    });
+    let stats = ConsumeStats5 { consume_tps: stats.consume_tps, offset_table: rows.collect() };
+    Ok(Reply::with_body(stats.encode()))
+}
+
+/// [`ConsumeStats`] for the tools of RocketMQ 5.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ConsumeStats5 {
+    consume_tps: f64,
+    offset_table: QueueMap<Progress5>,
+}
+
+impl Body for ConsumeStats5 {}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Progress5 {
+    broker_offset: QueueOffset,
+    consumer_offset: QueueOffset,
+    last_timestamp: TimestampMs,
+    /// The tools show its distance from `consumer_offset` as the number of unacknowledged messages.
+    pull_offset: QueueOffset,
 }
 
 /// The refusal of a request whose answer would have more than [`MAX_ROWS`] queues.

@@ -1,12 +1,14 @@
-//! Handles the requests about topics. Request code 17 creates or changes a topic, and 215 deletes a
-//! topic. 21 lists all topics, 305 lists the system topics, and 351 returns the settings of one
+//! Handles the requests about topics. Request code 17 creates or changes a topic, 18 several topics,
+//! and 215 deletes a topic. 21 lists all topics, 305 lists the system topics, and 351 returns the settings of one
 //! topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{check_master, check_queues};
+use serde::{Deserialize, Serialize};
+
+use super::{check_list_len, check_master, check_queues};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::parts::catalog::Topics;
@@ -37,12 +39,6 @@ pub fn update(
         return Err(Reply::refuse(ResponseCode::SystemError, remark));
     };
     check_master(broker)?;
-    check_name(&broker.topics, &header.topic)?;
-    check_queues("readQueueNums", header.read_queue_nums)?;
-    check_queues("writeQueueNums", header.write_queue_nums)?;
-    let before = broker.topics.get(&header.topic).map(|topic| topic.attributes.clone());
-    let attributes = changed_attributes(before.unwrap_or_default(), header.attributes.as_deref())?;
-    tracing::info!(topic = %header.topic, from = %connection.peer(), "topic created or changed");
     let topic = TopicConfig {
         topic_name: header.topic,
         read_queue_nums: header.read_queue_nums,
@@ -51,8 +47,11 @@ pub fn update(
         topic_filter_type,
         topic_sys_flag: header.topic_sys_flag.unwrap_or_default(),
         order: false,
-        attributes,
+        attributes: BTreeMap::new(),
     };
+    let changes = header.attributes.as_deref().unwrap_or_default().split(',');
+    let topic = checked(&broker.topics, topic, changes)?;
+    tracing::info!(topic = %topic.topic_name, from = %connection.peer(), "topic created or changed");
     let changed = broker.topics.put(topic);
     confirm(broker)?;
     broker.announcer().announce(&changed, Duration::MAX);
@@ -60,31 +59,91 @@ pub fn update(
     Ok(Reply::refuse(ResponseCode::Success, NO_REMARK))
 }
 
-/// Applies changes such as `+message.type=FIFO,-other` to the attributes of a topic.
-fn changed_attributes(
-    mut attributes: BTreeMap<String, String>,
-    changes: Option<&str>,
-) -> Result<BTreeMap<String, String>, Reply> {
-    let refuse = |remark: String| Err(Reply::refuse(ResponseCode::SystemError, remark));
-    let changes = changes.unwrap_or_default().split(',').map(str::trim);
-    for change in changes.filter(|change| !change.is_empty()) {
-        let name = change.trim_start_matches(['+', '-']).split('=').next().unwrap_or_default();
-        if name != MESSAGE_TYPE {
-            return refuse(format!("the attribute {name:?} is not supported, only {MESSAGE_TYPE}"));
-        }
-        match change.strip_prefix('+').and_then(|change| change.split_once('=')) {
-            Some((_, value)) if TopicType::from_name(value).is_some() => {
-                attributes.insert(name.to_owned(), value.to_owned());
-            }
-            Some((_, value)) => {
-                let known = "NORMAL, FIFO, DELAY or TRANSACTION";
-                return refuse(format!("{MESSAGE_TYPE} must be {known}, found {value:?}"));
-            }
-            None if change == format!("-{name}") => drop(attributes.remove(name)),
-            None => return refuse(format!("the attribute must be +name=value or -name: {change}")),
-        }
+/// Body of the request 18.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct TopicConfigList {
+    topic_config_list: Vec<TopicConfig>,
+}
+
+impl Body for TopicConfigList {}
+
+/// UPDATE_AND_CREATE_TOPIC_LIST (18). Changes all topics or none.
+pub(in crate::engine::broker) fn update_all(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    check_master(broker)?;
+    let asked = TopicConfigList::decode(request.body())?.topic_config_list;
+    check_list_len(asked.len())?;
+    let mut topics = Vec::with_capacity(asked.len());
+    for topic in asked {
+        let change = |(name, value): (&String, &String)| match name.starts_with('-') {
+            true => name.clone(),
+            false => format!("+{}={value}", name.trim_start_matches('+')),
+        };
+        let changes: Vec<String> = topic.attributes.iter().map(change).collect();
+        let topic = checked(&broker.topics, topic, changes.iter().map(String::as_str))?;
+        topics.push((topic.topic_name.clone(), topic));
     }
-    Ok(attributes)
+    tracing::info!(topics = topics.len(), from = %connection.peer(), "topics created or changed");
+    let names = topics.iter().map(|(name, _)| name.to_string()).collect();
+    broker.topics.table().put_all(topics);
+    confirm(broker)?;
+    broker.announcer().announce(&broker.topics.table().part(&names), Duration::MAX);
+    Ok(Reply::success())
+}
+
+/// Checks the settings in a request. The result has the current attributes with `changes`.
+fn checked<'c>(
+    topics: &Topics,
+    topic: TopicConfig,
+    changes: impl Iterator<Item = &'c str>,
+) -> Result<TopicConfig, Reply> {
+    check_name(topics, &topic.topic_name)?;
+    check_queues("readQueueNums", topic.read_queue_nums)?;
+    check_queues("writeQueueNums", topic.write_queue_nums)?;
+    let before = topics.get(&topic.topic_name).map(|before| before.attributes.clone());
+    let mut attributes = before.unwrap_or_default();
+    for change in changes.map(str::trim).filter(|change| !change.is_empty()) {
+        change_attribute(&mut attributes, change)
+            .map_err(|remark| Reply::refuse(ResponseCode::SystemError, remark))?;
+    }
+    Ok(TopicConfig { attributes, ..topic })
+}
+
+/// Applies a change such as `+message.type=FIFO` or `-reserve.time`.
+fn change_attribute(attributes: &mut BTreeMap<String, String>, change: &str) -> Result<(), String> {
+    if let Some(name) = change.strip_prefix('-')
+        && (name == MESSAGE_TYPE || attributes.contains_key(name))
+    {
+        attributes.remove(name);
+        return Ok(());
+    }
+    let unsupported =
+        |name| format!("the attribute {name:?} is not supported, only {MESSAGE_TYPE}");
+    let Some((name, value)) = change.strip_prefix('+').and_then(|set| set.split_once('=')) else {
+        return Err(match change.strip_prefix('-') {
+            Some(name) => unsupported(name),
+            None => format!("the attribute must be +name=value or -name: {change}"),
+        });
+    };
+    match (name, value) {
+        _ if attributes.get(name).is_some_and(|known| known == value) => {}
+        (MESSAGE_TYPE, _) if TopicType::from_name(value).is_some() => {}
+        // Every topic without a type behaves like this.
+        (MESSAGE_TYPE, "MIXED" | "UNSPECIFIED")
+        | ("queue.type", "SimpleCQ")
+        | ("cleanup.policy", "DELETE") => {}
+        (MESSAGE_TYPE, _) => {
+            let known = "NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY or MIXED";
+            return Err(format!("{MESSAGE_TYPE} must be {known}, found {value:?}"));
+        }
+        _ => return Err(unsupported(name)),
+    }
+    attributes.insert(name.to_owned(), value.to_owned());
+    Ok(())
 }
 
 /// DELETE_TOPIC_IN_BROKER (215).

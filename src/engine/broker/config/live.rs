@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::rules::{ConfigError, Overruled};
 use super::start_error::StartError;
+use super::unsupported::check_settings;
 use super::{BrokerConfig, BrokerRole};
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::util::config_keys::SetError;
@@ -124,6 +125,8 @@ impl LiveConfig {
         apply: impl FnOnce(&BrokerConfig),
     ) -> Result<Changed, ChangeError> {
         self.refuse_fixed(given)?;
+        check_settings(given.iter().map(|line| (&*line.key, &*line.value)))
+            .map_err(|unsupported| ChangeError::Fixed(unsupported.key.to_owned()))?;
         let mut change = self.config.change(given, BrokerConfig::KEYS, BrokerConfig::set)?;
         if change.entries.is_empty() && !change.keys.unknown.is_empty() {
             return Err(ChangeError::NothingKnown(change.keys.to_string()));

@@ -9,6 +9,7 @@ pub mod live;
 pub mod rules;
 pub(super) mod start_error;
 pub(super) mod startable;
+pub(crate) mod unsupported;
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -109,6 +110,7 @@ config_keys! {
     "consumerFallbehindThreshold" consumer_fallbehind_threshold: i64 = 17_179_869_184, Bytes, Never, "How far behind is too far.";
     "flushConsumerOffsetInterval" flush_consumer_offset_interval: i32 = 5000, Milliseconds, Live, "Between saves of the consumer offsets.";
     "flushConsumerOffsetHistoryInterval" flush_consumer_offset_history_interval: i32 = 60000, Milliseconds, Never, "Between saves of the offset history (unused).";
+    "priorityOrderAsc" priority_order_asc: bool = true, None, Start, "Messages with a higher priority number are delivered first (a key of Apache 5).";
     "enablePropertyFilter" enable_property_filter: bool = true, None, Live, "Filter by SQL92 expressions over message properties.";
     "filterSupportRetry" filter_support_retry: bool = false, None, Live, "Apply a topic's filter to its retry topic too.";
     "enableCalcFilterBitMap" enable_calc_filter_bit_map: bool = false, None, Never, "Keep bit maps of filter results.";
@@ -271,8 +273,10 @@ config_keys! {
     "scheduleAsyncDeliverMaxPendingLimit" schedule_async_deliver_max_pending_limit: i32 = 2000, Count, Never, "Deliveries under way (Apache only).";
     "scheduleAsyncDeliverMaxResendNum2Blocked" schedule_async_deliver_max_resend_num_to_blocked: i32 = 3, Count, Never, "Attempts before a delivery blocks (Apache only).";
     "timerWheelEnable" timer_wheel_enable: bool = true, None, Live, "Deliver messages at any time that their producer sets (a key of Apache 5).";
-    "enableLmq" enable_lmq: bool = false, None, Never, "Light message queues.";
-    "enableMultiDispatch" enable_multi_dispatch: bool = false, None, Never, "A message goes to several queues.";
+    "timerPrecisionMs" timer_precision_ms: i32 = 1000, Milliseconds, Start, "Precision of the timers of Apache 5, for which a stopping master lists the waiting messages.";
+    "mappedFileSizeTimerLog" mapped_file_size_timer_log: i32 = 104_857_600, Bytes, Start, "Size of the files of that list.";
+    "enableLmq" enable_lmq: bool = false, None, Never, "Light message queues; a broker does not start with `true`.";
+    "enableMultiDispatch" enable_multi_dispatch: bool = false, None, Never, "A message goes to several queues; a broker does not start with `true`.";
     "maxLmqConsumeQueueNum" max_lmq_consume_queue_num: i32 = 20000, Count, Never, "Most light queues.";
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::apache;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
@@ -21,13 +22,21 @@ pub async fn keep_saved(broker: Arc<Broker>) {
     loop {
         tokio::time::sleep(Duration::from_millis(period)).await;
         let Some(table) = broker.delay.unsaved() else { continue };
+        let reader = broker.clone();
+        let for_apache = spawn_blocking(move || apache::timers::advanced(&reader)).await;
         let end = broker.store.max_physical_offset();
         while broker.store.flushed_to() < end {
             tokio::time::sleep(FLUSH_LOOK).await;
         }
         let saver = broker.clone();
         // A panic while saving is already reported. The next round tries again.
-        drop(spawn_blocking(move || saver.delay.save(table)).await);
+        let saving = spawn_blocking(move || {
+            saver.delay.save(table);
+            if let Ok(Some(checkpoint)) = for_apache {
+                apache::timers::save(&saver, checkpoint);
+            }
+        });
+        drop(saving.await);
     }
 }
 

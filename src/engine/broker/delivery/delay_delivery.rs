@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::apache;
 use crate::engine::broker::parts::appends::Appender;
 use crate::engine::broker::parts::appends::copies::{add_copy, store_each};
 use crate::engine::broker::parts::delayed::levels::{Delay, queue_of};
@@ -55,6 +56,9 @@ enum Head {
 /// Delivers messages until `stop` is true.
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let (mut levels, mut had_failed) = (Vec::new(), false);
+    let starting = broker.clone();
+    // A panic is already reported.
+    drop(spawn_blocking(move || apache::timers::take_over(&starting)).await);
     while !*stop.borrow() {
         let working = broker.clone();
         let round = spawn_blocking(move || (round(&working, &mut levels), levels)).await;

@@ -12,7 +12,7 @@
 //! - The offset in the op topic only moves past a note after the offset in the half topic has moved
 //!   past the half message that the note is about.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -88,8 +88,6 @@ fn check(broker: &Arc<Broker>, stop: &watch::Receiver<bool>) {
 struct Notes {
     /// Offset of each finished half message, and offset of its note.
     done: HashMap<QueueOffset, QueueOffset>,
-    /// Offsets of notes that are no longer needed.
-    passed: BTreeSet<QueueOffset>,
     /// Offset of the next note to read.
     next: QueueOffset,
 }
@@ -100,41 +98,29 @@ impl Notes {
         loop {
             let limits = ReadLimits { max_messages: NOTES_AT_ONCE, ..ReadLimits::default() };
             let mut read = store.read(OP_HALF_TOPIC, queue, self.next, &limits, &|_| true);
-            let found = read.records.len();
             store.check_cold(&mut read);
             if read.next_offset <= self.next {
                 return;
             }
-            let from = std::mem::replace(&mut self.next, read.next_offset);
-            if read.records.len() < found {
-                // Some notes are damaged. Marks the whole range as no longer needed; the loop below
-                // unmarks the intact notes.
-                let mut at = from.max(read.min_offset);
-                while at < self.next {
-                    self.passed.insert(at);
-                    at = at.plus(1);
-                }
-            }
+            self.next = read.next_offset;
             for note in read.records.iter().filter_map(|bytes| Record::decode(bytes).ok()) {
-                match finished_by(store, &note) {
-                    Some(half) => {
-                        self.passed.remove(&note.queue_offset);
-                        self.done.insert(half, note.queue_offset);
-                    }
-                    _ => {
-                        tracing::warn!(at = %note.physical_offset, "no note about a half message");
-                        self.passed.insert(note.queue_offset);
-                    }
+                let halves = finished_by(store, &note);
+                if halves.is_empty() {
+                    tracing::warn!(at = %note.physical_offset, "no note about a half message");
                 }
+                self.done.extend(halves.into_iter().map(|half| (half, note.queue_offset)));
             }
         }
     }
 
-    /// Returns whether `half` is finished. If so, marks its note as no longer needed.
+    /// Returns whether `half` is finished. If so, its note is no longer needed for it.
     fn take(&mut self, half: QueueOffset) -> bool {
-        let note = self.done.remove(&half);
-        self.passed.extend(note);
-        note.is_some()
+        self.done.remove(&half).is_some()
+    }
+
+    /// Offset of the first note that is still needed.
+    fn first_needed(&self) -> QueueOffset {
+        self.done.values().copied().fold(self.next, QueueOffset::min)
     }
 }
 
@@ -361,14 +347,9 @@ impl<'b> Round<'b> {
         }
         if self.saw_all {
             let start = self.before.0;
-            self.notes.passed.extend(
-                self.notes.done.iter().filter(|(half, _)| **half < start).map(|(_, note)| *note),
-            );
+            self.notes.done.retain(|half, _| *half >= start);
         }
-        let mut next = self.before.1.max(self.broker.store.min_offset(OP_HALF_TOPIC, self.queue));
-        while self.notes.passed.contains(&next) {
-            next = next.plus(1);
-        }
+        let next = self.notes.first_needed().max(self.before.1);
         if next != self.before.1 {
             offsets.commit(CHECK_GROUP, OP_HALF_TOPIC, self.queue, next);
         }

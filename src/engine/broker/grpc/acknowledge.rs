@@ -6,7 +6,7 @@ use super::caller::Call;
 use super::forward;
 use super::forward::Passed;
 use super::receive::{LONGEST_INVISIBLE, duration, ms};
-use super::routes::full_name;
+use super::routes::names::topic_and_group;
 use super::status::{Answer, not_acknowledged, ok, overall, refused, status};
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::receive::not_serving;
@@ -30,13 +30,13 @@ fn parse(handle: &str) -> Result<ReceiptHandle, Status> {
     ReceiptHandle::parse(handle).ok_or_else(invalid)
 }
 
-/// The full names of a topic and a group, if the caller may consume there.
-fn allowed(
+/// The names of a topic and a group, if the caller may consume there.
+async fn allowed(
     call: &Call,
     topic: &Option<Resource>,
     group: &Option<Resource>,
 ) -> Result<(String, String), Status> {
-    let (topic, group) = (full_name(topic.as_ref()), full_name(group.as_ref()));
+    let (topic, group) = topic_and_group(call, topic.as_ref(), group.as_ref()).await;
     call.caller.check_consumer(&topic, &group).map_err(refused)?;
     Ok((topic, group))
 }
@@ -46,7 +46,7 @@ pub async fn acknowledge(
     call: Call,
     mut request: AckMessageRequest,
 ) -> Result<AckMessageResponse, Status> {
-    let (topic, group) = allowed(&call, &request.topic, &request.group)?;
+    let (topic, group) = allowed(&call, &request.topic, &request.group).await?;
     let broker_of = |entry: &AckMessageEntry| {
         ReceiptHandle::parse(&entry.receipt_handle).map(|handle| handle.broker_name)
     };
@@ -115,7 +115,7 @@ pub async fn change_invisible(
     call: Call,
     request: ChangeInvisibleDurationRequest,
 ) -> Result<ChangeInvisibleDurationResponse, Status> {
-    let (topic, group) = allowed(&call, &request.topic, &request.group)?;
+    let (topic, group) = allowed(&call, &request.topic, &request.group).await?;
     let time = request.invisible_duration.as_ref().map(duration).unwrap_or_default();
     if time > LONGEST_INVISIBLE {
         let reason = "the invisible duration must not be longer than 12 h";
@@ -141,7 +141,7 @@ pub async fn bury(
     call: Call,
     request: ForwardMessageToDeadLetterQueueRequest,
 ) -> Result<StatusResponse, Status> {
-    let (topic, group) = allowed(&call, &request.topic, &request.group)?;
+    let (topic, group) = allowed(&call, &request.topic, &request.group).await?;
     let handle = parse(&request.receipt_handle)?;
     let (name, broker) = ("ForwardMessageToDeadLetterQueue", &handle.broker_name);
     let here = || async {

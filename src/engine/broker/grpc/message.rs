@@ -12,7 +12,9 @@ use crate::engine::protocol::message::record::upper_hex;
 use crate::engine::util::clock::TimestampMs;
 
 /// Properties that the system sets, in addition to [`property::RESERVED`].
-const HIDDEN: [&str; 9] = [
+const HIDDEN: [&str; 11] = [
+    property::PRIORITY,
+    property::LITE_TOPIC,
     property::SHARDING_KEY,
     property::BORN_HOST,
     property::BORN_TIMESTAMP,
@@ -54,6 +56,8 @@ pub fn type_of(properties: &str) -> MessageType {
         MessageType::Delay
     } else if has(&[property::SHARDING_KEY]) {
         MessageType::Fifo
+    } else if has(&[property::PRIORITY]) {
+        MessageType::Priority
     } else {
         MessageType::Normal
     }
@@ -82,6 +86,7 @@ pub fn translate(message: &ReceivedMessage, topic: Option<Resource>) -> Message 
         queue_offset: Some(message.queue_offset.0),
         delivery_attempt: Some(message.reconsume_times.saturating_add(1)),
         message_group: text(property::SHARDING_KEY),
+        priority: message.property(property::PRIORITY).and_then(|priority| priority.parse().ok()),
         trace_context: text(property::TRACE_CONTEXT),
         ..SystemProperties::default()
     };

@@ -8,7 +8,7 @@ use super::caller::Call;
 use super::forward;
 use super::forward::Passed;
 use super::message::{timestamp, translate};
-use super::routes::full_name;
+use super::routes::names::topic_and_group;
 use super::status::{ok, refused, status};
 use crate::engine::broker::Phase;
 use crate::engine::broker::operations::receive;
@@ -65,7 +65,7 @@ pub async fn receive(
     let until = Instant::now() + polling_time(&call, &request)?;
     let call = Call { deadline: Some(until + TRANSFER), ..call };
     let queue = request.message_queue.clone().unwrap_or_default();
-    let (topic, group) = (full_name(queue.topic.as_ref()), full_name(request.group.as_ref()));
+    let (topic, group) = topic_and_group(&call, queue.topic.as_ref(), request.group.as_ref()).await;
     call.caller.check_consumer(&topic, &group).map_err(refused)?;
     let size = request.encoded_len();
     let room = call.broker.long_polls.room_for(size);
@@ -142,7 +142,9 @@ async fn receive_here(
 /// The status and the messages of an answer. `topic` is the name that the consumer uses.
 fn delivered(call: &Call, mut receipt: Receipt, topic: Option<&Resource>) -> Vec<Received> {
     let (pop_time, invisible_time) = (receipt.popped, receipt.invisible_ms);
-    let delivery = PopMessageReply { pop_time, invisible_time, ..PopMessageReply::default() };
+    let revive_qid = receipt.source();
+    let delivery =
+        PopMessageReply { pop_time, invisible_time, revive_qid, ..PopMessageReply::default() };
     let mut parts = vec![Received::Status(ok())];
     for taken in receipt.hand_over() {
         let message = match ReceivedMessage::decode(&taken.counted_record()) {

@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use flate2::read::GzDecoder;
+use flate2::read::{GzDecoder, ZlibDecoder};
 use md5::{Digest as _, Md5};
 use sha1::Sha1;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -14,14 +14,14 @@ use super::forward::Passed;
 use super::forward::origin::Origin;
 use super::forward::placement::broker_for;
 use super::message::{is_reserved, milliseconds, type_of};
-use super::routes::full_name;
+use super::routes::names::topic_name;
 use super::status::{of_code, ok, overall, refused, status};
 use super::transaction::transaction_id;
 use crate::engine::broker::acl::Permission;
 use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::operations::recall;
 use crate::engine::broker::operations::send::Sends;
 use crate::engine::broker::operations::send::checks::{NotAccepted, Outgoing};
+use crate::engine::broker::operations::send::recall;
 use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
 use crate::engine::broker::parts::delayed::timers;
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
@@ -33,6 +33,7 @@ use crate::engine::protocol::grpc::service::{
     SendResultEntry,
 };
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
+use crate::engine::protocol::message::compression::{DEFLATED_FLAGS, MAX_PLAIN_LEN, deflate};
 use crate::engine::protocol::message::properties::{
     NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR, property, push_property,
 };
@@ -50,6 +51,7 @@ const MAX_USER_PROPERTIES: usize = 128;
 const MAX_USER_PROPERTIES_LEN: usize = 16 * 1024;
 /// Longest name of a message group in bytes.
 const MAX_GROUP_LEN: usize = 64;
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// SendMessage.
 pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessageResponse, Status> {
@@ -59,7 +61,7 @@ pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessage
     if request.messages.iter().any(|message| message.topic != first.topic) {
         return Err(status(Code::BadRequest, "the messages have different topics"));
     }
-    let topic = &full_name(first.topic.as_ref());
+    let topic = &topic_name(&call, first.topic.as_ref()).await;
     let is_retry = topic.starts_with(RETRY_TOPIC_PREFIX);
     call.caller
         .check(topic, if is_retry { Permission::SUB } else { Permission::PUB })
@@ -111,7 +113,8 @@ async fn store(
     let missing = || status(Code::TopicNotFound, format!("the topic {topic} does not exist"));
     let settings = call.broker.topics.get(topic).ok_or_else(missing)?;
     let max_body = usize::try_from(call.broker.config().max_message_size).unwrap_or(0);
-    let prepared = messages.iter().map(|message| Prepared::of(message, &settings, max_body));
+    let mut room = Room { max_body, inflated: MAX_PLAIN_LEN };
+    let prepared = messages.iter().map(|message| Prepared::of(message, &settings, &mut room));
     let prepared: Vec<Prepared<'_>> = prepared.collect::<Result<_, _>>()?;
     let (collector, mut results) = unbounded_channel();
     let size = prepared.iter().map(|message| message.body.len()).sum();
@@ -142,6 +145,13 @@ async fn store(
     Ok(SendMessageResponse { status, entries })
 }
 
+/// Limits for the bodies of one call, in bytes.
+struct Room {
+    max_body: usize,
+    /// What decompressing may still produce.
+    inflated: usize,
+}
+
 /// A checked message.
 struct Prepared<'m> {
     header: SendMessageHeader<'m>,
@@ -153,12 +163,12 @@ struct Prepared<'m> {
 }
 
 impl<'m> Prepared<'m> {
-    fn of(message: &'m Message, topic: &'m TopicConfig, max_body: usize) -> Result<Self, Status> {
+    fn of(message: &'m Message, topic: &'m TopicConfig, room: &mut Room) -> Result<Self, Status> {
         let system = message.system_properties.as_ref();
         let Some(system) = system.filter(|system| !system.message_id.trim().is_empty()) else {
             return Err(status(Code::IllegalMessageId, "the message has no id"));
         };
-        let body = body(message.body.clone(), system, max_body)?;
+        let (body, compression) = body(message.body.clone(), system, room)?;
         let mut properties = user_properties(&message.user_properties)?;
         push_system_properties(&mut properties, system, &topic.topic_name)?;
         let due = match system.delivery_timestamp {
@@ -176,7 +186,7 @@ impl<'m> Prepared<'m> {
             producer_group: topic.topic_name.as_str().into(),
             topic: topic.topic_name.as_str().into(),
             queue_id: QueueId(queue),
-            sys_flag: if is_half { sys_flag::TRANSACTION_PREPARED } else { 0 },
+            sys_flag: compression | if is_half { sys_flag::TRANSACTION_PREPARED } else { 0 },
             born_timestamp: system.born_timestamp.as_ref().map(milliseconds).unwrap_or_default(),
             properties: Some(properties.into()),
             ..SendMessageHeader::default()
@@ -208,8 +218,10 @@ fn due(properties: &str) -> Result<Option<TimestampMs>, Status> {
     Ok(due.filter(|due| *due > now))
 }
 
-/// Checks and decompresses the body.
-fn body(body: Bytes, system: &SystemProperties, max: usize) -> Result<Bytes, Status> {
+/// Checks and decompresses the body. Also returns its bits of `sysFlag`: a body that only fits when it
+/// is compressed is stored with zlib.
+fn body(body: Bytes, system: &SystemProperties, room: &mut Room) -> Result<(Bytes, i32), Status> {
+    let max = room.max_body;
     let too_large = || status(Code::MessageBodyTooLarge, format!("a body may have {max} bytes"));
     if body.is_empty() {
         return Err(status(Code::MessageBodyEmpty, "the message has no body"));
@@ -219,12 +231,27 @@ fn body(body: Bytes, system: &SystemProperties, max: usize) -> Result<Bytes, Sta
     }
     check_digest(&body, system)?;
     if system.body_encoding != i32::from(Encoding::Gzip) {
-        return Ok(body);
+        return Ok((body, 0));
     }
+    // The C++ SDK sends the zlib format with this label.
+    let is_gzip = body.starts_with(&GZIP_MAGIC);
+    let decoder: Box<dyn Read> = match is_gzip {
+        true => Box::new(GzDecoder::new(&*body)),
+        false => Box::new(ZlibDecoder::new(&*body)),
+    };
     let mut plain = Vec::new();
-    let limited = GzDecoder::new(&*body).take(max as u64 + 1).read_to_end(&mut plain);
+    let limited = decoder.take(room.inflated as u64 + 1).read_to_end(&mut plain);
     limited.map_err(|error| status(Code::MessageCorrupted, error.to_string()))?;
-    if plain.len() > max { Err(too_large()) } else { Ok(plain.into()) }
+    room.inflated = room.inflated.checked_sub(plain.len()).ok_or_else(|| {
+        let reason =
+            format!("the bodies of a call may have {MAX_PLAIN_LEN} bytes when decompressed");
+        status(Code::MessageBodyTooLarge, reason)
+    })?;
+    Ok(match (plain.len() <= max, is_gzip) {
+        (true, _) => (plain.into(), 0),
+        (false, true) => (deflate(&plain).into(), DEFLATED_FLAGS),
+        (false, false) => (body, DEFLATED_FLAGS),
+    })
 }
 
 fn check_digest(body: &[u8], system: &SystemProperties) -> Result<(), Status> {
@@ -292,6 +319,16 @@ fn push_system_properties(
         }
         push_property(text, property::SHARDING_KEY, group);
     }
+    if system.lite_topic.as_ref().is_some_and(|lite_topic| !lite_topic.is_empty()) {
+        let reason = "lite topics are not supported: use an ordinary topic with tags";
+        return Err(status(Code::BadRequest, reason));
+    }
+    if let Some(priority) = system.priority {
+        if priority < 0 {
+            return Err(status(Code::BadRequest, format!("the priority {priority} is negative")));
+        }
+        push_property(text, property::PRIORITY, &priority.to_string());
+    }
     if let Some(due) = &system.delivery_timestamp {
         push_property(text, property::TIMER_DELIVER_MS, &milliseconds(due).to_string());
     }
@@ -311,7 +348,12 @@ fn push_system_properties(
 /// Refuses messages that the topic does not accept.
 fn check_type(topic: &TopicConfig, kind: MessageType) -> Result<(), Status> {
     let accepted = match topic.message_type() {
+        None if kind == MessageType::Priority => {
+            let reason = "priorities need a topic of that type: `rmq topic create --type priority`";
+            return Err(status(Code::MessagePropertyConflictWithType, reason));
+        }
         None => return Ok(()),
+        Some(TopicType::Priority) => MessageType::Priority,
         Some(TopicType::Normal) => MessageType::Normal,
         Some(TopicType::Fifo) => MessageType::Fifo,
         Some(TopicType::Delay) => MessageType::Delay,
@@ -329,7 +371,7 @@ pub async fn recall(
     call: Call,
     request: RecallMessageRequest,
 ) -> Result<RecallMessageResponse, Status> {
-    let topic = full_name(request.topic.as_ref());
+    let topic = topic_name(&call, request.topic.as_ref()).await;
     call.caller.check(&topic, Permission::PUB).map_err(refused)?;
     let handle = RecallHandle::parse(&request.recall_handle);
     let broker = handle.as_ref().map_or("", |handle| &handle.broker_name);

@@ -1,28 +1,32 @@
 //! Exchanges settings with clients, and registers the clients in their groups.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prost_types::Duration;
 
 use super::caller::Call;
 use super::forward;
-use super::routes::full_name;
+use super::receive::ms;
+use super::routes::names::{full_name, plain_name, topic_and_group, topic_name};
 use super::status::{ok, refused, status};
 use crate::engine::broker::acl::Permission;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::presence::join;
+use crate::engine::broker::operations::receive::LONGEST_INVISIBLE_MS;
 use crate::engine::protocol::bodies::groups::heartbeat::{
     ConsumeType, ConsumerData, EXPRESSION_SQL92, HeartbeatData, ProducerData, SubscriptionData,
 };
+use crate::engine::protocol::bodies::groups::retry_policy::{GroupRetryPolicy, RetryPolicyType};
 use crate::engine::protocol::delay_level::DelayLevels;
 use crate::engine::protocol::grpc::definition::{
     Backoff, ClientType, Code, CustomizedBackoff, ExponentialBackoff, FilterExpression, FilterType,
-    Metric, RetryPolicy, Role, Settings, Status, SubscriptionEntry,
+    Metric, Resource, RetryPolicy, Role, Settings, Status, Subscription, SubscriptionEntry,
 };
 use crate::engine::protocol::grpc::service::{
     HeartbeatRequest, NotifyClientTerminationRequest, StatusResponse,
 };
-use crate::engine::protocol::names::{ClientId, GroupName, TopicName, check_len, retry_topic};
+use crate::engine::protocol::names::{GroupName, TopicName, check_len, retry_topic};
 use crate::engine::remoting::frame::Reply;
 use crate::engine::util::clock::TimestampMs;
 
@@ -30,13 +34,15 @@ use crate::engine::util::clock::TimestampMs;
 const SEND_ATTEMPTS: i32 = 3;
 /// Messages that a push consumer asks for at once.
 const RECEIVE_BATCH: i32 = 32;
+/// Most topics in the settings of a client that are looked up at the name servers.
+const MAX_LOOKUPS: usize = 1000;
 /// How long a consumer waits for messages.
 const POLLING: Duration = Duration { seconds: 20, nanos: 0 };
 
 /// Completes the settings of a client, and registers it.
 pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Status> {
     let broker = &call.broker;
-    let groups = Arc::new(groups_of(&call.session.client, &settings)?);
+    let groups = Arc::new(groups_of(call, &settings).await?);
     register(call, groups.clone()).await?;
     match &mut settings.pub_sub {
         Some(Role::Publishing(publishing)) => {
@@ -51,7 +57,8 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
             settings.backoff_policy = Some(RetryPolicy { max_attempts: SEND_ATTEMPTS, strategy });
         }
         Some(Role::Subscription(subscription)) => {
-            let name = full_name(subscription.group.as_ref());
+            let name = groups.consumer_data_set.first().map(|data| data.group_name.clone());
+            let name = name.unwrap_or_default();
             let group = broker.groups.get(&name).ok_or_else(|| {
                 status(Code::ConsumerGroupNotFound, format!("the group {name} does not exist"))
             })?;
@@ -60,7 +67,7 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
             subscription.long_polling_timeout = Some(POLLING);
             settings.backoff_policy = Some(RetryPolicy {
                 max_attempts: group.retry_max_times.saturating_add(1),
-                strategy: Some(Backoff::Customized(pauses())),
+                strategy: Some(backoff(&group.group_retry_policy.clone().unwrap_or_default())),
             });
         }
         None => return Err(status(Code::UnrecognizedClientType, "neither producer nor consumer")),
@@ -71,13 +78,24 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
 }
 
 /// The pauses between attempts to consume a message.
-fn pauses() -> CustomizedBackoff {
-    let levels = DelayLevels::default();
-    let pause = |(_, delay): (i32, std::time::Duration)| Duration {
-        seconds: i64::try_from(delay.as_secs()).unwrap_or(i64::MAX),
-        nanos: 0,
+fn backoff(policy: &GroupRetryPolicy) -> Backoff {
+    let pause = |ms: i64| {
+        let ms = ms.clamp(0, LONGEST_INVISIBLE_MS);
+        Duration { seconds: ms / 1000, nanos: (ms % 1000) as i32 * 1_000_000 }
     };
-    CustomizedBackoff { next: levels.iter().map(pause).collect() }
+    if policy.kind == RetryPolicyType::Exponential {
+        let pauses = policy.exponential_retry_policy.unwrap_or_default();
+        return Backoff::Exponential(ExponentialBackoff {
+            initial: Some(pause(pauses.initial)),
+            max: Some(pause(pauses.max)),
+            multiplier: pauses.multiplier.max(1) as f32,
+        });
+    }
+    let next = match policy.customized_retry_policy.as_ref().filter(|list| !list.next.is_empty()) {
+        Some(list) => list.next.iter().copied().map(pause).collect(),
+        None => DelayLevels::default().iter().map(|(_, delay)| pause(ms(delay))).collect(),
+    };
+    Backoff::Customized(CustomizedBackoff { next })
 }
 
 /// Registers the client in its groups.
@@ -96,17 +114,22 @@ async fn register(call: &Call, groups: Arc<HeartbeatData>) -> Result<(), Status>
 }
 
 /// The groups in the settings of a client, as in a heartbeat of RocketMQ 4.
-fn groups_of(client: &ClientId, settings: &Settings) -> Result<HeartbeatData, Status> {
-    let mut data = HeartbeatData { client_id: client.clone(), ..HeartbeatData::default() };
+async fn groups_of(call: &Call, settings: &Settings) -> Result<HeartbeatData, Status> {
+    let client_id = call.session.client.clone();
+    let mut data = HeartbeatData { client_id, ..HeartbeatData::default() };
     match &settings.pub_sub {
         // A producer has no group. Transactions use the name of the topic.
         Some(Role::Publishing(publishing)) => {
-            let groups = publishing.topics.iter().map(|topic| full_name(Some(topic)));
-            let groups = groups.map(|group| ProducerData { group_name: GroupName::from(group) });
-            data.producer_data_set = groups.collect();
+            check_lookups(publishing.topics.iter())?;
+            for topic in &publishing.topics {
+                let group_name = GroupName::from(topic_name(call, Some(topic)).await);
+                data.producer_data_set.push(ProducerData { group_name });
+            }
         }
-        Some(Role::Subscription(_)) => {
-            data.consumer_data_set = consumer_of(settings).into_iter().collect::<Result<_, _>>()?;
+        Some(Role::Subscription(subscription)) => {
+            let is_push = settings.client_type == Some(ClientType::PushConsumer.into());
+            let kind = if is_push { ConsumeType::Passively } else { ConsumeType::Actively };
+            data.consumer_data_set = consumers_of(call, subscription, kind).await?;
         }
         None => {}
     }
@@ -114,22 +137,48 @@ fn groups_of(client: &ClientId, settings: &Settings) -> Result<HeartbeatData, St
     Ok(data)
 }
 
-/// The settings of a consumer, as in a heartbeat of RocketMQ 4. `None` for a producer.
-fn consumer_of(settings: &Settings) -> Option<Result<ConsumerData, Status>> {
-    let Some(Role::Subscription(subscription)) = &settings.pub_sub else { return None };
-    let version = TimestampMs::now().0;
-    let subscriptions = subscription.subscriptions.iter().map(|entry| subscribed(entry, version));
-    let is_push = settings.client_type == Some(ClientType::PushConsumer.into());
-    Some(subscriptions.collect::<Result<_, _>>().map(|subscription_data_set| ConsumerData {
-        group_name: GroupName::from(full_name(subscription.group.as_ref())),
-        consume_type: if is_push { ConsumeType::Passively } else { ConsumeType::Actively },
-        subscription_data_set,
-        ..ConsumerData::default()
-    }))
+fn check_lookups<'t>(topics: impl Iterator<Item = &'t Resource>) -> Result<(), Status> {
+    if topics.filter(|topic| !topic.resource_namespace.is_empty()).count() > MAX_LOOKUPS {
+        let reason = format!("a client may use {MAX_LOOKUPS} topics of a namespace");
+        return Err(status(Code::BadRequest, reason));
+    }
+    Ok(())
 }
 
-fn subscribed(entry: &SubscriptionEntry, version: i64) -> Result<SubscriptionData, Status> {
-    let topic = TopicName::from(full_name(entry.topic.as_ref()));
+/// The settings of a consumer, as in a heartbeat of RocketMQ 4. It has two groups if only some of its
+/// topics exist in its namespace.
+async fn consumers_of(
+    call: &Call,
+    subscription: &Subscription,
+    consume_type: ConsumeType,
+) -> Result<Vec<ConsumerData>, Status> {
+    check_lookups(subscription.subscriptions.iter().filter_map(|entry| entry.topic.as_ref()))?;
+    let (version, group) = (TimestampMs::now().0, subscription.group.as_ref());
+    let mut groups: BTreeMap<String, Vec<SubscriptionData>> = BTreeMap::new();
+    for entry in &subscription.subscriptions {
+        let (topic, group) = topic_and_group(call, entry.topic.as_ref(), group).await;
+        groups.entry(group).or_default().push(subscribed(entry, topic.into(), version)?);
+    }
+    if groups.is_empty() {
+        let (full, plain) = (full_name(group), plain_name(group));
+        let is_plain =
+            call.broker.groups.get(&full).is_none() && call.broker.groups.get(plain).is_some();
+        groups.insert(if is_plain { plain.to_owned() } else { full }, Vec::new());
+    }
+    let consumers = groups.into_iter().map(|(name, subscription_data_set)| ConsumerData {
+        group_name: name.into(),
+        consume_type,
+        subscription_data_set,
+        ..ConsumerData::default()
+    });
+    Ok(consumers.collect())
+}
+
+fn subscribed(
+    entry: &SubscriptionEntry,
+    topic: TopicName,
+    version: i64,
+) -> Result<SubscriptionData, Status> {
     let all = FilterExpression::default();
     let filter = entry.expression.as_ref().unwrap_or(&all);
     if filter.r#type == i32::from(FilterType::Sql) {
@@ -148,7 +197,14 @@ fn subscribed(entry: &SubscriptionEntry, version: i64) -> Result<SubscriptionDat
 /// Heartbeat.
 pub async fn heartbeat(call: Call, request: HeartbeatRequest) -> Result<StatusResponse, Status> {
     call.caller.check_known().map_err(refused)?;
-    let group = full_name(request.group.as_ref());
+    let groups = call.session.groups.lock().clone();
+    let known = groups.as_ref().and_then(|groups| groups.consumer_data_set.first());
+    let group = match known {
+        Some(known) if *known.group_name == *plain_name(request.group.as_ref()) => {
+            known.group_name.to_string()
+        }
+        _ => full_name(request.group.as_ref()),
+    };
     if request.client_type == i32::from(ClientType::PushConsumer)
         && check_len(&group).is_ok()
         && call.caller.check(&retry_topic(&group), Permission::SUB).is_ok()
@@ -156,7 +212,6 @@ pub async fn heartbeat(call: Call, request: HeartbeatRequest) -> Result<StatusRe
         call.session.consume_in(&call.broker.consumers, &group);
     }
     forward::repeat(call.clone(), "Heartbeat", request);
-    let groups = call.session.groups.lock().clone();
     let missing = || status(Code::UnrecognizedClientType, "the client has sent no settings");
     register(&call, groups.ok_or_else(missing)?).await?;
     Ok(StatusResponse { status: Some(ok()) })

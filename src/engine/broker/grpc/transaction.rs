@@ -6,7 +6,7 @@ use super::caller::Call;
 use super::forward;
 use super::forward::Passed;
 use super::message::translate;
-use super::routes::full_name;
+use super::routes::names::topic_name;
 use super::session::Session;
 use super::status::{ok, refused, status};
 use crate::engine::broker::acl::Permission;
@@ -43,7 +43,7 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
             ));
         }
     };
-    let topic = &full_name(request.topic.as_ref());
+    let topic = &topic_name(&call, request.topic.as_ref()).await;
     call.caller.check(topic, Permission::PUB).map_err(refused)?;
     let named = request.transaction_id.rsplit_once(AT_BROKER);
     let (id, broker) = named.unwrap_or((&request.transaction_id, ""));

@@ -9,7 +9,9 @@ use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::progress::cursor::{Cursor, Delivery, Stale};
 use crate::engine::broker::parts::progress::{Pops, Progress};
 use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
-use crate::engine::protocol::names::{QueueId, retry_topic};
+use crate::engine::protocol::names::{
+    QueueId, pop_retry_topics, retry_topic, topic_of_pop_retries,
+};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
 
@@ -43,8 +45,13 @@ pub struct Deliveries<'a> {
     group: &'a str,
 }
 
-/// A queue of the topic, or of the retry topic of the group if the flag is set.
-type Place = (QueueId, bool);
+/// A queue of the topic, or of a retry topic if there is a number: the field `revive_queue` of the
+/// handle, which says which one.
+type Place = (QueueId, Option<i32>);
+
+fn retries_of(handle: &ReceiptHandle) -> Option<i32> {
+    (handle.retry != 0).then_some(handle.revive_queue)
+}
 
 impl Broker {
     pub(in crate::engine::broker) fn deliveries<'a>(
@@ -96,12 +103,20 @@ impl Deliveries<'_> {
 
     /// The progress that the delivery of `handle` belongs to.
     pub fn progress_of(&self, handle: &ReceiptHandle) -> Option<Arc<Progress>> {
-        self.progress(handle.retry != 0)
+        self.progress(retries_of(handle))
     }
 
-    fn progress(&self, is_retry: bool) -> Option<Arc<Progress>> {
-        let retries = is_retry.then(|| retry_topic(self.group));
-        self.pops.get(retries.as_deref().unwrap_or(self.topic), self.group)
+    fn progress(&self, retries: Option<i32>) -> Option<Arc<Progress>> {
+        let Self { pops, topic, group, .. } = self;
+        // Java clients name Apache's retry topic in place of the topic.
+        let inherited =
+            || pop_retry_topics(group, topic_of_pop_retries(group, topic).unwrap_or(topic));
+        match retries {
+            None => pops.get(topic, group),
+            Some(1) => pops.get(&inherited()[0], group),
+            Some(2) => pops.get(&inherited()[1], group),
+            Some(_) => pops.get(&retry_topic(group), group),
+        }
     }
 
     fn named_by(&self, handle: &ReceiptHandle) -> Result<(Place, Delivery), NotAcknowledged> {
@@ -109,13 +124,13 @@ impl Deliveries<'_> {
             return Err(NotAcknowledged::Foreign);
         }
         let delivery = Delivery::new(handle.queue_offset, handle.pop_time, handle.invisible_ms);
-        Ok(((handle.queue_id, handle.retry != 0), delivery))
+        Ok(((handle.queue_id, retries_of(handle)), delivery))
     }
 
     /// Runs `change` on the cursor of a queue, and wakes the consumers that it concerns.
     fn with_cursor<T>(
         &self,
-        (queue, is_retry): Place,
+        (queue, retries): Place,
         change: impl FnOnce(&mut Cursor) -> Result<T, Stale>,
     ) -> Result<(Arc<Progress>, T), NotAcknowledged> {
         // The guard delays a hand-over until the change is made.
@@ -123,17 +138,20 @@ impl Deliveries<'_> {
         if !*is_ready {
             return Err(NotAcknowledged::NotServing);
         }
-        let progress = self.progress(is_retry).ok_or(NotAcknowledged::Stale)?;
+        let progress = self.progress(retries).ok_or(NotAcknowledged::Stale)?;
         let changed = progress.update(self.offsets, queue, |cursor| {
             let before = cursor.earliest();
             (change(cursor), before, cursor.earliest())
         });
         let (result, before, after) = changed.ok_or(NotAcknowledged::Stale)?;
+        // Consumers wait on the retry topic of the group for all kinds of retry.
+        let watched =
+            retries.and_then(|_| self.progress(Some(0))).unwrap_or_else(|| progress.clone());
         match after {
             // Messages may be visible that were not before.
-            Some(visible) if visible <= self.pops.now() => progress.wake(),
+            Some(visible) if visible <= self.pops.now() => watched.wake(),
             // All waiting members would look for messages too late.
-            Some(_) if after < before => progress.news.notify_waiters(),
+            Some(_) if after < before => watched.news.notify_waiters(),
             _ => {}
         }
         Ok((progress, result.map_err(|Stale| NotAcknowledged::Stale)?))

@@ -60,7 +60,7 @@ pub fn load_ledger(store: &Store, offsets: &Offsets) -> Ledger {
             let Ok(record) = Record::decode(&bytes) else { continue };
             let half = Half::of(&record);
             if topic == OP_HALF_TOPIC {
-                finished_by(store, &record).inspect(|offset| ledger.end(*offset, None));
+                finished_by(store, &record).into_iter().for_each(|offset| ledger.end(offset, None));
             } else if half.origin != half.physical {
                 ledger.copied(half);
             }
@@ -79,12 +79,15 @@ fn is_before(store: &Store, offset: QueueOffset, note: PhysicalOffset) -> bool {
             && !store.units(HALF_TOPIC, HALF_QUEUE, offset, 1).is_ok_and(is_later))
 }
 
-/// The offset of the half message that `note` marks as finished.
-pub fn finished_by(store: &Store, note: &Record<'_>) -> Option<QueueOffset> {
-    let offset = std::str::from_utf8(note.body).ok()?.parse().ok()?;
-    (property_value(note.properties, property::TAGS) == Some(DONE_TAG))
-        .then_some(QueueOffset(offset))
-        .filter(|half| is_before(store, *half, note.physical_offset))
+/// The offsets of the half messages that `note` marks as finished. A note of Apache 5 lists several,
+/// each followed by a comma.
+pub fn finished_by(store: &Store, note: &Record<'_>) -> Vec<QueueOffset> {
+    if property_value(note.properties, property::TAGS) != Some(DONE_TAG) {
+        return Vec::new();
+    }
+    let listed = std::str::from_utf8(note.body).unwrap_or_default().split(',');
+    let offsets = listed.filter_map(|offset| offset.parse().ok()).map(QueueOffset);
+    offsets.filter(|half| is_before(store, *half, note.physical_offset)).collect()
 }
 
 /// The topic and queue to which the producer sent a half message.

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use super::save_progress;
+use super::{apache, save_progress};
 use crate::engine::broker::Broker;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::protocol::names::{GroupName, QueueId, TopicName, pop_retry_topics};
 use crate::engine::remoting::frame::Reply;
 
 /// Longest wait until the whole log is in the consume queues.
@@ -18,6 +18,7 @@ pub fn become_master(broker: &Broker) {
     broker.store.wait_for_whole_log(DISPATCH);
     broker.transactions.forget();
     broker.timers.forget();
+    broker.resets.retain(|_, _| false);
     broker.delay.check_against(&broker.store);
     save_progress::load(broker);
     let end = |topic: &str, queue| broker.store.max_offset(topic, queue);
@@ -26,6 +27,7 @@ pub fn become_master(broker: &Broker) {
         tracing::warn!(lowered, "committed offsets were beyond the ends of their queues");
         broker.offsets.save_behind(&broker.store);
     }
+    apache::pop_deliveries::take_over(broker);
 }
 
 /// Saves the move of `group` in `topics`. In a group with failover, waits until a majority has it.
@@ -70,7 +72,17 @@ fn save_moves(broker: &Broker) {
 /// Forgets the progress of all groups in `topic`. Call it before the queues are deleted, so that a
 /// crash leaves no offsets for the queues of a new topic with this name.
 pub fn forget_topic(broker: &Broker, topic: &str) {
+    for group in broker.offsets.groups_of(topic) {
+        for retries in pop_retry_topics(&group, topic) {
+            // The retry topic of another group can have the same name.
+            if broker.offsets.get(&group, &retries, QueueId(0)).is_some() {
+                let end = broker.store.max_offset(&retries, QueueId(0));
+                broker.pops.move_group(&broker.offsets, (&group, &retries, QueueId(0)), end);
+            }
+        }
+    }
     broker.pops.remove_topic(topic);
+    broker.resets.retain(|_, own| own != topic);
     broker.offsets.remove_topic(topic);
     save_moves(broker);
 }
@@ -78,6 +90,7 @@ pub fn forget_topic(broker: &Broker, topic: &str) {
 /// Forgets the progress of `group` in all topics.
 pub fn forget_group(broker: &Broker, group: &str) {
     broker.pops.remove_group(group);
+    broker.resets.retain(|own, _| own != group);
     broker.offsets.remove_group(group);
     save_moves(broker);
 }

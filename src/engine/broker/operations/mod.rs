@@ -2,13 +2,13 @@
 //! remoting handlers and gRPC calls share them.
 
 pub mod acknowledge;
+pub mod apache;
 pub mod blocking;
 pub mod caller;
 pub mod half_messages;
 pub mod lifecycle;
 pub mod presence;
 pub mod read_checks;
-pub mod recall;
 pub mod receive;
 pub mod rescue;
 pub mod retry;

@@ -72,6 +72,11 @@ pub fn check(
         let remark = format!("the topic[{topic_name}] pulling message is forbidden");
         return refuse(ResponseCode::NoPermission, remark);
     }
+    if group.forbidden_topics.contains(topic_name) {
+        let remark =
+            format!("the consumer group[{group_name}] is forbidden for topic[{topic_name}]");
+        return refuse(ResponseCode::NoPermission, remark);
+    }
     let queue = header.queue_id;
     if !(0..topic.read_queue_nums).contains(&queue.0) {
         let remark = format!(

@@ -20,15 +20,18 @@ use crate::engine::broker::parts::appends::hidden_messages::{INDEXING, real_topi
 use crate::engine::broker::parts::appends::{Appender, NotPut, Puts};
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::delayed::levels::{Delay, queue_of};
+use crate::engine::broker::parts::delayed::timer_records::{entry_of, entry_of_record};
 use crate::engine::broker::parts::delayed::timer_state::{
-    BATCH_BYTES, NotDelivered, State, entry_of, entry_of_record, load_delivered,
+    BATCH_BYTES, NotDelivered, State, load_delivered,
 };
 use crate::engine::broker::parts::delayed::timers::Timers;
 use crate::engine::broker::parts::schedule::Delivered;
 use crate::engine::broker::parts::transactions::{Half, Ledger, Standing, Transactions};
 use crate::engine::protocol::message::properties::{property, with_properties};
 use crate::engine::protocol::message::record::{Record, set_physical_offset};
-use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
+use crate::engine::protocol::name_rules::{
+    HALF_TOPIC, REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC,
+};
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use crate::engine::store::{Store, StoreError, Unit};
 use crate::engine::util::generics::SortIndirect;
@@ -57,9 +60,10 @@ impl Census<'_> {
         let is_open = match record.topic {
             HALF_TOPIC => self.ledger.standing(&Half::of(record)) == Standing::Open,
             SCHEDULE_TOPIC => record.queue_offset >= self.next_in(record.queue_id),
-            _ => !self.delivered.covers(&entry_of_record(self.store, record)),
+            _ => !self.delivered.covers(&entry_of_record(record)),
         };
-        is_open && !self.store.is_deleted(real_topic(record), offset)
+        let topic = real_topic(record);
+        is_open && !topic.starts_with(REVIVE_TOPIC_PREFIX) && !self.store.is_deleted(topic, offset)
     }
 
     fn next_in(&self, queue: QueueId) -> QueueOffset {
@@ -235,7 +239,7 @@ impl Rescue<'_> {
                         let (offset, physical) = (copy.queue_offset, copy.physical_offset);
                         ledger.copied(Half { offset, physical, ..Half::of(record) });
                     }
-                    (Some(_), TIMER_TOPIC) => state.copy_stored(&entry_of_record(store, record)),
+                    (Some(_), TIMER_TOPIC) => state.copy_stored(&entry_of_record(record)),
                     _ => {}
                 }
                 state.keep_before(record.physical_offset.plus(1));
@@ -275,6 +279,7 @@ fn add_copy(store: &Store, record: &Record<'_>, puts: &mut Puts<'_>) -> Result<(
             let changes = [
                 (property::TIMER_OUT_MS, Some(&*due.to_string())),
                 (property::TIMER_DELETED_KEY, None),
+                (property::TIMER_ROLL_TIMES, None),
             ];
             let properties = &with_properties(record.properties, &changes);
             puts.add(&Record {

@@ -11,7 +11,7 @@ use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::message::properties::{property, property_value, with_properties};
 use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, topic_of_pop_retries};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::store::Kind;
 
@@ -24,6 +24,9 @@ pub fn bury(
     let topic = broker.announcer().dead_letters(&group.group_name).ok_or(NotPut::Unknown)?;
     // The record was read from the log.
     let Ok(record) = Record::decode(record) else { return Ok(()) };
+    // A resent dead letter goes to the consumers of the topic that the record names.
+    let first_topic = topic_of_pop_retries(&group.group_name, record.topic);
+    let record = Record { topic: first_topic.unwrap_or(record.topic), ..record };
     put_again(broker, &record, (&topic.topic_name, DEAD_LETTER_QUEUE), 0)?
         .first_blocking()
         .map(drop)

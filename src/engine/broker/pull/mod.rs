@@ -1,6 +1,7 @@
-//! Handles PULL_MESSAGE (11): returns messages, or holds the request until a message arrives
-//! (`broker.md` 5.5).
+//! Handles PULL_MESSAGE (11) and LITE_PULL_MESSAGE (361): returns messages, or holds the request
+//! until a message arrives (`broker.md` 5.5).
 
+pub mod by_time;
 pub mod offset_moved;
 pub mod pop;
 pub mod query;
@@ -121,6 +122,7 @@ fn run(
     let config = broker.config();
     let (group, filter) = check(broker, &config, &header, connection.peer())?;
     let (topic, queue, group_name) = (&*header.topic, header.queue_id, &*header.consumer_group);
+    check_not_moved(broker, &header)?;
     let limits = read_limits(&config, header.max_msg_nums);
     if thread == Thread::Blocking {
         broker.store.load_queue(topic, queue, header.queue_offset);
@@ -171,6 +173,22 @@ fn run(
     };
     let form = if is_first { frame.form } else { HeaderForm::Json };
     Ok(Outcome::Answer(Answer { form, code, header, read }))
+}
+
+/// Redirects the first pull after the broker has moved the group.
+fn check_not_moved(broker: &Broker, header: &PullMessageHeader<'_>) -> Result<(), Reply> {
+    let (topic, queue) = (&*header.topic, header.queue_id);
+    let moved = broker.resets.take((&header.consumer_group, topic, queue));
+    let Some(next_begin_offset) = moved.filter(|moved| *moved != header.queue_offset) else {
+        return Ok(());
+    };
+    let header = PullMessageReply {
+        suggest_which_broker_id: 0,
+        next_begin_offset,
+        min_offset: broker.store.min_offset(topic, queue),
+        max_offset: broker.store.max_offset(topic, queue),
+    };
+    Err(Reply { code: ResponseCode::PullOffsetMoved, ..Reply::with_header(&header) })
 }
 
 /// Makes the consumer continue at the offset it `asked` for if that is out of range. Used on slaves

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
+use super::by_time::with_tag;
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Permission;
 use crate::engine::broker::operations::caller::Caller;
@@ -33,7 +34,7 @@ const MAX_UNITS: usize = 100_000;
 const HEADER_ROOM: usize = 64 * 1024;
 
 /// QUERY_MESSAGE (12). The index only contains hashes of keys, so the answer may include messages
-/// with other keys. Clients filter them out.
+/// with other keys. Clients filter them out. With `indexType=T`, the key is a tag.
 pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: QueryMessageHeader = request.header()?;
     let config = broker.config();
@@ -43,7 +44,12 @@ pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
     };
     let most = usize::try_from(wanted.min(config.max_msgs_num_batch)).unwrap_or(0).min(MAX_UNITS);
     let (begin, end) = (header.begin_timestamp, header.end_timestamp);
-    let found = broker.store.query_index(&header.topic, &header.key, most, begin, end);
+    let mut found = broker.store.query_index(&header.topic, &header.key, most, begin, end);
+    if request.fields().get("indexType")?.is_some_and(|kind| kind == "T") {
+        let queues = broker.topics.get(&header.topic).map_or(0, |topic| topic.read_queue_nums);
+        await_dispatch(&broker.store);
+        found.records = with_tag(&broker.store, &header, queues, most)?;
+    }
     let body = joined(&found.records);
     let reply = if body.is_empty() {
         let remark = "can not find message, maybe time range not correct";

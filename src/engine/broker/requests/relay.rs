@@ -64,8 +64,11 @@ struct Asked {
 impl Asked {
     /// Whether the request may wait for messages, so that its answer is not awaited before a change.
     fn is_poll(&self) -> bool {
-        use RequestCode::{Notification, PopMessage, PullMessage};
-        matches!(self.frame.request_code(), PullMessage | PopMessage | Notification)
+        use RequestCode::{LitePullMessage, Notification, PopMessage, PullMessage};
+        matches!(
+            self.frame.request_code(),
+            PullMessage | LitePullMessage | PopMessage | Notification
+        )
     }
 }
 

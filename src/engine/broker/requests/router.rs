@@ -140,7 +140,7 @@ impl BrokerRouter {
                 return connection.reply(&request, &Refusal::Forbidden(reason).into());
             }
         }
-        if self.port == Port::Vip && request.request_code() == RequestCode::PullMessage {
+        if self.port == Port::Vip && request.request_code().execution() == Execution::Pull {
             return refuse_unknown(connection, &request);
         }
         if let Some(group) = broker.group.get()

@@ -29,7 +29,7 @@ use crate::engine::broker::config::{BrokerConfig, BrokerRole};
 use crate::engine::broker::delivery::delay;
 use crate::engine::broker::filter::filters::Filters;
 use crate::engine::broker::grpc::Sessions;
-use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::operations::{apache, lifecycle};
 use crate::engine::broker::parts::appends::Appender;
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::groups::Groups;
@@ -41,6 +41,7 @@ use crate::engine::broker::parts::delayed::timers::Timers;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::order_locks::OrderLocks;
 use crate::engine::broker::parts::online::producers::Producers;
+use crate::engine::broker::parts::online::resets::Resets;
 use crate::engine::broker::parts::progress::Pops;
 use crate::engine::broker::parts::progress::journal::Journal;
 use crate::engine::broker::parts::registration::Registration;
@@ -65,9 +66,9 @@ use crate::engine::remoting::connection::Router;
 use crate::engine::remoting::server::{Ending, Server};
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::replication::master::Master;
-use crate::engine::store::check_format;
 use crate::engine::store::inspect::unconverted_log;
 use crate::engine::store::{Arrival, ArrivalListener, Arrivals, Disk, OsDisk, Store};
+use crate::engine::store::{check_format, check_supported};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::boxed;
 
@@ -206,6 +207,7 @@ impl Broker {
     ) -> Result<Arc<Self>, StartError> {
         // Before the tables are opened, which can rewrite them.
         check_format(&*disk, config.root())
+            .and_then(|_| check_supported(config.root()))
             .map_err(|source| StartError::Store { path: config.root().to_owned(), source })?;
         config.tls = config.tls.with_file()?;
         config.use_tls |= config.tls.is_client();
@@ -276,6 +278,7 @@ impl Broker {
             acl,
             producers: Producers::default(),
             order_locks: OrderLocks::default(),
+            resets: Resets::default(),
             appender: Appender::new(store.clone(), stats.clone(), store_host),
             store,
             stats,
@@ -441,6 +444,8 @@ impl Broker {
         self.offsets.save_behind(&self.store);
         self.save_filters();
         self.save_tables();
+        apache::receive_modes::hand_over(&self.groups, &self.config());
+        apache::timers::hand_over(&self);
         if self.close_store() {
             self.delay.save_all();
             if let Some(member) = member {

@@ -94,6 +94,13 @@ pub fn update(
 ) -> Result<Reply, Reply> {
     let UpdateConsumerOffsetHeader { consumer_group, topic, queue_id, commit_offset } =
         request.header()?;
+    let place = (&*consumer_group, &*topic, queue_id);
+    if broker.resets.is_pending(place) {
+        if is_member(&broker.consumers, &consumer_group, connection) {
+            return Ok(Reply::success().and_fields(FieldList::default()));
+        }
+        broker.resets.take(place);
+    }
     let committed = commit(broker, &consumer_group, &topic, queue_id, commit_offset);
     // Members commit what they have consumed. Anybody else moves the group, which then receives the
     // acknowledged messages after that offset again.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use super::java_properties::Pairs;
 use super::provenance::{Provenance, Setting};
 use super::{Given, Origin, Warning};
+use crate::engine::broker::config::unsupported::check_settings;
 use crate::engine::broker::config::{self, BrokerConfig};
 use crate::engine::node::StartError;
 use crate::engine::node::host::outgoing_address;
@@ -101,6 +102,8 @@ impl BrokerOptions {
     fn loaded(&self) -> Result<Loaded, StartError> {
         let mut config = BrokerConfig::default();
         let (mut given, literal) = self.given()?;
+        check_settings(given.iter().map(|given| (&*given.key, &*given.value)))
+            .map_err(|error| StartError::Role(error.into()))?;
         given.splice(..0, own_addresses(&given, config.namesrv_addr.as_deref()));
         let known: Vec<_> = BrokerConfig::key_names().collect();
         let (applied, warnings) =

@@ -46,6 +46,8 @@ wire_enum! {
         Delay "DELAY",
         /// Messages of transactions.
         Transaction "TRANSACTION",
+        /// Messages that are delivered by their priority.
+        Priority "PRIORITY",
     }
 }
 

@@ -121,6 +121,7 @@ pub enum MessageType {
     Fifo = 2,
     Delay = 3,
     Transaction = 4,
+    Priority = 6,
 }
 
 #[derive(Clone, PartialEq, ProstMessage)]
@@ -240,6 +241,12 @@ pub struct SystemProperties {
     /// Age at which the server asks for the result of an open transaction.
     #[prost(message, optional, tag = "19")]
     pub orphaned_transaction_recovery_duration: Option<Duration>,
+    /// Lite topics are not supported.
+    #[prost(string, optional, tag = "21")]
+    pub lite_topic: Option<String>,
+    /// From 0 on.
+    #[prost(int32, optional, tag = "22")]
+    pub priority: Option<i32>,
 }
 
 #[derive(Clone, PartialEq, ProstMessage)]

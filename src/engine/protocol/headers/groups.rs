@@ -1,4 +1,4 @@
-//! Headers of requests about consumer groups (207, 208, 303, 308, 314, 317 and 352).
+//! Headers of requests about consumer groups (207, 208, 303, 308, 314, 317, 343, 345, 352 and 353).
 
 use crate::engine::protocol::names::{GroupName, TopicName};
 use crate::engine::protocol::request::header_macro::header;
@@ -68,9 +68,21 @@ header! {
 }
 
 header! {
-    /// GET_SUBSCRIPTIONGROUP_CONFIG (352).
+    /// QUERY_TOPICS_BY_CONSUMER (343) and GET_SUBSCRIPTIONGROUP_CONFIG (352).
     GroupHeader {
         /// Group.
         group: GroupName = "group",
+    }
+}
+
+header! {
+    /// QUERY_SUBSCRIPTION_BY_CONSUMER (345) and UPDATE_AND_GET_GROUP_FORBIDDEN (353).
+    GroupTopicHeader {
+        /// Group.
+        group: GroupName = "group",
+        /// Topic.
+        topic: TopicName = "topic",
+        /// For 353: whether the group may read the topic from now on.
+        readable: Option<bool> = "readable",
     }
 }

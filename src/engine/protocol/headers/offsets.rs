@@ -84,3 +84,13 @@ header! {
         is_force: bool = "isForce",
     }
 }
+
+header! {
+    /// The further fields of INVOKE_BROKER_TO_RESET_OFFSET (222) from the tools of RocketMQ 5.
+    ResetQueueHeader {
+        /// The only queue to reset. Negative for all queues.
+        queue_id: Option<QueueId> = "queueId",
+        /// The new offset in that queue. If it is absent or -1, the time counts.
+        offset: Option<QueueOffset> = "offset",
+    }
+}

@@ -84,6 +84,12 @@ pub mod property {
     pub const TIMER_OUT_MS: &str = "TIMER_OUT_MS";
     /// Topic and unique id of a recalled message, in a note about it.
     pub const TIMER_DELETED_KEY: &str = "TIMER_DEL_UNIQKEY";
+    /// How often Apache 5 has appended a waiting timer message again.
+    pub(crate) const TIMER_ROLL_TIMES: &str = "TIMER_ROLL_TIMES";
+    /// Priority of a message (RocketMQ 5).
+    pub(crate) const PRIORITY: &str = "_SYS_MSG_PRIORITY_";
+    /// Lite topic of a message (RocketMQ 5).
+    pub(crate) const LITE_TOPIC: &str = "__LITE_TOPIC";
     /// Names of additional queues that contain the message.
     pub const INNER_MULTI_DISPATCH: &str = "INNER_MULTI_DISPATCH";
     /// Offsets of the message in these additional queues.

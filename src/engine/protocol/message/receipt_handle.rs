@@ -18,7 +18,7 @@ pub struct ReceiptHandle {
     pub pop_time: TimestampMs,
     /// Milliseconds for which the message is invisible after that time.
     pub invisible_ms: i64,
-    /// Queue of Apache's revive topic; rmq has none and writes 0.
+    /// Queue of Apache's revive topic; rmq writes 1 or 2 for the two forms of Apache's retry topics, otherwise 0.
     pub revive_queue: i32,
     /// 0 if the message is in the topic, 1 or 2 if it is in a retry topic.
     pub retry: i32,

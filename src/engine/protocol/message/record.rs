@@ -12,6 +12,9 @@ use crate::engine::util::cursor::{Cursor, OutOfBytes};
 
 /// Magic number of a message record, `0xDAA320A7`.
 pub const MESSAGE_MAGIC: i32 = -626_843_481;
+/// Magic number of a record of format V2, `0xDAA320AB`. Apache 5 writes this format for topics that
+/// are longer than [`MAX_TOPIC_LEN`]: the length of the topic has two bytes.
+const MESSAGE_MAGIC_V2: i32 = -626_843_477;
 /// Magic number of the blank record that fills the end of a commit log file, `0xCBD43194`.
 pub const BLANK_MAGIC: i32 = -875_286_124;
 /// Length in bytes of the head of a blank record: size and magic number.
@@ -31,6 +34,11 @@ const QUEUE_OFFSET_AT: usize = 20;
 const PHYSICAL_OFFSET_AT: usize = 28;
 const SYS_FLAG_AT: usize = 36;
 const BORN_HOST_AT: usize = 48;
+
+/// Whether `magic` is the magic number of a message record, in either format.
+pub(crate) fn is_message_magic(magic: i32) -> bool {
+    magic == MESSAGE_MAGIC || magic == MESSAGE_MAGIC_V2
+}
 
 /// Changes the physical offset in an encoded record.
 pub fn set_physical_offset(record: &mut [u8], offset: PhysicalOffset) {
@@ -90,7 +98,7 @@ pub enum RecordError {
     /// The bytes end inside the record.
     #[error("the record is cut short: {0}")]
     Short(#[from] OutOfBytes),
-    /// The magic number is not [`MESSAGE_MAGIC`].
+    /// The magic number is not [`MESSAGE_MAGIC`], or that of format V2 for a long topic.
     #[error("magic is {found:#010x}, expected 0xDAA320A7")]
     Magic {
         /// The magic number in the record.
@@ -149,14 +157,28 @@ impl<'a> Record<'a> {
             + host_len(self.born_host.is_ipv6())
             + host_len(self.store_host.is_ipv6())
             + self.body.len()
+            + usize::from(self.is_v2())
             + self.topic.len()
             + self.properties.len()
     }
 
-    /// Appends the record's bytes to `out`.
+    fn is_v2(&self) -> bool {
+        self.topic.len() > MAX_TOPIC_LEN
+    }
+
+    /// Appends the record's bytes to `out`. Rejects topics that need format V2, which RocketMQ 4
+    /// cannot read.
     pub fn encode(&self, out: &mut Vec<u8>) -> Result<(), RecordLimit> {
+        if self.is_v2() {
+            return Err(RecordLimit::Topic(self.topic.len()));
+        }
+        self.encode_in_any_format(out)
+    }
+
+    /// Like [`Record::encode`], but also writes format V2.
+    pub(crate) fn encode_in_any_format(&self, out: &mut Vec<u8>) -> Result<(), RecordLimit> {
         let topic_len =
-            i8::try_from(self.topic.len()).map_err(|_| RecordLimit::Topic(self.topic.len()))?;
+            i16::try_from(self.topic.len()).map_err(|_| RecordLimit::Topic(self.topic.len()))?;
         let properties_len = i16::try_from(self.properties.len())
             .map_err(|_| RecordLimit::Properties(self.properties.len()))?;
         let total =
@@ -170,7 +192,8 @@ impl<'a> Record<'a> {
         }
         out.reserve(self.encoded_len());
         out.extend_from_slice(&total.to_be_bytes());
-        out.extend_from_slice(&MESSAGE_MAGIC.to_be_bytes());
+        let magic = if self.is_v2() { MESSAGE_MAGIC_V2 } else { MESSAGE_MAGIC };
+        out.extend_from_slice(&magic.to_be_bytes());
         out.extend_from_slice(&self.body_crc.to_be_bytes());
         out.extend_from_slice(&self.queue_id.0.to_be_bytes());
         out.extend_from_slice(&self.flag.to_be_bytes());
@@ -185,7 +208,7 @@ impl<'a> Record<'a> {
         out.extend_from_slice(&self.prepared_transaction_offset.0.to_be_bytes());
         out.extend_from_slice(&(self.body.len() as i32).to_be_bytes());
         out.extend_from_slice(self.body);
-        out.extend_from_slice(&topic_len.to_be_bytes());
+        out.extend_from_slice(&topic_len.to_be_bytes()[usize::from(!self.is_v2())..]);
         out.extend_from_slice(self.topic.as_bytes());
         out.extend_from_slice(&properties_len.to_be_bytes());
         out.extend_from_slice(self.properties.as_bytes());
@@ -197,7 +220,7 @@ impl<'a> Record<'a> {
         let mut cursor = Cursor::new(bytes);
         let declared = cursor.i32()?;
         let magic = cursor.i32()?;
-        if magic != MESSAGE_MAGIC {
+        if !is_message_magic(magic) {
             return Err(RecordError::Magic { found: magic });
         }
         let body_crc = cursor.i32()?;
@@ -214,8 +237,12 @@ impl<'a> Record<'a> {
         let prepared_transaction_offset = PhysicalOffset(cursor.i64()?);
         let body = cursor.i32()?;
         let body = cursor.take(length("body", body)?)?;
-        let topic = i32::from(cursor.i8()?);
+        let is_v2 = magic == MESSAGE_MAGIC_V2;
+        let topic = if is_v2 { i32::from(cursor.i16()?) } else { i32::from(cursor.i8()?) };
         let topic = text("topic", cursor.take(length("topic", topic)?)?)?;
+        if is_v2 && topic.len() <= MAX_TOPIC_LEN {
+            return Err(RecordError::Magic { found: magic });
+        }
         let properties = i32::from(cursor.i16()?);
         let properties = text("properties", cursor.take(length("properties", properties)?)?)?;
         let computed = cursor.position();

@@ -65,6 +65,9 @@ const OPEN: &[RequestCode] = &[
     RequestCode::GetAllReceiveModes,
     RequestCode::GetGroupConfig,
     RequestCode::PollingInfo,
+    RequestCode::QueryTopicsByConsumer,
+    RequestCode::QuerySubscriptionByConsumer,
+    RequestCode::GetReplicationStatus,
 ];
 
 impl RequestCode {
@@ -77,6 +80,7 @@ impl RequestCode {
             Self::SendReplyMessage | Self::SendReplyMessageV2 => AclRule::Reply,
             Self::RecallMessage => AclRule::Publish,
             Self::PullMessage
+            | Self::LitePullMessage
             | Self::UpdateConsumerOffset
             | Self::PopMessage
             | Self::PeekMessage

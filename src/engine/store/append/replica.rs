@@ -18,7 +18,7 @@ use super::refusals::Refusals;
 use super::replica_error::ReplicaError;
 use super::writer::LogWriter;
 use crate::engine::protocol::message::record::{
-    BLANK_HEAD_LEN, BLANK_MAGIC, MESSAGE_MAGIC, RECORD_HEAD_LEN, Record, RecordHead, blank_head,
+    BLANK_HEAD_LEN, BLANK_MAGIC, RECORD_HEAD_LEN, Record, RecordHead, blank_head, is_message_magic,
 };
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::dispatch::progress::DispatchProgress;
@@ -281,7 +281,7 @@ impl Replica {
                  must be the same on both"
             ));
         }
-        if head.magic != MESSAGE_MAGIC {
+        if !is_message_magic(head.magic) {
             return no_record(format!("magic {:#010x}, expected 0xdaa320a7", head.magic));
         }
         if size < RECORD_HEAD_LEN || size > left {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::engine::protocol::message::properties;
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::record::MIN_RECORD_LEN;
-use crate::engine::protocol::name_rules::{SCHEDULE_TOPIC, TIMER_TOPIC};
+use crate::engine::protocol::name_rules::{REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC};
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset, TopicName};
 use crate::engine::store::append::group::{Appended, Entry};
 use crate::engine::store::config::StoreConfig;
@@ -443,6 +443,13 @@ const MAX_SPARE_LEN: usize = 64 << 10;
 /// Bit in the unit of a note about a recalled timer message. The other bits are its due time.
 pub const RECALL_NOTE: i64 = 1 << 62;
 
+/// The due time of a record in the timer topic, with [`RECALL_NOTE`] if the record is such a note.
+pub(crate) fn timer_code(properties: &str) -> Option<i64> {
+    let names = [property::TIMER_OUT_MS, property::TIMER_DELETED_KEY];
+    let [due, recalled] = properties::property_values(properties, names);
+    Some(due?.parse::<i64>().ok()? | if recalled.is_some() { RECALL_NOTE } else { 0 })
+}
+
 /// The last field of a message's queue unit (`CommitLog.checkMessageAndReturnSize`).
 pub fn unit_tag(config: &StoreConfig, topic: &str, properties: &str) -> UnitTag {
     if topic == SCHEDULE_TOPIC
@@ -451,14 +458,17 @@ pub fn unit_tag(config: &StoreConfig, topic: &str, properties: &str) -> UnitTag 
     {
         return UnitTag::DueAfterMs(delay);
     }
+    // Two kinds of record of Apache 5 get no time, so that the delivery reads them: rolled copies,
+    // and notes about POP deliveries.
     if topic == TIMER_TOPIC
-        && let [Some(due), recalled] = properties::property_values(
+        && let [None, real_topic] = properties::property_values(
             properties,
-            [property::TIMER_OUT_MS, property::TIMER_DELETED_KEY],
+            [property::TIMER_ROLL_TIMES, property::REAL_TOPIC],
         )
-        && let Ok(due) = due.parse::<i64>()
+        && !real_topic.is_some_and(|topic| topic.starts_with(REVIVE_TOPIC_PREFIX))
+        && let Some(code) = timer_code(properties)
     {
-        return UnitTag::Code(due | if recalled.is_some() { RECALL_NOTE } else { 0 });
+        return UnitTag::Code(code);
     }
     UnitTag::Code(layout::tags_hash(properties::property_value(properties, property::TAGS)))
 }

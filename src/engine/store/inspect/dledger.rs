@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::{Inspector, OnProgress, RebuildReport};
 use crate::engine::protocol::message::record::{
-    BLANK_HEAD_LEN, MESSAGE_MAGIC, RecordHead, blank_head, set_physical_offset,
+    BLANK_HEAD_LEN, RecordHead, blank_head, is_message_magic, set_physical_offset,
 };
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::config::StoreConfig;
@@ -123,7 +123,7 @@ fn copy_records(
             if entry.magic == MESSAGE {
                 let record = &content[at + HEAD_LEN..end];
                 let is_whole = RecordHead::read(record).is_some_and(|head| {
-                    head.magic == MESSAGE_MAGIC && usize::try_from(head.size) == Ok(record.len())
+                    is_message_magic(head.magic) && usize::try_from(head.size) == Ok(record.len())
                 });
                 if !is_whole {
                     return Err(damaged("an entry of DLedger without a message"));

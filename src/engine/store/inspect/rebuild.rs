@@ -32,6 +32,7 @@ use crate::engine::store::queues::Queues;
 use crate::engine::store::queues::deleted_topics::DeletedTopics;
 use crate::engine::store::recovery::loading;
 use crate::engine::store::recovery::ownership::Ownership;
+use crate::engine::store::recovery::unsupported::check_supported;
 use crate::engine::util::clock::TimestampMs;
 
 /// Number of messages after which their units are written.
@@ -70,6 +71,7 @@ impl Inspector {
     /// Creates queues, index and checkpoint again.
     pub fn rebuild(self, progress: OnProgress<'_>) -> Result<RebuildReport, StoreError> {
         let Self { disk, config, _shared: shared } = self;
+        check_supported(&config.root_dir)?;
         drop(shared);
         let ownership = Ownership::take(disk.clone(), &config.root_dir)?;
         let was_clean = ownership.was_clean();

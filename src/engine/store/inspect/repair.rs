@@ -28,6 +28,7 @@ use crate::engine::store::log::scan::ScanItem;
 use crate::engine::store::log::segments::Segments;
 use crate::engine::store::recovery::ownership::Ownership;
 use crate::engine::store::recovery::set_aside::set_aside;
+use crate::engine::store::recovery::unsupported::check_supported;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::text_file::backup_path;
 
@@ -65,6 +66,7 @@ struct Work<'a> {
 impl Inspector {
     /// Corrects the store. With `dry_run`, only returns the changes that it would make.
     pub fn repair(mut self, dry_run: bool) -> Result<RepairReport, StoreError> {
+        check_supported(self.root())?;
         let mut ownership = None;
         if !dry_run {
             self._shared = None;

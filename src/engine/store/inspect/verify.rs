@@ -14,6 +14,7 @@ use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::index::file::IndexShape;
 use crate::engine::store::layout;
 use crate::engine::store::queues::deleted_topics::DeletedTopics;
+use crate::engine::store::recovery::unsupported::check_supported;
 use crate::engine::util::clock::TimestampMs;
 
 /// What was looked at.
@@ -63,6 +64,7 @@ impl VerifyReport {
 impl Inspector {
     /// Checks the whole store.
     pub fn verify(&self, progress: OnProgress<'_>) -> Result<VerifyReport, StoreError> {
+        check_supported(self.root())?;
         let (disk, config) = (&*self.disk, &self.config);
         let mut findings = Findings::default();
         let deleted = DeletedTopics::load(self.disk.clone(), self.root())?;

@@ -10,7 +10,7 @@ use super::CommitLog;
 use super::read_ahead::{Chunk, ReadAhead};
 use super::segments::Segment;
 use crate::engine::protocol::message::record::{
-    BLANK_HEAD_LEN, BLANK_MAGIC, MESSAGE_MAGIC, Record,
+    BLANK_HEAD_LEN, BLANK_MAGIC, MESSAGE_MAGIC, Record, is_message_magic,
 };
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::error::{IoContext, StoreError};
@@ -366,7 +366,7 @@ impl<'a> Scan<'a> {
         if size == 0 && magic == 0 {
             return Ok(Step::Unwritten);
         }
-        if magic != MESSAGE_MAGIC {
+        if !is_message_magic(magic) {
             let problem = format!("magic {magic:#010x}, expected 0xdaa320a7");
             return Ok(Step::Damaged(None, problem));
         }
@@ -442,12 +442,12 @@ fn lost_sector(bytes: &[u8], record: &Record<'_>, position: u64) -> Option<Strin
 const MAGIC_AT: i64 = 4;
 const MAGIC: [u8; 4] = MESSAGE_MAGIC.to_be_bytes();
 
-/// Position of the first magic number in `bytes`.
+/// Position of the first magic number in `bytes`. Those of both formats begin with the same byte.
 fn find_magic(bytes: &[u8]) -> Option<usize> {
     let mut at = 0;
     loop {
         at += bytes.get(at..)?.iter().position(|byte| *byte == MAGIC[0])?;
-        if bytes[at..].starts_with(&MAGIC) {
+        if is_message_magic(int_at(bytes, at)) {
             return Some(at);
         }
         at += 1;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::QueueReader;
-use crate::engine::protocol::message::record::{MESSAGE_MAGIC, MIN_RECORD_LEN, Record};
+use crate::engine::protocol::message::record::{MIN_RECORD_LEN, Record, is_message_magic};
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 use crate::engine::store::error::StoreError;
 use crate::engine::store::index::Index;
@@ -51,7 +51,7 @@ fn bytes_at(
     let len = i32::from_be_bytes([s0, s1, s2, s3]);
     let magic = i32::from_be_bytes([m0, m1, m2, m3]);
     let bad = |what: String| Err(StoreError::Record { offset, what });
-    if magic != MESSAGE_MAGIC {
+    if !is_message_magic(magic) {
         return bad(format!("magic {magic:#010x}, expected 0xdaa320a7"));
     }
     if size.is_some_and(|size| i64::from(size) != i64::from(len)) {

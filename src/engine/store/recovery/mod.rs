@@ -7,6 +7,7 @@ pub mod log_rewrite;
 pub mod ownership;
 pub mod recover;
 pub mod set_aside;
+pub(super) mod unsupported;
 
 use std::sync::Arc;
 

@@ -7,8 +7,9 @@ pub use crate::engine::broker::parts::delayed::timers::{IllegalTime, Timers, det
 /// The delivery of timer messages.
 pub mod deliver {
     pub use crate::engine::broker::delivery::delay_delivery::run;
+    pub use crate::engine::broker::parts::delayed::timer_records::recall_key;
     pub use crate::engine::broker::parts::delayed::timer_state::{
-        BATCH_BYTES, NotDelivered, State, UNITS, recall_key,
+        BATCH_BYTES, NotDelivered, State, UNITS,
     };
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::recall::recall;
+use crate::engine::broker::operations::send::recall::recall;
 use crate::engine::protocol::headers::messages::recall::{RecallMessageHeader, RecallMessageReply};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};

@@ -4,6 +4,7 @@
 //! A message that is not acknowledged in time is delivered again from its own queue, and after too
 //! many deliveries it becomes a dead letter. A consumer also receives the messages for its topic
 //! from the retry topic of the group: resent dead letters, and retries of consumers that pull.
+//! Retries that Apache 5 has left in its retry topics are delivered from there.
 
 mod take;
 
@@ -22,9 +23,12 @@ use crate::engine::broker::parts::progress::cursor::{Cursor, Delivery, Recipient
 use crate::engine::broker::parts::progress::{Pops, Progress};
 use crate::engine::broker::stats::counter::Count;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::TopicType;
 use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
 use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::{ClientId, QueueId, QueueOffset, retry_topic};
+use crate::engine::protocol::names::{
+    ClientId, QueueId, QueueOffset, pop_retry_topics, retry_topic, topic_of_pop_retries,
+};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
 use crate::engine::store::Store;
@@ -84,6 +88,13 @@ impl Receipt {
         std::mem::take(&mut self.messages)
     }
 
+    /// The field `revive_queue` of the receipt handles: 1 or 2 for the two forms of a retry topic of
+    /// Apache 5, otherwise 0.
+    pub fn source(&self) -> i32 {
+        let Progress { group, topic, .. } = &*self.progress;
+        topic_of_pop_retries(group, topic).map_or(0, |_| 1 + i32::from(topic.contains('+')))
+    }
+
     /// The topic in which the messages are stored.
     pub fn topic(&self) -> &str {
         &self.progress.topic
@@ -110,12 +121,15 @@ pub async fn receive(
     is_gone: &(dyn Fn() -> bool + Sync),
 ) -> Result<Option<Receipt>, Reply> {
     let (group, filter) = admit(broker, subscription).await?;
+    // The cursors have followed a move already.
+    broker.resets.retain(|group, topic| (group, topic) != (subscription.group, subscription.topic));
     let in_order = wish.in_order.unwrap_or(group.consume_message_orderly);
     let attempt = wish.recipient.attempt.filter(|_| in_order);
     let request = Arc::new(Request {
         broker: broker.clone(),
         own: broker.pops.of(subscription.topic, subscription.group),
         retries: broker.pops.of(&retry_topic(subscription.group), subscription.group),
+        inherited: inherited(broker, subscription),
         only: subscription.only,
         max: wish.max.clamp(1, MAX_MESSAGES),
         invisible_ms: wish.invisible_ms.clamp(0, LONGEST_INVISIBLE_MS),
@@ -129,6 +143,15 @@ pub async fn receive(
         None if !*broker.pops.is_ready.borrow() => Err(not_serving()),
         received => Ok(received),
     }
+}
+
+/// The progress in the retry topics that Apache 5 has created for the subscription. The retry topic
+/// of another group can have the same name, but this group has no offset there.
+pub fn inherited(broker: &Broker, subscription: Subscription<'_>) -> Vec<Arc<Progress>> {
+    let Subscription { topic, group, .. } = subscription;
+    let topics = pop_retry_topics(group, topic);
+    let own = topics.iter().filter(|topic| broker.offsets.get(group, topic, QueueId(0)).is_some());
+    own.map(|topic| broker.pops.of(topic, group)).collect()
 }
 
 /// The answer while the cursors are not loaded, or are being handed over to another broker.
@@ -246,6 +269,8 @@ struct Request {
     own: Arc<Progress>,
     /// The progress in the retry topic of the group.
     retries: Arc<Progress>,
+    /// See [`inherited`].
+    inherited: Vec<Arc<Progress>>,
     group: Arc<SubscriptionGroupConfig>,
     filter: MessageFilter,
     only: Option<QueueId>,
@@ -256,17 +281,20 @@ struct Request {
 }
 
 impl Request {
-    /// Searches the retry topic, and then the topic itself.
+    /// Searches the retry topics, and then the topic itself.
     async fn look(self: &Arc<Self>) -> Looked<Receipt> {
         let mut next_visible = None;
-        if self.has_retries() {
-            match self.look_in(&self.retries).await {
+        for retries in std::iter::once(&self.retries).chain(&self.inherited) {
+            if !self.has_retries(retries) {
+                continue;
+            }
+            match self.look_in(retries).await {
                 Ok(receipt) => {
                     // This request may have been woken for a message of the topic itself.
                     self.own.wake();
                     return Ok(receipt);
                 }
-                Err(time) => next_visible = time,
+                Err(time) => next_visible = time.into_iter().chain(next_visible).min(),
             }
         }
         self.look_in(&self.own).await.map_err(|time| time.into_iter().chain(next_visible).min())
@@ -277,8 +305,8 @@ impl Request {
         (0..topic.map_or(0, |topic| topic.read_queue_nums)).map(QueueId)
     }
 
-    fn has_retries(&self) -> bool {
-        let (broker, retries) = (&self.broker, &self.retries);
+    fn has_retries(&self, retries: &Progress) -> bool {
+        let broker = &self.broker;
         let is_behind = |id| {
             let committed = retries.committed(&broker.offsets, id).unwrap_or_default();
             committed < broker.store.max_offset(&retries.topic, id)
@@ -342,6 +370,21 @@ impl Request {
         }
     }
 
+    /// Decides in which order the queues are searched. In a topic with priorities, the number of a
+    /// queue is the priority of its messages.
+    fn put_in_order(&self, ids: &mut [QueueId], progress: &Progress) {
+        let kind = self.broker.topics.get(&progress.topic).and_then(|topic| topic.message_type());
+        let is_by_priority = kind == Some(TopicType::Priority)
+            && self.selection == Selection::Any
+            && rand::random_range(0..100) < self.group.priority_factor();
+        if !is_by_priority {
+            // Starts at another queue each time, so that all queues are consumed.
+            ids.rotate_left(rand::random_range(0..ids.len().max(1)));
+        } else if self.broker.config().priority_order_asc {
+            ids.reverse();
+        }
+    }
+
     fn take(&self, progress: &Arc<Progress>) -> Looked<Receipt> {
         let (broker, is_own) = (&self.broker, Arc::ptr_eq(progress, &self.own));
         let is_online = |client: &ClientId| broker.consumers.is_present(&progress.group, client);
@@ -352,7 +395,11 @@ impl Request {
             progress,
             topic: &self.own.topic,
             filter: &self.filter,
-            selection: if is_own { self.selection } else { of_topic },
+            selection: match is_own {
+                true => self.selection,
+                false if Arc::ptr_eq(progress, &self.retries) => of_topic,
+                false => Selection::Any,
+            },
             recipient: &self.recipient,
             is_online: &is_online,
             limits: read_limits(&broker.config(), self.max),
@@ -362,9 +409,7 @@ impl Request {
         };
         let is_wanted = |id: &QueueId| !is_own || self.only.is_none_or(|only| only == *id);
         let mut ids: Vec<QueueId> = self.queues(progress).filter(is_wanted).collect();
-        // Starts at another queue each time, so that all queues are consumed.
-        let first = rand::random_range(0..ids.len().max(1));
-        ids.rotate_left(first);
+        self.put_in_order(&mut ids, progress);
         let mut taken = Taken::default();
         for id in ids {
             take.queue(id, &mut taken);

@@ -239,7 +239,7 @@ impl Message {
         {
             let reconsume_times = record.reconsume_times.saturating_add(self.earlier_deliveries);
             let mut bytes = Vec::with_capacity(self.record.len());
-            if (Record { reconsume_times, ..record }).encode(&mut bytes).is_ok() {
+            if (Record { reconsume_times, ..record }).encode_in_any_format(&mut bytes).is_ok() {
                 return bytes.into();
             }
         }

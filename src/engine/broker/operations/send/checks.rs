@@ -12,6 +12,7 @@ use crate::engine::broker::parts::registration::announcer::Announcer;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicFilterType};
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
+use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::message::record::MAX_PROPERTIES_LEN;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::name_rules::{NameError, check_open_to_send, check_topic};
@@ -121,7 +122,9 @@ fn check<'f>(
     check_open_to_send(&header.topic).map_err(illegal(ResponseCode::NoPermission))?;
     let mut topic = topics.get(&header.topic).ok_or(NotAccepted::Unprepared)?;
     check_order_topic(config, &topic)?;
-    let answered_queue = choose_queue(&topic, header.queue_id, producer)?;
+    let chosen = choose_queue(&topic, header.queue_id, producer)?;
+    let properties = header.properties.as_deref().unwrap_or_default();
+    let answered_queue = queue_by_priority(&topic, properties)?.unwrap_or(chosen);
     let mut queue_id = answered_queue;
     if let Some(group) = send.retried_group() {
         let group = groups.get(group).ok_or(NotAccepted::Unprepared)?;
@@ -131,9 +134,8 @@ fn check<'f>(
             queue_id = DEAD_LETTER_QUEUE;
         }
     }
-    let properties_len = header.properties.as_deref().map_or(0, str::len);
     let max_body = usize::try_from(config.max_message_size).unwrap_or(0);
-    if body.len() > max_body || properties_len > MAX_PROPERTIES_LEN {
+    if body.len() > max_body || properties.len() > MAX_PROPERTIES_LEN {
         return Err(message_illegal(config).into());
     }
     let mut sys_flag = header.sys_flag;
@@ -244,6 +246,24 @@ fn check_order_topic(config: &BrokerConfig, topic: &TopicConfig) -> Result<(), R
         return Err(Reply::refuse(ResponseCode::NoPermission, remark));
     }
     Ok(())
+}
+
+/// The queue of a message with a priority. Refuses messages for lite topics.
+fn queue_by_priority(topic: &TopicConfig, properties: &str) -> Result<Option<QueueId>, Reply> {
+    // Faster than parsing the properties of every message.
+    if !properties.contains(property::PRIORITY) && !properties.contains(property::LITE_TOPIC) {
+        return Ok(None);
+    }
+    let names = [property::PRIORITY, property::LITE_TOPIC, property::SHARDING_KEY];
+    let [priority, lite_topic, message_group] = property_values(properties, names);
+    if lite_topic.is_some() {
+        let remark = "lite topics are not supported: use an ordinary topic with tags";
+        return Err(Reply::refuse(ResponseCode::MessageIllegal, remark));
+    }
+    // The messages of a message group must stay in their queue.
+    let priority = priority.filter(|_| message_group.is_none()).and_then(|text| text.parse().ok());
+    let last = topic.write_queue_nums.max(1) - 1;
+    Ok(priority.filter(|priority: &i32| *priority >= 0).map(|priority| QueueId(priority.min(last))))
 }
 
 fn choose_queue(

@@ -4,6 +4,7 @@
 //! (`results.rs`). Nothing in this module blocks.
 
 pub mod checks;
+pub mod recall;
 pub mod results;
 
 use std::sync::Arc;
@@ -22,12 +23,15 @@ use crate::engine::broker::parts::waiting::busy::busy_for;
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::protocol::message::batch::decode_batch;
 use crate::engine::protocol::message::properties::{
-    PROPERTY_SEPARATOR, properties, property, push_property, with_properties,
+    PROPERTY_SEPARATOR, properties, property, property_values, push_property, with_properties,
 };
+use crate::engine::protocol::message::recall_handle::RecallHandle;
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::message::{record, sys_flag};
-use crate::engine::protocol::name_rules::HALF_TOPIC;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use crate::engine::protocol::name_rules::{HALF_TOPIC, TIMER_TOPIC};
+use crate::engine::protocol::names::{
+    PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
 use crate::engine::store::{
@@ -118,7 +122,9 @@ impl<'b, R> Sends<'b, R> {
             Some(detour) if *detour != send.topic.topic_name => detour.clone(),
             _ => send.topic.topic_name.clone(),
         };
+        let recall_handle = (*topic == *TIMER_TOPIC).then(|| self.recall_handle(&send)).flatten();
         self.waiting.push(Waiting {
+            recall_handle,
             request,
             stored_in: queue.map_or(send.answered_queue, |queue| queue.id()),
             queue_id: send.answered_queue,
@@ -128,6 +134,14 @@ impl<'b, R> Sends<'b, R> {
             topic,
         });
         Ok(())
+    }
+
+    /// The handle of the timer message that was encoded last.
+    fn recall_handle(&self, send: &Accepted<'_>) -> Option<Box<RecallHandle>> {
+        let topic = Some(&send.topic.topic_name).filter(|t| !t.starts_with(RETRY_TOPIC_PREFIX))?;
+        let [due, id] = property_values(&self.text, [property::TIMER_OUT_MS, property::UNIQUE_KEY]);
+        let due = TimestampMs(due?.parse().ok()?);
+        Some(Box::new(RecallHandle::new(topic, &self.config.broker_name, due, id?)))
     }
 
     fn encode_single(&mut self, send: &Accepted<'_>) -> Result<(), Reply> {

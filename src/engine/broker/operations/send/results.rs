@@ -10,6 +10,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::config::{BrokerConfig, BrokerRole};
 use crate::engine::broker::parts::waiting::busy::busy_for;
 use crate::engine::broker::stats::counter::Count;
+use crate::engine::protocol::message::recall_handle::RecallHandle;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
@@ -33,6 +34,7 @@ pub struct Stored<'a> {
     pub code: ResponseCode,
     pub queue_id: QueueId,
     pub messages: &'a [Appended],
+    pub recall_handle: Option<&'a RecallHandle>,
 }
 
 /// A send that waits for the result of its append.
@@ -51,6 +53,8 @@ pub struct Waiting<R> {
     pub log_len: usize,
     /// Whether the producer waits for flush and replication.
     pub waits: bool,
+    /// For a timer message.
+    pub recall_handle: Option<Box<RecallHandle>>,
 }
 
 /// Whether the calling thread writes the answers itself or leaves that to the connection's task.
@@ -113,7 +117,11 @@ impl<P: Producer> Results<P> {
             (Ok(_), Copied::Late) => ResponseCode::FlushSlaveTimeout,
             (Ok(_), Copied::NoSlave) => ResponseCode::SlaveNotAvailable,
         };
-        answer(&send.request, Ok(Stored { code, queue_id: send.queue_id, messages }));
+        let recall_handle = send.recall_handle.as_deref();
+        answer(
+            &send.request,
+            Ok(Stored { code, queue_id: send.queue_id, messages, recall_handle }),
+        );
     }
 
     /// Updates the statistics, once for each series of sends to the same topic.

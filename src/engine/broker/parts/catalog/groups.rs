@@ -11,6 +11,9 @@ use super::settings::{Settings, Snapshot};
 use super::versioned_table::VersionedTable;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
+use crate::engine::protocol::bodies::groups::assignment::{
+    ReceiveMode, ReceiveModeBody, ReceiveModes,
+};
 use crate::engine::protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
@@ -67,6 +70,29 @@ impl Groups {
     /// Creates or replaces the settings of a group.
     pub fn put(&self, settings: SubscriptionGroupConfig) {
         self.table.put(settings.group_name.clone(), settings);
+    }
+
+    /// Allows or forbids `group` to read `topic`.
+    pub(in crate::engine::broker) fn set_readable(&self, group: &str, topic: &str, readable: bool) {
+        self.table.change(|groups| {
+            let Some(group) = groups.get_mut(group) else { return false };
+            let forbidden = &mut Arc::make_mut(group).forbidden_topics;
+            if readable { forbidden.remove(topic) } else { forbidden.insert(topic.into()) }
+        });
+    }
+
+    /// The topics and groups that receive by POP.
+    pub(in crate::engine::broker) fn receive_modes(&self) -> ReceiveModes {
+        let mut modes = ReceiveModes::default();
+        for (group, settings) in &self.snapshot().entries {
+            for topic in &settings.pop_topics {
+                let (consumer_group, topic, mode) =
+                    (group.clone(), topic.clone(), ReceiveMode::Pop);
+                let of_topic = modes.message_request_mode_map.entry(topic.clone()).or_default();
+                of_topic.insert(group.clone(), ReceiveModeBody { consumer_group, mode, topic });
+            }
+        }
+        modes
     }
 
     /// Replaces the table with that of the master. Returns false if it already had the same

@@ -10,17 +10,18 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
+use super::apache_files::Checkpoint;
 use super::levels::Delay;
+use super::timer_records::{copy_of, entries_of};
 use crate::engine::broker::parts::appends::copies::{add_copy, store_each};
 use crate::engine::broker::parts::appends::hidden_messages::units_from;
 use crate::engine::broker::parts::appends::{Appender, NotPut};
 use crate::engine::broker::parts::schedule::{Delivered, Entry, Timetable};
 use crate::engine::protocol::bodies::groups::offsets::TimerProgress;
-use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::{TIMER_PROGRESS_TOPIC, TIMER_TOPIC};
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::{RECALL_NOTE, Store, StoreError, Unit};
+use crate::engine::store::{Store, StoreError};
 use crate::engine::util::clock::TimestampMs;
 
 /// The only queue of the timer topic.
@@ -132,7 +133,7 @@ impl State {
     ) -> Result<(), NotDelivered> {
         self.progress.next = self.progress.next.max(store.min_offset(TIMER_TOPIC, QUEUE));
         for unit in units_from(store, (TIMER_TOPIC, QUEUE), self.progress.next) {
-            if let Some(entry) = entry_of(store, &unit?) {
+            for entry in entries_of(store, &unit?) {
                 self.timetable.add(entry)?;
             }
             self.progress.next = self.progress.next.plus(1);
@@ -144,10 +145,12 @@ impl State {
         let (mut puts, mut added) = (appender.puts(), Vec::new());
         for entry in self.timetable.take_due(now, (BATCH, BATCH_BYTES))? {
             let store = &appender.store;
-            let key = || key_of(store, &entry);
+            let copy = || copy_of(store, &entry);
             if !entry.is_message {
-                key().inspect(|key| self.timetable.recall(key, entry.due));
-            } else if !self.timetable.is_recalled(entry.due, key)
+                if let Some((key, number)) = copy() {
+                    self.timetable.drop_copies_before(&key, entry.due, number);
+                }
+            } else if !self.timetable.is_dropped(entry.due, copy)
                 && add_copy(store, (entry.offset, entry.size), &mut puts)
             {
                 added.push(entry);
@@ -190,7 +193,7 @@ impl State {
 }
 
 /// The saved progress: that of the newest note, or else the summary in `delayOffset.json`, which is
-/// all that a store of format 2 has. Blocks.
+/// all that a store of format 2 has. Includes the deliveries of Apache 5. Blocks.
 pub(in crate::engine::broker) fn load_delivered(store: &Store, delay: &Delay) -> Delivered {
     let of_file = || {
         let TimerProgress { next, until, .. } = delay.timer_progress();
@@ -199,7 +202,19 @@ pub(in crate::engine::broker) fn load_delivered(store: &Store, delay: &Delay) ->
         let due = TimestampMs(until.min(store.now()).0 + 1);
         Some(Delivered::up_to(last.physical_offset.plus(1), due))
     };
-    newest_note(store).or_else(of_file).unwrap_or_default()
+    let own = newest_note(store).or_else(of_file).unwrap_or_default();
+    match delivered_by_apache(store) {
+        Some((end, due)) => own.and_up_to(end, due),
+        None => own,
+    }
+}
+
+/// Apache 5 has delivered the messages before this offset in the log that were due before this time.
+fn delivered_by_apache(store: &Store) -> Option<(PhysicalOffset, TimestampMs)> {
+    let Checkpoint { read_time, next } = Checkpoint::of_apache(&store.config().root_dir)?;
+    let next = next.min(store.max_offset(TIMER_TOPIC, QUEUE));
+    let last = store.units(TIMER_TOPIC, QUEUE, next.plus(-1), 1).ok()?.pop()?;
+    Some((last.physical_offset.plus(1), read_time))
 }
 
 fn newest_note(store: &Store) -> Option<Delivered> {
@@ -208,50 +223,4 @@ fn newest_note(store: &Store) -> Option<Delivered> {
     let bytes = store.record_of(&unit).ok()??;
     let note: Note = serde_json::from_slice(Record::decode(&bytes).ok()?.body).ok()?;
     (note.format == FORMAT).then_some(note.delivered)
-}
-
-/// Identifies a recalled message, as in Apache's notes.
-pub fn recall_key(topic: &str, id: &str) -> String {
-    format!("{topic}+{id}")
-}
-
-/// The [`recall_key`] of a message, or the one that a note about a recall names. A note only counts
-/// for its own topic, for which its sender had the right.
-fn key_of(store: &Store, entry: &Entry) -> Option<String> {
-    let bytes = store.record_at(entry.offset, Some(entry.size)).ok()??;
-    let names = [property::TIMER_DELETED_KEY, property::REAL_TOPIC, property::UNIQUE_KEY];
-    match property_values(Record::decode(&bytes).ok()?.properties, names) {
-        [Some(key), Some(topic), _] => {
-            key.starts_with(&recall_key(topic, "")).then(|| key.to_owned())
-        }
-        [None, Some(topic), Some(id)] => Some(recall_key(topic, id)),
-        _ => None,
-    }
-}
-
-/// The entry for a unit of the timer topic. If Apache has written the unit, the due time is only in
-/// the record.
-pub(in crate::engine::broker) fn entry_of(store: &Store, unit: &Unit) -> Option<Entry> {
-    let (offset, size) = (unit.physical_offset, unit.size.unsigned_abs());
-    if unit.tags_code > i64::from(i32::MAX) {
-        return Some(entry(unit.tags_code, offset, size));
-    }
-    let bytes = store.record_of(unit).ok()??;
-    Some(Entry { offset, ..entry_of_record(store, &Record::decode(&bytes).ok()?) })
-}
-
-/// The entry for a record of the timer topic.
-pub(in crate::engine::broker) fn entry_of_record(store: &Store, record: &Record<'_>) -> Entry {
-    let code = store.unit_tag(TIMER_TOPIC, record.properties).code(record.store_timestamp);
-    entry(code, record.physical_offset, record.encoded_len() as u32)
-}
-
-fn entry(code: i64, offset: PhysicalOffset, size: u32) -> Entry {
-    let code = code.max(0);
-    Entry {
-        due: TimestampMs(code & !RECALL_NOTE),
-        is_message: code & RECALL_NOTE == 0,
-        offset,
-        size,
-    }
 }

@@ -122,8 +122,10 @@ pub fn detour(
 ) -> Result<Option<Detour>, IllegalTime> {
     let due = due(properties, now)?.filter(|due| *due > now);
     Ok(due.map(|due| {
-        let text =
-            with_properties(properties, &[(property::TIMER_OUT_MS, Some(&*due.to_string()))]);
+        // A message that Apache has delivered keeps the number of its rolls, and can be sent again.
+        let changes =
+            [(property::TIMER_OUT_MS, Some(&*due.to_string())), (property::TIMER_ROLL_TIMES, None)];
+        let text = with_properties(properties, &changes);
         Detour::new((TIMER_TOPIC, QUEUE), real_place, &text)
     }))
 }

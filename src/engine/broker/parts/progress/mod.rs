@@ -140,6 +140,11 @@ impl Progress {
         self.cursors.lock().values().map(|tracked| tracked.cursor.in_flight()).sum()
     }
 
+    /// Like [`Progress::in_flight`], for one queue.
+    pub fn in_flight_in(&self, id: QueueId) -> usize {
+        self.cursors.lock().get(&id).map_or(0, |tracked| tracked.cursor.in_flight())
+    }
+
     /// Adds the changes since the last call to `updates`, or the whole cursors. Deletes the cursors
     /// of queues that the group now pulls.
     pub fn take_changes(&self, offsets: &Offsets, whole: bool, updates: &mut Vec<Update>) {

@@ -29,7 +29,7 @@ const ENTRY_LEN: usize = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
     pub due: TimestampMs,
-    /// Whether this is a message. At the same time, notes about recalled messages come first.
+    /// Whether this is a message. At the same time, notes about recalled or rolled messages come first.
     pub is_message: bool,
     pub offset: PhysicalOffset,
     /// Length of the record in bytes.

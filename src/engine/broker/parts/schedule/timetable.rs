@@ -44,6 +44,15 @@ impl Delivered {
         Self { kept: PhysicalOffset(0), marks }
     }
 
+    /// Also covers the entries that [`Delivered::up_to`] covers.
+    pub fn and_up_to(mut self, end: PhysicalOffset, due: TimestampMs) -> Self {
+        let new = Mark { end, due, before: PhysicalOffset(0) };
+        if !self.marks.iter().any(|old| old.end >= end && old.due >= due) {
+            self.add(new);
+        }
+        self
+    }
+
     /// Whether `entry` needs no further work. A note about a recall is needed until all messages of
     /// its time are delivered.
     pub fn covers(&self, entry: &Entry) -> bool {
@@ -97,8 +106,9 @@ pub struct Timetable {
     copied: Amount,
     /// Entries that were taken and not settled, and the mark that holds afterwards.
     batch: Option<(Vec<Entry>, Mark)>,
-    /// Keys of recalled messages, with their due times.
-    recalled: HashMap<String, TimestampMs>,
+    /// Keys of messages that were recalled or rolled, with their due times and the number of the only
+    /// copy that counts.
+    recalled: HashMap<String, (TimestampMs, u32)>,
 }
 
 impl Timetable {
@@ -208,18 +218,29 @@ impl Timetable {
             self.batch = Some((failed, mark));
             return;
         }
-        self.recalled.retain(|_, due| *due >= mark.due);
+        self.recalled.retain(|_, (due, _)| *due >= mark.due);
         self.delivered.add(mark);
     }
 
-    /// Notes that the message with `key`, which is due at `due`, must not be delivered.
-    pub fn recall(&mut self, key: &str, due: TimestampMs) {
-        self.recalled.insert(key.to_owned(), due);
+    /// Notes that the copies of the message with `key` are not delivered if their number is below
+    /// `number`. The original has the number 0, and each roll of Apache adds 1. A recall drops all.
+    pub fn drop_copies_before(&mut self, key: &str, due: TimestampMs, number: u32) {
+        let known = self.recalled.get(key).filter(|(known, _)| *known == due);
+        let number = known.map_or(number, |(_, known)| number.max(*known));
+        self.recalled.insert(key.to_owned(), (due, number));
     }
 
-    /// Whether the message that is due at `due` was recalled. Calls `key` only if necessary.
-    pub fn is_recalled(&self, due: TimestampMs, key: impl FnOnce() -> Option<String>) -> bool {
-        !self.recalled.is_empty() && key().is_some_and(|key| self.recalled.get(&key) == Some(&due))
+    /// Whether the message that is due at `due` was recalled or has a later copy. `copy` returns its
+    /// key and number, and is called only if necessary.
+    pub fn is_dropped(
+        &self,
+        due: TimestampMs,
+        copy: impl FnOnce() -> Option<(String, u32)>,
+    ) -> bool {
+        let is_outdated = |(key, number): (String, u32)| {
+            self.recalled.get(&key).is_some_and(|counting| counting.0 == due && number < counting.1)
+        };
+        !self.recalled.is_empty() && copy().is_some_and(is_outdated)
     }
 }
 

@@ -20,7 +20,6 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::parts::room::{EXPRESSION_FACTOR, Room, STEP, Taken};
 use crate::engine::protocol::names::{QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
@@ -215,5 +214,6 @@ fn stopping() -> Reply {
 
 /// Answers a pull with `refusal`.
 pub fn refuse(connection: &Connection, frame: &Frame, refusal: Reply) {
-    connection.reply(frame, &refusal.and_fields(FieldList::default()));
+    let fields = Some(refusal.fields.unwrap_or_default());
+    connection.reply(frame, &Reply { fields, ..refusal });
 }

@@ -17,7 +17,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 
-/// The field of a batch that says for each of its parts whether the messages were retries.
+/// The fields of a batch that say for each of its parts whether the messages were retries.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct BatchRetries {
@@ -28,6 +28,7 @@ struct BatchRetries {
 #[serde(default)]
 struct BatchRetry {
     r: String,
+    rq: i32,
 }
 
 impl Body for BatchRetries {}
@@ -47,7 +48,7 @@ pub fn ack_all(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
     for (ack, retry) in BatchAckBody::decode(request.body())?.acks.iter().zip(retries) {
         let offsets = ack.offsets().ok_or_else(|| illegal("not a set of offsets"))?;
         let all = offsets.into_iter().map(|at| Delivery::new(at, ack.pop_time, ack.invisible_ms));
-        let queue = (ack.queue_id, !matches!(&*retry.r, "" | "0"));
+        let queue = (ack.queue_id, (!matches!(&*retry.r, "" | "0")).then_some(retry.rq));
         broker.deliveries(&ack.topic, &ack.group).acknowledge_all(queue, all)?;
     }
     Ok(Reply::success())
@@ -59,9 +60,9 @@ pub fn change(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
     let (queue_id, queue_offset) = (header.queue_id, header.offset);
     let handle = ReceiptHandle { queue_id, queue_offset, ..parse(&header.extra_info)? };
     let deliveries = broker.deliveries(&header.topic, &header.consumer_group);
-    let ReceiptHandle { pop_time, invisible_ms: invisible_time, .. } =
+    let ReceiptHandle { pop_time, invisible_ms: invisible_time, revive_queue: revive_qid, .. } =
         deliveries.hide(handle, header.invisible_time)?;
-    Ok(Reply::with_header(&ChangeInvisibleTimeReply { pop_time, invisible_time, revive_qid: 0 }))
+    Ok(Reply::with_header(&ChangeInvisibleTimeReply { pop_time, invisible_time, revive_qid }))
 }
 
 fn illegal(remark: &'static str) -> Reply {

@@ -10,7 +10,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::operations::read_checks::read_limits;
 use crate::engine::broker::operations::receive::{
-    Looked, MAX_MESSAGES, Subscription, admit, first_offset, poll,
+    Looked, MAX_MESSAGES, Subscription, admit, first_offset, inherited, poll,
 };
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
@@ -129,11 +129,13 @@ pub async fn notify(
     admit(broker, subscription).await?;
     let own = broker.pops.of(&topic, &consumer_group);
     let retries = broker.pops.of(&retry_topic(&consumer_group), &consumer_group);
+    let inherited = inherited(broker, subscription);
     let look = || {
         let has_message =
             |progress, only| Backlog::of(broker, progress).has_message(only, broker.pops.now());
         let of_own = has_message(&own, subscription.only);
-        ready(of_own.or_else(|time| has_message(&retries, None).map_err(|_| time)))
+        let has_retry = || inherited.iter().chain([&retries]).any(|p| has_message(p, None).is_ok());
+        ready(of_own.or_else(|time| if has_retry() { Ok(()) } else { Err(time) }))
     };
     let found =
         poll(&broker.pops, [&own, &retries], deadline, &|| connection.is_closed(), look).await;

@@ -101,7 +101,7 @@ fn reply_header(receipt: &Receipt, messages: &[Message]) -> PopMessageReply {
     PopMessageReply {
         pop_time: receipt.popped,
         invisible_time: receipt.invisible_ms,
-        revive_qid: 0,
+        revive_qid: receipt.source(),
         rest_num: 0,
         start_offset_info: Some(starts.join(";")),
         msg_offset_info: Some(offsets.join(";")),

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::broker_options::FIXED_PLACES;
 use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::unsupported::check_settings;
 use crate::engine::doctor::rule::Severity;
 use crate::engine::namesrv::config::NamesrvConfig;
 use crate::engine::node::{StartError, settings};
@@ -130,6 +131,14 @@ impl CheckedFile {
                 let found = format!("line {earlier} sets the same key and is ignored");
                 let fix = "delete one of the lines";
                 self.note((Severity::Warning, "repeated-key"), place, found, fix);
+            }
+            let is_last = self.line_of(&key) == Some(line);
+            if let Err(error) = check_settings([(&*key, &*value)].into_iter())
+                && is_last
+            {
+                let found = "the broker does not start: rmq lacks this feature";
+                self.note((Severity::Error, "missing-feature"), place, found, error.way_out);
+                continue;
             }
             match self.config.set(&key, &value) {
                 Ok(()) => self.check_effect(place),

@@ -20,7 +20,7 @@ use super::flush::Flusher;
 use super::group::AppendStatus;
 use super::refusals::Refusals;
 use super::writer::LogWriter;
-use crate::engine::protocol::message::record::{MESSAGE_MAGIC, Record, RecordHead};
+use crate::engine::protocol::message::record::{Record, RecordHead, is_message_magic};
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::dispatch::progress::DispatchProgress;
 use crate::engine::store::dispatch::waiting_rounds::WaitingRounds;
@@ -96,7 +96,7 @@ impl GroupLog {
             return Some(bytes);
         }
         let mut end = 0;
-        while let Some(head) = RecordHead::read(&bytes[end..]).filter(|h| h.magic == MESSAGE_MAGIC)
+        while let Some(head) = RecordHead::read(&bytes[end..]).filter(|h| is_message_magic(h.magic))
         {
             let next = end + usize::try_from(head.size).ok().filter(|len| *len > 0)?;
             if next > bytes.len() || (next > MAX_PIECE && end > 0) {
@@ -241,7 +241,7 @@ impl GroupLog {
 /// Store time of the last record in a piece.
 fn newest_time(piece: &[u8]) -> Option<TimestampMs> {
     let (mut rest, mut last) = (piece, None);
-    while let Some(head) = RecordHead::read(rest).filter(|head| head.magic == MESSAGE_MAGIC) {
+    while let Some(head) = RecordHead::read(rest).filter(|head| is_message_magic(head.magic)) {
         let len = usize::try_from(head.size).ok().filter(|len| *len > 0)?;
         let Some((record, after)) = rest.split_at_checked(len) else { break };
         (last, rest) = (Some(record), after);

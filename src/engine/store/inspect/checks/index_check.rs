@@ -56,7 +56,9 @@ impl<'a> IndexCheck<'a> {
             return;
         }
         let hashes = layout::key_hashes(record.topic, record.properties);
-        if hashes.as_slice().is_empty() {
+        let mut allowed = hashes.as_slice().to_vec();
+        allowed.extend(layout::tag_key_hash(record.topic, record.properties));
+        if allowed.is_empty() {
             return;
         }
         let mut found = Vec::new();
@@ -68,13 +70,16 @@ impl<'a> IndexCheck<'a> {
                 break;
             }
             if place == scanned.offset {
-                self.compare(&entry, hashes.as_slice(), record.store_timestamp, findings);
+                self.compare(&entry, &allowed, record.store_timestamp, findings);
                 found.push(entry.entry.key_hash);
                 self.last_stored = Some((place, record.store_timestamp));
             } else {
                 self.unclaimed(&entry, log, findings);
             }
             self.entries.advance(disk, findings);
+        }
+        if hashes.as_slice().is_empty() {
+            return;
         }
         let is_whole = hashes.as_slice().iter().all(|hash| found.contains(hash));
         if is_whole {

@@ -7,15 +7,17 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::log_check::LogCheck;
+use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::name_rules::TIMER_TOPIC;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 use crate::engine::store::config::StoreConfig;
 use crate::engine::store::disk::Disk;
-use crate::engine::store::dispatch::dispatcher::unit_tag;
+use crate::engine::store::dispatch::dispatcher::{timer_code, unit_tag};
 use crate::engine::store::error::StoreError;
 use crate::engine::store::inspect::finding::{Finding, Findings, MessagePlace, Severity};
 use crate::engine::store::inspect::folder::QueueFolder;
 use crate::engine::store::inspect::queue_units::QueueUnits;
-use crate::engine::store::layout::{Kind, Unit, UnitTag, ext_offset};
+use crate::engine::store::layout::{Kind, Unit, UnitTag, ext_offset, tags_hash};
 use crate::engine::store::log::scan::ScannedRecord;
 use crate::engine::store::queues::deleted_topics::DeletedTopics;
 use crate::engine::util::generics::SortIndirect;
@@ -124,7 +126,12 @@ impl<'a> QueueCheck<'a> {
         let is_due_time =
             matches!(tag, UnitTag::DueAfterMs(_)) && unit.tags_code >= record.store_timestamp.0;
         let is_ext = self.has_ext && ext_offset(unit.tags_code).is_some();
-        let found = if is_due_time || is_ext { Unit { tags_code, ..unit } } else { unit };
+        // In the timer topic, Apache writes the hash of the tag, and rmq the due time.
+        let is_timer = record.topic == TIMER_TOPIC
+            && (unit.tags_code == tags_hash(property_value(record.properties, property::TAGS))
+                || Some(unit.tags_code) == timer_code(record.properties));
+        let found =
+            if is_due_time || is_ext || is_timer { Unit { tags_code, ..unit } } else { unit };
         if found != expected {
             let message = MessagePlace::of(record, scanned.offset);
             let finding = cursor.finding(Severity::Error, "a wrong unit", at);

@@ -23,6 +23,8 @@ use crate::engine::util::text_file::backup_path;
 const CONFIG_DIR: &str = "config";
 /// Suffix of the previous version of a table.
 const BACKUP: &str = ".bak";
+/// Files that Apache 5 keeps beside the tables.
+const OF_APACHE_5: [&str; 3] = ["timercheck", "timermetrics", "transactionMetrics"];
 
 /// Checks whether `bytes` are a valid table, and returns what is wrong if they are not.
 type Decode = fn(&[u8]) -> Result<(), String>;
@@ -72,6 +74,8 @@ pub fn check_root(
                 continue;
             }
             layout::QUEUE_ENDS_FILE | layout::GROUP_DIR | layout::RESCUED_DIR => continue,
+            // Files of Apache 5.
+            "timerlog" | "timerwheel" | "abort.bak" | "compaction" | "rocksdbstore" => continue,
             name if name.ends_with(layout::UNFINISHED) => {
                 "left unfinished by a process that was killed; the next start removes it"
             }
@@ -165,6 +169,9 @@ pub fn check_tables(
     for entry in disk.list(&dir).or_io("list", &dir)? {
         let path = dir.join(&entry.name);
         let name = entry.name.strip_suffix(BACKUP).unwrap_or(&entry.name);
+        if OF_APACHE_5.contains(&name) {
+            continue;
+        }
         if entry.is_dir || !name.ends_with(".json") {
             let problem = "not a table of a broker";
             findings.add(Finding::new(Severity::Info, &path, problem));

@@ -1,5 +1,8 @@
 //! Tells clients which brokers have the queues of a topic, and which queues they consume.
 
+pub mod names;
+
+use self::names::{topic_and_group, topic_name};
 use super::caller::Call;
 use super::status::{ok, status};
 use crate::engine::broker::config::BrokerConfig;
@@ -20,17 +23,6 @@ use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::version::Language;
 use crate::engine::util::generics::SortIndirect;
 
-/// The name of a topic or group, with its namespace as clients of RocketMQ 4 write it.
-pub fn full_name(resource: Option<&Resource>) -> String {
-    match resource {
-        None => String::new(),
-        Some(Resource { resource_namespace, name }) if resource_namespace.is_empty() => {
-            name.clone()
-        }
-        Some(Resource { resource_namespace, name }) => format!("{resource_namespace}%{name}"),
-    }
-}
-
 /// QueryRoute.
 pub async fn query_route(
     call: Call,
@@ -50,8 +42,9 @@ pub async fn query_assignment(
     call: Call,
     request: QueryAssignmentRequest,
 ) -> Result<QueryAssignmentResponse, Status> {
+    let (_, group) = topic_and_group(&call, request.topic.as_ref(), request.group.as_ref()).await;
     let route = Route::of(&call, request.topic, request.endpoints).await?;
-    let group = call.broker.groups.get(&full_name(request.group.as_ref()));
+    let group = call.broker.groups.get(&group);
     let in_order = group.is_some_and(|group| group.consume_message_orderly);
     let readable = route.queues.iter().filter(|(data, _)| data.perm & PERM_READ != 0);
     let queues = readable.flat_map(|(data, broker)| {
@@ -75,7 +68,7 @@ impl Route {
         topic: Option<Resource>,
         asked: Option<Endpoints>,
     ) -> Result<Self, Status> {
-        let name = full_name(topic.as_ref());
+        let name = topic_name(call, topic.as_ref()).await;
         check_topic(&name).map_err(|error| status(Code::IllegalTopic, error.to_string()))?;
         let own = call.broker.topics.get(&name);
         let route = match call.broker.announcer().route_for(&name, Some(call.origin.ends)).await {
@@ -154,7 +147,7 @@ fn own_route(config: &BrokerConfig, topic: &TopicConfig) -> TopicRouteData {
     }
 }
 
-/// The types that clients may send. A topic without a type accepts all.
+/// The types that clients may send. A topic without a type accepts all but priorities.
 fn accepted_types(topic: Option<TopicType>) -> Vec<i32> {
     let all =
         [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
@@ -164,6 +157,7 @@ fn accepted_types(topic: Option<TopicType>) -> Vec<i32> {
         Some(TopicType::Fifo) => &all[1..2],
         Some(TopicType::Delay) => &all[2..3],
         Some(TopicType::Transaction) => &all[3..],
+        Some(TopicType::Priority) => &[MessageType::Priority],
     };
     accepted.iter().map(|kind| (*kind).into()).collect()
 }

@@ -1,0 +1,48 @@
+//! Tests what the clients, tools and stores of RocketMQ 5 need from a broker. The requests and records
+//! are built as Apache 5.5.0 writes them.
+
+mod apache_store;
+mod grpc;
+mod pops;
+mod requests;
+mod stores;
+mod timers;
+
+use rmq::engine::protocol::bodies::json::fastjson;
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::{Frame, Request};
+use serde_json::Value;
+
+use crate::broker::support::TestBroker;
+
+const HOUR: i64 = 3_600_000;
+
+/// A request with these header fields, written as `name=value name=value`.
+fn request(code: i32, fields: &str) -> Request {
+    let mut request = Request::bare(RequestCode::from(code));
+    for (name, value) in fields.split(' ').filter_map(|field| field.split_once('=')) {
+        request.fields.set(name.to_owned(), value.to_owned());
+    }
+    request
+}
+
+/// Turns `name=value name=value` into the properties of a message.
+fn properties(text: &str) -> String {
+    text.replace('=', "\u{1}").replace(' ', "\u{2}")
+}
+
+/// The body of a successful answer.
+fn json(answer: &Frame) -> Value {
+    assert_eq!(answer.code, 0, "{:?}", answer.remark);
+    fastjson::read(answer.body()).unwrap()
+}
+
+fn field(answer: &Frame, name: &str) -> Option<String> {
+    answer.fields().get(name).unwrap().map(|value| value.to_string())
+}
+
+/// The bodies of the messages in queue 0 of `topic`.
+fn bodies(broker: &TestBroker, topic: &str) -> Vec<String> {
+    let stored = broker.stored(topic, 0).into_iter();
+    stored.map(|message| String::from_utf8(message.body.to_vec()).unwrap()).collect()
+}
