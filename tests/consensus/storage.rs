@@ -1,7 +1,7 @@
 //! Runs the tests that the Raft library has for its storage on journal and state machine.
 //!
-//! Nine of them do not apply. Seven remove entries that the journal does not have, or leave holes. The
-//! journal refuses that, because only a snapshot says where the commit log ends after such an entry. Two
+//! Ten of them do not apply. Seven remove entries that the journal does not have, or leave holes. The
+//! journal refuses that, because only a snapshot says where the commit log ends after such an entry. Three
 //! expect a snapshot of all applied entries, whereas here it only replaces those of deleted files.
 
 use std::sync::Arc;
@@ -106,8 +106,4 @@ library_tests! { 2:
     get_initial_state_inverted_log_order
     get_initial_state_conflict_at_same_index
     get_initial_state_re_apply_committed
-}
-
-library_tests! { 3:
-    get_initial_state_membership_from_log_insm_is_smaller
 }
