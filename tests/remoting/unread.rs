@@ -102,7 +102,8 @@ async fn all_that_do_not_read_share_one_bound() {
         peer.write(&questions).await;
         deaf.push(peer);
     }
-    until("much waits", || server.unread_bytes() > 64 << 20).await;
+    // Each client may have a quarter of what is left of 64 MiB, so the sum settles at 56 MiB or more.
+    until("much waits", || server.unread_bytes() > 48 << 20).await;
     let mut good = RawPeer::connect(&server).await;
     let mut most = 0;
     for opaque in 0..50 {
