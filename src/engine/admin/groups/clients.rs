@@ -2,7 +2,7 @@
 
 use crate::engine::admin::view::ClientRow;
 use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::Result;
+use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::version::version_name;
 use crate::engine::util::generics::SortIndirect;
 
@@ -38,6 +38,10 @@ impl Admin {
             async move { (admin.group_connections(&group).await, group) }
         });
         for (online, group) in members.await {
+            // The group was deleted in the meantime.
+            if matches!(online, Err(ClientError::NoRoute { .. })) {
+                continue;
+            }
             let members = online?.into_iter().flat_map(|online| online.connection_set);
             rows.extend(members.map(|member| ClientRow {
                 kind: "consumer",
