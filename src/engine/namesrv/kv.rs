@@ -51,10 +51,10 @@ impl KvConfig {
     /// Loads the file at `path`. If there is none, the configuration is empty.
     pub fn load(path: PathBuf) -> io::Result<Self> {
         let file = text_file::load(&path, |text| {
-            let others = || OtherKeys::of(text, &["configTable"], &path);
-            KvConfigFile::decode(text.as_bytes()).map(|file| (file, others(), text.len()))
+            OtherKeys::decode::<KvConfigFile>(text, &["configTable"], &path)
+                .map(|file| (file, text.len()))
         })?;
-        let (file, other_keys, len) = file.unwrap_or_default();
+        let ((file, other_keys), len) = file.unwrap_or_default();
         let current = RwLock::new(Arc::new(file));
         Ok(Self {
             path,

@@ -8,9 +8,9 @@ use serde::de::DeserializeOwned;
 use toml_edit::{DocumentMut, Item, TableLike};
 
 use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::engine::util::text::INPUT_LOG;
 use crate::engine::util::text::reading::{DAMAGED, MAX_SETTINGS_LEN, Text, is_damaged};
 use crate::engine::util::text::versioned::{FORMAT, FORMAT_KEY, check_format};
+use crate::engine::util::text::warn_of_unknown_keys;
 
 /// The file, and the part of it that this release understands.
 pub(super) struct ContextFile<T> {
@@ -47,10 +47,7 @@ impl<T: Serialize + DeserializeOwned> ContextFile<T> {
         let keys = unknown_keys(document.as_table(), understood.as_table()).join(", ");
         if !keys.is_empty() {
             static REPORTED: Once = Once::new();
-            let path = path.display();
-            REPORTED.call_once(|| {
-                tracing::warn!(target: INPUT_LOG, %path, keys, "unknown keys are kept, but have no effect");
-            });
+            REPORTED.call_once(|| warn_of_unknown_keys(path, &keys));
         }
         Ok(Self { text, document, content })
     }

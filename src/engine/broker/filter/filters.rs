@@ -94,8 +94,7 @@ impl Filters {
     pub fn open(config: &BrokerConfig, now: TimestampMs) -> io::Result<Self> {
         let path = config.config_file("consumerFilter.json");
         let file = text_file::load(&path, |text| {
-            let others = || OtherKeys::of(text, &["filterDataByTopic"], &path);
-            ConsumerFilterFile::decode(text.as_bytes()).map(|file| (file, others()))
+            OtherKeys::decode::<ConsumerFilterFile>(text, &["filterDataByTopic"], &path)
         })?;
         let (file, other_keys) = file.unwrap_or_default();
         let bloom = Bloom::new(config);

@@ -20,7 +20,7 @@ use super::transaction::transaction_id;
 use crate::engine::broker::acl::Permission;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::send::Sends;
-use crate::engine::broker::operations::send::checks::{NotAccepted, Outgoing};
+use crate::engine::broker::operations::send::checks::{NO_LITE_TOPICS, NotAccepted, Outgoing};
 use crate::engine::broker::operations::send::recall;
 use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
 use crate::engine::broker::parts::delayed::timers;
@@ -320,8 +320,7 @@ fn push_system_properties(
         push_property(text, property::SHARDING_KEY, group);
     }
     if system.lite_topic.as_ref().is_some_and(|lite_topic| !lite_topic.is_empty()) {
-        let reason = "lite topics are not supported: use an ordinary topic with tags";
-        return Err(status(Code::BadRequest, reason));
+        return Err(status(Code::BadRequest, NO_LITE_TOPICS));
     }
     if let Some(priority) = system.priority {
         if priority < 0 {

@@ -8,3 +8,9 @@ pub(crate) mod versioned;
 
 /// Log target of warnings about the files and the input of a user. Commands print them by default.
 pub(crate) const INPUT_LOG: &str = "rmq::input";
+
+/// Warns about the `keys` of the file at `path`, which rmq does not know.
+pub(crate) fn warn_of_unknown_keys(path: &std::path::Path, keys: &str) {
+    let path = path.display();
+    tracing::warn!(target: INPUT_LOG, %path, keys, "unknown keys are kept, but have no effect");
+}

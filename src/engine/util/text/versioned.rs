@@ -165,8 +165,7 @@ impl UnknownKeys {
         names.sort_unstable();
         names.dedup();
         if !names.is_empty() {
-            let (path, keys) = (path.display(), names.join(", "));
-            tracing::warn!(target: super::INPUT_LOG, %path, keys, "unknown keys are kept, but have no effect");
+            super::warn_of_unknown_keys(path, &names.join(", "));
         }
     }
 

@@ -248,6 +248,9 @@ fn check_order_topic(config: &BrokerConfig, topic: &TopicConfig) -> Result<(), R
     Ok(())
 }
 
+/// Why a message for a lite topic is refused.
+pub const NO_LITE_TOPICS: &str = "lite topics are not supported: use an ordinary topic with tags";
+
 /// The queue of a message with a priority. Refuses messages for lite topics.
 fn queue_by_priority(topic: &TopicConfig, properties: &str) -> Result<Option<QueueId>, Reply> {
     // Faster than parsing the properties of every message.
@@ -257,8 +260,7 @@ fn queue_by_priority(topic: &TopicConfig, properties: &str) -> Result<Option<Que
     let names = [property::PRIORITY, property::LITE_TOPIC, property::SHARDING_KEY];
     let [priority, lite_topic, message_group] = property_values(properties, names);
     if lite_topic.is_some() {
-        let remark = "lite topics are not supported: use an ordinary topic with tags";
-        return Err(Reply::refuse(ResponseCode::MessageIllegal, remark));
+        return Err(Reply::refuse(ResponseCode::MessageIllegal, NO_LITE_TOPICS));
     }
     // The messages of a message group must stay in their queue.
     let priority = priority.filter(|_| message_group.is_none()).and_then(|text| text.parse().ok());

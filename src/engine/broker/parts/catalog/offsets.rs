@@ -73,8 +73,7 @@ impl Offsets {
     pub fn open(config: &BrokerConfig) -> io::Result<Self> {
         let path = config.config_file("consumerOffset.json");
         let file = text_file::load(&path, |text| {
-            let others = || OtherKeys::of(text, &["offsetTable", "agreesWithCursors"], &path);
-            MarkedTable::decode(text.as_bytes()).map(|table| (table, others()))
+            OtherKeys::decode::<MarkedTable>(text, &["offsetTable", "agreesWithCursors"], &path)
         })?;
         let (MarkedTable { offset_table, agrees_with_cursors }, other_keys) =
             file.unwrap_or_default();

@@ -53,8 +53,7 @@ impl Delay {
     pub fn open(config: &BrokerConfig) -> io::Result<Self> {
         let path = config.config_file("delayOffset.json");
         let file = text_file::load(&path, |text| {
-            let others = || OtherKeys::of(text, &["offsetTable", "timer"], &path);
-            DelayOffsetTable::decode(text.as_bytes()).map(|table| (table, others()))
+            OtherKeys::decode::<DelayOffsetTable>(text, &["offsetTable", "timer"], &path)
         })?;
         let (saved, other_keys) = file.unwrap_or_default();
         let levels = config.delay_levels().map_err(io::Error::other)?;

@@ -7,15 +7,25 @@ use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
 use super::fastjson::to_standard;
-use crate::engine::util::text::INPUT_LOG;
+use crate::engine::protocol::bodies::{Body, BodyError};
+use crate::engine::util::text::warn_of_unknown_keys;
 
 /// Keys with their values. They are added as text, so that a large table is not parsed at each save.
 #[derive(Debug, Default)]
 pub(crate) struct OtherKeys(Map<String, Value>);
 
 impl OtherKeys {
-    /// Finds and logs the keys of `text` that are not `known`. `path` names the file in the log.
-    pub(crate) fn of(text: &str, known: &[&str], path: &Path) -> Self {
+    /// Decodes `text`, the content of the file at `path`. Also returns and logs its keys that are not
+    /// `known`.
+    pub(crate) fn decode<T: Body>(
+        text: &str,
+        known: &[&str],
+        path: &Path,
+    ) -> Result<(T, Self), BodyError> {
+        Ok((T::decode(text.as_bytes())?, Self::of(text, known, path)))
+    }
+
+    fn of(text: &str, known: &[&str], path: &Path) -> Self {
         let json = to_standard(text.as_bytes()).unwrap_or_default();
         let keys: BTreeMap<String, IgnoredAny> = serde_json::from_slice(&json).unwrap_or_default();
         let is_unknown = |key: &str| !known.contains(&key);
@@ -23,8 +33,7 @@ impl OtherKeys {
         if keys.is_empty() {
             return Self::default();
         }
-        let (path, keys) = (path.display(), keys.join(", "));
-        tracing::warn!(target: INPUT_LOG, %path, keys, "unknown keys are kept, but have no effect");
+        warn_of_unknown_keys(path, &keys.join(", "));
         let mut file: Map<String, Value> = serde_json::from_slice(&json).unwrap_or_default();
         file.retain(|key, _| is_unknown(key));
         Self(file)
