@@ -44,8 +44,11 @@ pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
     };
     let most = usize::try_from(wanted.min(config.max_msgs_num_batch)).unwrap_or(0).min(MAX_UNITS);
     let (begin, end) = (header.begin_timestamp, header.end_timestamp);
-    let mut found = broker.store.query_index(&header.topic, &header.key, most, begin, end);
-    if request.fields().get("indexType")?.is_some_and(|kind| kind == "T") {
+    let is_tag = request.fields().get("indexType")?.is_some_and(|kind| kind == "T");
+    // The answer to a search by tag only needs to know where the index ends.
+    let of_index = if is_tag { 0 } else { most };
+    let mut found = broker.store.query_index(&header.topic, &header.key, of_index, begin, end);
+    if is_tag {
         let queues = broker.topics.get(&header.topic).map_or(0, |topic| topic.read_queue_nums);
         await_dispatch(&broker.store);
         found.records = with_tag(&broker.store, &header, queues, most)?;
