@@ -131,7 +131,8 @@ async fn catch_up(member: &Member, term: u64, to_do: &mut ToDo) -> bool {
 }
 
 /// Whether another member must lead first, because this one would replace the settings of the group
-/// with outdated ones. Without such a member, these are the best that exist.
+/// with outdated ones. A sole member does not wait, nor does one whose operator has given up on
+/// the missing members.
 fn waits_for_settings(member: &Member) -> bool {
     let lacks_settings = member.storage.journal.lock().lacks_settings();
     lacks_settings && member.voters().len() > 1 && member.lost.lock().is_empty()

@@ -71,8 +71,7 @@ impl Machine {
     /// Makes a snapshot that replaces the entries of deleted commit log files.
     fn take_snapshot(&mut self) -> io::Result<Option<SnapshotOf>> {
         let journal = self.storage.journal.lock();
-        let start = self.storage.log.start();
-        if let Some(last) = journal.last_removable(start, self.applied)? {
+        if let Some(last) = journal.last_removable(self.storage.log.start(), self.applied)? {
             let start = journal.end_after(last.index)?;
             self.snapshot = Some(snapshot_at(last, journal.membership_at(Some(last)), start));
         }

@@ -12,8 +12,8 @@ use super::{HOUR, bodies, json, properties, request};
 use crate::broker::support::{Peer, TestBroker};
 use crate::support::waiting::in_task::until;
 
-/// Receives all visible messages of `G` in `topic`: their bodies, and the requests with which a Java
-/// client acknowledges them.
+/// Receives all visible messages of `topic` for the group `G`. Returns their bodies, and the requests
+/// with which a Java client would acknowledge them.
 async fn pop_all(peer: &Peer, topic: &str, most: i32) -> (Vec<String>, Vec<super::Request>) {
     let (mut bodies, mut acks) = (Vec::new(), Vec::new());
     let fields = format!("consumerGroup=G topic={topic} queueId=-1 maxMsgNums={most}");

@@ -538,8 +538,8 @@ impl Journal {
         self.record(index).map(|record| Some((record.id, record.end)))
     }
 
-    /// The last entry that is among the `applied` ones and not needed by a commit log that begins at
-    /// `start`, unless it is removed already.
+    /// The last entry that can be removed now: it is not after `applied`, and its messages are before
+    /// `start`, where the commit log begins. `None` if there is nothing to remove.
     pub(super) fn last_removable(
         &self,
         start: PhysicalOffset,

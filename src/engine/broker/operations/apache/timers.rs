@@ -45,7 +45,7 @@ pub fn take_over(broker: &Broker) {
     }
 }
 
-/// The checkpoint at the oldest message that waits now, if that is a later one than in the file.
+/// A checkpoint that names the oldest waiting timer message, if the saved one names an earlier message.
 pub fn advanced(broker: &Broker) -> Option<Checkpoint> {
     let (store, config) = (&*broker.store, broker.config());
     let delivered = broker.timers.state.lock().as_ref()?.delivered().clone();
@@ -83,7 +83,7 @@ pub fn hand_over(broker: &Broker) {
     }
 }
 
-/// Writes the files, with a list if at most `most` records wait.
+/// Writes Apache's timer checkpoint. If at most `most` records wait, also lists them in its timer log.
 fn write_files(
     store: &Store,
     config: &BrokerConfig,

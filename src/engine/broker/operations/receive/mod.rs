@@ -269,7 +269,7 @@ struct Request {
     own: Arc<Progress>,
     /// The progress in the retry topic of the group.
     retries: Arc<Progress>,
-    /// See [`inherited`].
+    /// The progress in the retry topics that Apache 5 has left for this group and topic.
     inherited: Vec<Arc<Progress>>,
     group: Arc<SubscriptionGroupConfig>,
     filter: MessageFilter,

@@ -29,7 +29,8 @@ const ROLL: i32 = 2;
 /// Marks the unused end of a file of the timer log.
 const BLANK_MAGIC: u32 = 0xBBCC_DDEE ^ (1_880_681_586 + 8);
 const BLANK_LEN: usize = 16;
-/// Number of slots from the read time on that are used. Later messages are rolled at the last one.
+/// Number of time slots that rmq fills in Apache's timer wheel. A message that is due later goes into
+/// the last slot, where Apache stores it again instead of delivering it.
 const SLOTS: i64 = 2 * 24 * 60 * 60;
 
 /// Where the timers of Apache continue.

@@ -44,7 +44,7 @@ impl Delivered {
         Self { kept: PhysicalOffset(0), marks }
     }
 
-    /// Also covers the entries that [`Delivered::up_to`] covers.
+    /// Also counts as delivered the entries before the log offset `end` that are due before `due`.
     pub fn and_up_to(mut self, end: PhysicalOffset, due: TimestampMs) -> Self {
         let new = Mark { end, due, before: PhysicalOffset(0) };
         if !self.marks.iter().any(|old| old.end >= end && old.due >= due) {

@@ -11,7 +11,7 @@ use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::topic_config::PERM_READ;
 use crate::engine::protocol::names::{GroupName, TopicName};
 
-/// See [`SubscriptionGroupConfig::priority_factor`].
+/// Attribute with the percentage of a group's requests that receive high priorities first.
 pub(crate) const PRIORITY_FACTOR: &str = "priority.factor";
 
 /// Configuration of one consumer group.
