@@ -50,6 +50,7 @@ use rmq::engine::protocol::headers::offsets::*;
 use rmq::engine::protocol::headers::register::*;
 use rmq::engine::protocol::headers::route::*;
 use rmq::engine::protocol::headers::topics::*;
+use rmq::engine::protocol::headers::users::*;
 use rmq::engine::protocol::message::record::Record;
 use rmq::engine::protocol::request::ext::{FieldError, FieldList, Header, NoFields, Spelling};
 use rmq::engine::protocol::request::table::RequestCode;
@@ -260,6 +261,16 @@ retell! {
     RegisterTopicInNamesrv Long TopicHeader [TopicRouteData] => NoFields [Nothing];
     GetBrokerMemberGroup Long BrokerNameHeader [Nothing] => NoFields [Opaque];
     BrokerHeartbeat Long BrokerIdentityHeader [Nothing] => NoFields [Nothing];
+    CreateUser Long UserHeader [Opaque] => NoFields [Nothing];
+    UpdateUser Long UserHeader [Opaque] => NoFields [Nothing];
+    DeleteUser Long UserHeader [Nothing] => NoFields [Nothing];
+    GetUser Long UserHeader [Nothing] => NoFields [Opaque];
+    ListUsers Long ListUsersHeader [Nothing] => NoFields [Opaque];
+    CreateAcl Long SubjectHeader [Opaque] => NoFields [Nothing];
+    UpdateAcl Long SubjectHeader [Opaque] => NoFields [Nothing];
+    DeleteAcl Long SubjectHeader [Nothing] => NoFields [Nothing];
+    GetAcl Long SubjectHeader [Nothing] => NoFields [Opaque];
+    ListAcls Long ListAclsHeader [Nothing] => NoFields [Opaque];
     TransferLeader Long TransferLeaderHeader [Nothing] => TransferLeaderReply [Nothing];
     ChangeGroupMembers Long ChangeMembersHeader [Nothing] => ChangeMembersReply [Nothing];
 }

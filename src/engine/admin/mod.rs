@@ -17,6 +17,7 @@ pub mod namesrv;
 pub mod servers;
 pub mod topics;
 pub mod traffic;
+pub(crate) mod users;
 pub mod view;
 
 use std::future::Future;

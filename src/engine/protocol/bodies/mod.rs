@@ -16,6 +16,7 @@ pub mod register_broker;
 pub mod route;
 pub mod stats;
 pub mod topic_config;
+pub(crate) mod users;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

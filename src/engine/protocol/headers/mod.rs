@@ -15,3 +15,5 @@ pub mod offsets;
 pub mod register;
 pub mod route;
 pub mod topics;
+#[doc(hidden)]
+pub mod users;

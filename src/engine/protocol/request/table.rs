@@ -129,6 +129,16 @@ macro_rules! for_each_request {
             901 GetBrokerMemberGroup "GET_BROKER_MEMBER_GROUP" now namesrv [handlers::members] broker [-] client [-];
             904 BrokerHeartbeat "BROKER_HEARTBEAT" now namesrv [handlers::heartbeat] broker [-] client [-];
             907 GetReplicationStatus "GET_BROKER_HA_STATUS" now namesrv [-] broker [admin::replication::status] client [-];
+            3001 CreateUser "AUTH_CREATE_USER" admin namesrv [-] broker [-] client [-];
+            3002 UpdateUser "AUTH_UPDATE_USER" admin namesrv [-] broker [-] client [-];
+            3003 DeleteUser "AUTH_DELETE_USER" admin namesrv [-] broker [-] client [-];
+            3004 GetUser "AUTH_GET_USER" admin namesrv [-] broker [-] client [-];
+            3005 ListUsers "AUTH_LIST_USER" admin namesrv [-] broker [-] client [-];
+            3006 CreateAcl "AUTH_CREATE_ACL" admin namesrv [-] broker [-] client [-];
+            3007 UpdateAcl "AUTH_UPDATE_ACL" admin namesrv [-] broker [-] client [-];
+            3008 DeleteAcl "AUTH_DELETE_ACL" admin namesrv [-] broker [-] client [-];
+            3009 GetAcl "AUTH_GET_ACL" admin namesrv [-] broker [-] client [-];
+            3010 ListAcls "AUTH_LIST_ACL" admin namesrv [-] broker [-] client [-];
             200050 PopMessage "POP_MESSAGE" later namesrv [-] broker [pop::serve] client [-];
             200051 AckMessage "ACK_MESSAGE" now namesrv [-] broker [pop::acknowledge::ack] client [-];
             200052 PeekMessage "PEEK_MESSAGE" later namesrv [-] broker [pop::serve] client [-];
