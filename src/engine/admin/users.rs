@@ -3,7 +3,7 @@
 use super::Admin;
 use crate::engine::client::error::{Result, unreadable_body};
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::users::{AclInfo, UserInfo};
+use crate::engine::protocol::bodies::users::{AclInfo, UserInfo, UserTable};
 use crate::engine::protocol::headers::users::{
     ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader,
 };
@@ -85,6 +85,12 @@ impl Admin {
     ) -> Result<Vec<AclInfo>> {
         let request = Request::new(RequestCode::ListAcls, filter);
         Ok(self.body_if_any(address, request).await?.unwrap_or_default())
+    }
+
+    /// Returns all users of the broker at `address`, with their passwords and policies.
+    pub(crate) async fn user_table_at(&self, address: &str) -> Result<UserTable> {
+        let users = self.users_at(address, None).await?;
+        Ok(UserTable::join(users, self.acls_at(address, &ListAclsHeader::default()).await?))
     }
 
     async fn body_if_any<B: Body>(&self, address: &str, request: Request) -> Result<Option<B>> {

@@ -31,7 +31,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use self::acl::Acl;
+use self::acl::{Acl, Users};
 use self::config::live::{CurrentConfig, LiveConfig};
 use self::filter::filters::Filters;
 use self::parts::appends::Appender;
@@ -85,8 +85,10 @@ pub struct Broker {
     pub consumers: Consumers,
     /// SQL92 filters of consumer groups.
     pub filters: Arc<Filters>,
-    /// Access control; `None` if `aclEnable` is off.
+    /// Access control; `None` if it is off.
     pub acl: Option<Arc<Acl>>,
+    /// The users of ACL 2.0. They can be managed before it is switched on.
+    users: Option<Arc<Users>>,
     /// Online producer groups.
     pub producers: Producers,
     /// Queues locked for ordered consumption.

@@ -51,7 +51,7 @@ impl Acl {
         }
         let white_list = new.white_remote_address.as_deref().unwrap_or_default();
         Addresses::parse(white_list).map_err(EditError::Illegal)?;
-        let path = self.file_of(name).unwrap_or_else(|| default_file(&self.home));
+        let path = self.file_of(name).unwrap_or(default_file(self.home()?));
         self.edit(&path, |file| {
             let accounts = list_in(file, ACCOUNTS)?;
             let at = position(accounts, name).unwrap_or_else(|| {
@@ -81,7 +81,7 @@ impl Acl {
             Addresses::parse(addresses).map_err(EditError::Illegal)?;
         }
         let path = match file.filter(|file| !file.is_empty()) {
-            None => default_file(&self.home),
+            None => default_file(self.home()?),
             Some(file) => {
                 let rules = self.rules.read();
                 let known = rules.files.iter().find(|known| known.path == Path::new(file));
@@ -92,6 +92,10 @@ impl Acl {
             *file.entry(WHITE_LIST) = list_of(list);
             Ok(())
         })
+    }
+
+    fn home(&self) -> Result<&Path, EditError> {
+        self.home.as_deref().ok_or(EditError::NotFound)
     }
 
     /// The file that contains an account.
@@ -108,7 +112,7 @@ impl Acl {
         change: impl FnOnce(&mut Node) -> Result<(), EditError>,
     ) -> Result<(), EditError> {
         let _editing = self.editing.lock();
-        let mut files = read_files(&self.home)?;
+        let mut files = read_files(self.home()?)?;
         let at = match files.iter().position(|(known, _)| known == path) {
             Some(at) => at,
             None => {

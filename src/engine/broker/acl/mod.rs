@@ -1,13 +1,16 @@
-//! Access control: decides which requests an account may make (`broker.md` 5.11, Apache's
-//! `PlainPermissionManager`).
+//! Access control: decides which requests a client may make (`decide.rs`). It knows the accounts of
+//! RocketMQ 4 (`broker.md` 5.11, Apache's `PlainPermissionManager`), the users of ACL 2.0 (`users/`), or
+//! both.
 //!
-//! The rules are persisted in the home directory of the broker, in `conf/plain_acl.yml` and the
+//! The accounts are persisted in the home directory of the broker, in `conf/plain_acl.yml` and the
 //! files under `conf/acl`. The broker reads all these files at startup, when one of them changes,
 //! and after a request has changed one of them. Invariants: all rules are replaced at once; if a
 //! file becomes invalid, all previous rules stay in use; the broker does not start with invalid
 //! files; no secret is logged.
 
 mod account;
+
+mod decide;
 
 pub mod edit;
 
@@ -16,6 +19,8 @@ mod needs;
 mod permission;
 
 mod slaves;
+
+mod users;
 
 use std::collections::HashMap;
 use std::fs;
@@ -29,27 +34,24 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use self::account::{Account, AclFile};
-use self::needs::{Fields, Needs};
+use self::users::settings::Guard;
+use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::acl::AclConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::protocol::request::signature::{ACCESS_KEY, Credentials, SIGNATURE};
-use crate::engine::protocol::request::table::RequestCode;
-use crate::engine::remoting::frame::Frame;
+use crate::engine::protocol::request::signature::Credentials;
 use crate::engine::util::addresses::Addresses;
 use crate::engine::util::generics::{SortIndirect, spawn_blocking};
 use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 
-pub(super) use self::permission::Permission;
+pub(super) use self::decide::Asker;
+pub(super) use self::users::policy::{Actions, User};
+pub(super) use self::users::settings::{Checks, initial_users};
+pub(super) use self::users::{Editor, Unchanged, Users};
 
 /// Time between two checks whether the files have changed (`FileWatchService`).
 const WATCH_PERIOD: Duration = Duration::from_millis(500);
 /// How many levels of folders under `conf/acl` are searched.
 const MAX_DEPTH: usize = 16;
-/// The trace topic, to which every account may publish.
-const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
-/// Header field that marks a query by unique key.
-const UNIQUE_KEY_QUERY: &str = "_UNIQUE_KEY_QUERY";
 
 /// Error in the access control files.
 #[derive(Debug, thiserror::Error)]
@@ -70,9 +72,18 @@ pub enum AclError {
         /// Description of the problem, without any secret.
         problem: String,
     },
+    /// A key of ACL 2.0 has a value that cannot be used.
+    #[error("{key} {problem}")]
+    Setting {
+        /// The key.
+        key: &'static str,
+        /// Description of the problem, without any secret.
+        problem: String,
+    },
 }
 
 /// The rules in use, from one reading of all files.
+#[derive(Default)]
 struct Rules {
     files: Vec<AclFile>,
     accounts: HashMap<String, Account>,
@@ -81,8 +92,11 @@ struct Rules {
 
 /// Access control of a broker.
 pub struct Acl {
-    home: PathBuf,
+    /// `None` without `aclEnable`. The rules are then empty.
+    home: Option<PathBuf>,
     rules: RwLock<Arc<Rules>>,
+    /// `None` without ACL 2.0.
+    guard: Option<Guard>,
     /// Locked while files are changed or read again.
     editing: Mutex<()>,
     /// Is called after each change of a file on this broker.
@@ -97,113 +111,53 @@ impl Acl {
             let path = default_file(home);
             tracing::warn!(path = %path.display(), "access control is enabled, but there are no accounts");
         }
+        Ok(Self::with_rules(Some(home.to_owned()), rules))
+    }
+
+    /// Adds the users of ACL 2.0 to `accounts`, if `config` switches that on. `None` if both are off.
+    pub(super) fn combine(
+        accounts: Option<Self>,
+        config: &BrokerConfig,
+        users: Option<&Arc<Users>>,
+    ) -> Result<Option<Self>, AclError> {
+        let Some(guard) = Guard::of(config, users)? else { return Ok(accounts) };
+        if accounts.is_some() {
+            tracing::warn!("aclEnable=true: accounts and white lists count beside the users of ACL 2.0");
+        } else if guard.own_credentials().is_none() {
+            tracing::warn!("ACL 2.0 is enabled, but there is no super user; set initAuthenticationUser");
+        }
+        let accounts = accounts.unwrap_or_else(|| Self::with_rules(None, Rules::default()));
+        Ok(Some(Self { guard: Some(guard), ..accounts }))
+    }
+
+    fn with_rules(home: Option<PathBuf>, rules: Rules) -> Self {
         let rules = RwLock::new(Arc::new(rules));
-        Ok(Self {
-            home: home.to_owned(),
-            rules,
-            editing: Mutex::default(),
-            changed: OnceLock::new(),
-        })
+        Self { home, rules, guard: None, editing: Mutex::default(), changed: OnceLock::new() }
     }
 
-    /// Checks whether `request` from `peer` is allowed. The error is the reason, worded as in
-    /// Apache.
-    pub fn check(&self, request: &Frame, peer: IpAddr) -> Result<(), String> {
-        self.decide(request, peer, is_signed)
+    /// Whether `aclEnable` is on.
+    pub(super) fn has_accounts(&self) -> bool {
+        self.home.is_some()
     }
 
-    /// Like [`Acl::check`] for a request of a client whose signature was verified before.
-    pub fn check_verified(&self, request: &Frame, peer: IpAddr) -> Result<(), String> {
-        self.decide(request, peer, |_, _, _| true)
-    }
-
-    /// Checks whether the account `access_key` has created `signature` for `text`.
-    pub fn verify(&self, access_key: &str, text: &str, signature: &str) -> Result<(), String> {
-        let rules = self.rules.read().clone();
-        match rules.account(Some(access_key))?.credentials.verify_text(text, signature) {
-            true => Ok(()),
-            false => Err(format!("Check signature failed for accessKey={access_key}")),
-        }
-    }
-
-    fn decide(
-        &self,
-        request: &Frame,
-        peer: IpAddr,
-        is_signed: impl Fn(&Account, &Frame, &Fields<'_>) -> bool,
-    ) -> Result<(), String> {
-        let rules = self.rules.read().clone();
-        if rules.is_white(peer) {
-            return Ok(());
-        }
-        let mut fields = Fields::new();
-        let read = request.fields().for_each(&mut |name, value| {
-            fields.insert(name.to_owned(), value);
-            Ok(())
-        });
-        read.map_err(|error| error.to_string())?;
-        let needs = Needs::of(request, &fields)?;
-        let name = fields.get(ACCESS_KEY).map(|name| &**name);
-        let account = rules.account(name)?;
-        let name = &account.credentials.access_key;
-        if account.white_list.contains(peer) {
-            return Ok(());
-        }
-        if !is_signed(account, request, &fields) {
-            return Err(format!("Check signature failed for accessKey={name}"));
-        }
-        let code = request.code;
-        if needs.admin && !account.admin {
-            return Err(format!(
-                "Need admin permission for request code={code}, but accessKey={name} is not"
-            ));
-        }
-        needs.resources.iter().try_for_each(|(resource, right)| holds(account, resource, *right))
-    }
-
-    /// Checks whether a client at `peer` with the account `access_key` has the permission `right`
-    /// for `topic`. Does not check a signature, because the client has already signed a request.
-    /// The error is the reason, worded as in Apache.
-    pub(super) fn check_topic(
-        &self,
-        access_key: Option<&str>,
-        peer: IpAddr,
-        topic: &str,
-        right: Permission,
-    ) -> Result<(), String> {
-        let rules = self.rules.read().clone();
-        if rules.is_white(peer) {
-            return Ok(());
-        }
-        let account = rules.account(access_key)?;
-        if account.white_list.contains(peer) { Ok(()) } else { holds(account, topic, right) }
-    }
-
-    /// Checks that a client at `peer` has an account or needs none. Does not check a signature.
-    pub(super) fn check_account(
-        &self,
-        access_key: Option<&str>,
-        peer: IpAddr,
-    ) -> Result<(), String> {
-        let rules = self.rules.read();
-        if rules.is_white(peer) { Ok(()) } else { rules.account(access_key).map(drop) }
-    }
-
-    /// The account that this broker uses for requests to brokers with the same files: the first
-    /// administrator by name, or the first account if there is no administrator.
+    /// The account that this broker uses for requests to brokers with the same accounts: a super user,
+    /// the first administrator by name, or the first account if there is no administrator.
     pub fn own_credentials(&self) -> Option<Credentials> {
-        let rules = self.rules.read().clone();
-        let accounts = rules.accounts.iter();
-        let first = accounts.min_by_key(|(name, account)| (!account.admin, name.as_str()))?;
-        Some(first.1.credentials.clone())
+        self.guard.as_ref().and_then(Guard::own_credentials).or_else(|| {
+            let rules = self.rules.read().clone();
+            let accounts = rules.accounts.iter();
+            let first = accounts.min_by_key(|(name, account)| (!account.admin, name.as_str()))?;
+            Some(first.1.credentials.clone())
+        })
     }
 
     /// Reads the files again if one of them changed. If they are invalid, logs an error and keeps
     /// the previous rules.
     pub fn refresh(&self) {
+        let Some(home) = &self.home else { return };
         let _editing = self.editing.lock();
         let known = self.rules.read().clone();
-        let outcome = read_files(&self.home).and_then(|files| {
+        let outcome = read_files(home).and_then(|files| {
             let had_text = |path: &PathBuf| {
                 known.files.iter().any(|old| old.path == *path && !old.text.is_empty())
             };
@@ -241,7 +195,7 @@ impl Acl {
     pub fn files(&self) -> Vec<(String, String)> {
         let rules = self.rules.read();
         let files = rules.files.iter().filter_map(|file| {
-            let path = file.path.strip_prefix(&self.home).ok()?.to_str()?;
+            let path = file.path.strip_prefix(self.home.as_ref()?).ok()?.to_str()?;
             Some((path.to_owned(), file.text.clone()))
         });
         files.collect()
@@ -249,6 +203,7 @@ impl Acl {
 
     /// Writes the files of another broker. This broker keeps further files that it has.
     pub fn adopt(&self, files: &[(String, String)]) {
+        let Some(home) = &self.home else { return };
         let own = self.files();
         for (path, text) in files.iter().filter(|file| !own.contains(file)) {
             let path = Path::new(path);
@@ -258,7 +213,7 @@ impl Acl {
                 tracing::error!(path = %path.display(), "an account file of the group is invalid");
                 continue;
             }
-            let path = self.home.join(path);
+            let path = home.join(path);
             if let Err(error) = edit::write(&path, text) {
                 tracing::error!(path = %path.display(), %error, "cannot write the account file");
             }
@@ -270,8 +225,8 @@ impl Acl {
     pub fn versions(&self) -> (DataVersion, Vec<(PathBuf, DataVersion)>) {
         let rules = self.rules.read();
         let all: Vec<_> = rules.files.iter().map(|f| (f.path.clone(), f.version)).collect();
-        let default = default_file(&self.home);
-        let own = all.iter().find(|(path, _)| *path == default).map(|(_, version)| *version);
+        let default = self.home.as_deref().map(default_file);
+        let own = all.iter().find(|(path, _)| Some(path) == default.as_ref()).map(|(_, version)| *version);
         (own.unwrap_or_default(), all)
     }
 
@@ -305,32 +260,6 @@ pub async fn run(acl: Arc<Acl>, mut stop: watch::Receiver<bool>) {
     }
 }
 
-/// Whether `request` is signed with the secret key of `account`. For queries, the signature may
-/// include the field `_UNIQUE_KEY_QUERY` or not: newer Java clients include it, but Apache's
-/// brokers do not expect that.
-fn is_signed(account: &Account, request: &Frame, fields: &Fields<'_>) -> bool {
-    let Some(signature) = fields.get(SIGNATURE) else { return false };
-    let verify = |without: Option<&str>| {
-        let signed = fields.iter().map(|(name, value)| (name.as_str(), &**value));
-        let signed = signed.filter(|(name, _)| Some(*name) != without);
-        account.credentials.verify(signed, request.body(), signature)
-    };
-    let is_query = request.request_code() == RequestCode::QueryMessage;
-    verify(None) || (is_query && verify(Some(UNIQUE_KEY_QUERY)))
-}
-
-fn holds(account: &Account, resource: &str, right: Permission) -> Result<(), String> {
-    if resource == TRACE_TOPIC && right == Permission::PUB {
-        return Ok(());
-    }
-    let group = resource.strip_prefix(RETRY_TOPIC_PREFIX);
-    if account.allows(resource, group.is_some(), right) {
-        return Ok(());
-    }
-    let (kind, name) = group.map_or(("topic", resource), |group| ("group", group));
-    Err(format!("No default permission for {kind}:{name}"))
-}
-
 impl Rules {
     /// Whether requests from `peer` are allowed without an account.
     fn is_white(&self, peer: IpAddr) -> bool {
@@ -343,8 +272,7 @@ impl Rules {
     }
 
     fn new(files: Vec<(PathBuf, String)>) -> Result<Self, AclError> {
-        let mut rules =
-            Self { files: Vec::new(), accounts: HashMap::new(), white_list: Vec::new() };
+        let mut rules = Self::default();
         for (path, text) in files {
             let problem = |problem| AclError::File { path: path.clone(), problem };
             let file = AclFile::parse(path.clone(), text).map_err(problem)?;

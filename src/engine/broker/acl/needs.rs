@@ -50,13 +50,7 @@ impl Needs {
             }
             AclRule::Subscribe { topic, group } => {
                 let (topic, group) = (topic.and_then(field), group.and_then(field));
-                // Clients acknowledge a retry in `%RETRY%group_topic`, which stands for that topic.
-                let retried = topic.zip(group).filter(|_| is_about_delivery(request)).and_then(
-                    |(topic, group)| {
-                        topic.strip_prefix(&*retry_topic(group))?.strip_prefix(['_', '+'])
-                    },
-                );
-                needs.add(retried.or(topic), Permission::SUB);
+                needs.add(retried_topic(request, topic, group).or(topic), Permission::SUB);
                 needs.group(group);
             }
             AclRule::Heartbeat => {
@@ -92,6 +86,14 @@ impl Needs {
     }
 }
 
-fn is_about_delivery(request: &Frame) -> bool {
-    matches!(request.request_code(), RequestCode::AckMessage | RequestCode::ChangeInvisibleTime)
+/// Clients acknowledge a retry in `%RETRY%group_topic`, which stands for that topic. Returns it.
+pub(super) fn retried_topic<'t>(
+    request: &Frame,
+    topic: Option<&'t str>,
+    group: Option<&str>,
+) -> Option<&'t str> {
+    let code = request.request_code();
+    let is_about_delivery = matches!(code, RequestCode::AckMessage | RequestCode::ChangeInvisibleTime);
+    let topic = topic.filter(|_| is_about_delivery)?;
+    topic.strip_prefix(&*retry_topic(group?))?.strip_prefix(['_', '+'])
 }

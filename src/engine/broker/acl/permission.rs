@@ -2,12 +2,12 @@
 
 /// Permission bits. DENY overrides the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::engine::broker) struct Permission(u8);
+pub(super) struct Permission(u8);
 
 impl Permission {
     pub(super) const DENY: Self = Self(1);
-    pub(in crate::engine::broker) const PUB: Self = Self(4);
-    pub(in crate::engine::broker) const SUB: Self = Self(8);
+    pub(super) const PUB: Self = Self(4);
+    pub(super) const SUB: Self = Self(8);
 
     /// Parses `PUB`, `SUB`, `PUB|SUB`, `SUB|PUB` or `DENY`; `None` for any other text.
     pub(super) fn parse(text: &str) -> Option<Self> {

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::Acl;
-use super::account::Account;
+use super::decide::Holder;
 use crate::engine::replication::admission::Signature;
 
 impl Acl {
@@ -14,7 +14,8 @@ impl Acl {
 
     /// Whether `access_key` is the account that brokers use, or another administrator.
     pub(in crate::engine::broker) fn may_act_as_broker(&self, access_key: &str) -> bool {
-        let is_admin = self.rules.read().account(Some(access_key)).is_ok_and(|known| known.admin);
+        let rules = self.rules.read().clone();
+        let is_admin = self.holder(&rules, Some(access_key)).is_ok_and(|known| known.is_admin());
         is_admin || self.own_credentials().is_some_and(|own| own.access_key == access_key)
     }
 
@@ -27,20 +28,20 @@ impl Acl {
     ) -> bool {
         let rules = self.rules.read().clone();
         let verify =
-            |known: &Account| known.credentials.verify(std::iter::empty(), text, signature);
-        rules.account(Some(access_key)).is_ok_and(verify) && self.may_act_as_broker(access_key)
+            |known: Holder<'_>| known.credentials().verify(std::iter::empty(), text, signature);
+        self.holder(&rules, Some(access_key)).is_ok_and(verify) && self.may_act_as_broker(access_key)
     }
 
     /// Checks whether a slave with this signature may replicate the commit log. The log contains
     /// all topics, so the account must be an administrator.
     pub fn check_slave(&self, signature: &Signature<'_>) -> Result<(), String> {
         let (rules, name) = (self.rules.read().clone(), signature.access_key);
-        let account = rules.account(Some(name))?;
+        let account = self.holder(&rules, Some(name))?;
         let Signature { signed, signature, .. } = signature;
-        if !account.credentials.verify(std::iter::empty(), signed, signature) {
+        if !account.credentials().verify(std::iter::empty(), signed, signature) {
             return Err(format!("account `{name}` has another secret"));
         }
-        if !account.admin {
+        if !account.is_admin() {
             return Err(format!("account `{name}` is not an administrator's"));
         }
         Ok(())

@@ -46,7 +46,7 @@ fn answer(
 /// Access control, or the refusal with `code` if it is off.
 fn acl_of(acl: &Option<Arc<Acl>>, code: ResponseCode) -> Result<&Acl, Reply> {
     let remark = "access control is off (aclEnable=false)";
-    acl.as_deref().ok_or_else(|| Reply::refuse(code, remark))
+    acl.as_deref().filter(|acl| acl.has_accounts()).ok_or_else(|| Reply::refuse(code, remark))
 }
 
 /// UPDATE_AND_CREATE_ACL_CONFIG (50).

@@ -4,8 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use super::{check_list_len, check_master, check_queues};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;
@@ -14,6 +12,7 @@ use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::broker::peers::group::settings::{confirm, share};
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::subscription_group::GroupConfigList;
 use crate::engine::protocol::bodies::groups::retry_policy::GroupRetryPolicy;
 use crate::engine::protocol::bodies::groups::subscription_group::{
     PRIORITY_FACTOR, SubscriptionGroupConfig,
@@ -43,15 +42,6 @@ pub fn update(
     confirm(broker)?;
     Ok(Reply::success())
 }
-
-/// Body of the request 225.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct GroupConfigList {
-    group_config_list: Vec<SubscriptionGroupConfig>,
-}
-
-impl Body for GroupConfigList {}
 
 /// UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST (225). Changes all groups or none.
 pub(in crate::engine::broker) fn update_all(

@@ -18,6 +18,7 @@ pub mod stats;
 
 pub(super) mod subscriptions;
 pub mod topics;
+pub(super) mod users;
 
 use crate::engine::broker::Broker;
 use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;

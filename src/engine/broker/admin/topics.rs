@@ -6,8 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use super::{check_list_len, check_master, check_queues};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;
@@ -15,6 +13,7 @@ use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::broker::peers::group::settings::{confirm, share};
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::topic_config::TopicConfigList;
 use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::topic_config::{
     MESSAGE_TYPE, TopicConfig, TopicFilterType, TopicType,
@@ -58,15 +57,6 @@ pub fn update(
     // Apache answers with this initial remark, because it never sets another one.
     Ok(Reply::refuse(ResponseCode::Success, NO_REMARK))
 }
-
-/// Body of the request 18.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct TopicConfigList {
-    topic_config_list: Vec<TopicConfig>,
-}
-
-impl Body for TopicConfigList {}
 
 /// UPDATE_AND_CREATE_TOPIC_LIST (18). Changes all topics or none.
 pub(in crate::engine::broker) fn update_all(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Permission;
+use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
@@ -56,7 +56,7 @@ fn forward_message(
         let remark = format!("there is no message {id} on this broker");
         Reply::refuse(ResponseCode::SystemError, remark)
     })?;
-    Caller::of(&broker.acl, connection, request).check_record(&message, Permission::SUB)?;
+    Caller::of(&broker.acl, connection, request).check_record(&message, Actions::SUB)?;
     let mut asked = forwarded(request, RequestCode::ConsumeMessageDirectly)?;
     asked.fields.set("brokerName", broker.config().broker_name.as_str());
     asked.body = message;

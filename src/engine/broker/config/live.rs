@@ -21,10 +21,12 @@ use crate::engine::util::config_keys::SetError;
 use crate::engine::util::config_keys::running::{ChangedKeys, Current, RunningConfig};
 use crate::engine::util::properties::Property;
 
-/// Keys that requests cannot change: those that protect the configuration, paths, and sizes of
-/// existing store files. `configBlackList` adds further keys.
+/// Keys that requests cannot change: those that protect the configuration or create super users, paths,
+/// and sizes of existing store files. `configBlackList` adds further keys.
 const FIXED_KEYS: &[&str] = &[
     "configBlackList",
+    "initAuthenticationUser",
+    "innerClientAuthenticationCredentials",
     "rocketmqHome",
     "storePathRootDir",
     "storePathCommitLog",

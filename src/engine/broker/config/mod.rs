@@ -18,7 +18,7 @@ use crate::engine::protocol::delay_level::DEFAULT_DELAY_LEVELS;
 use crate::engine::remoting::tls::TlsSettings;
 use crate::engine::util::addresses::AddressList;
 use crate::engine::util::addresses::advertised::Advertised;
-use crate::engine::util::config_keys::values::named_value;
+use crate::engine::util::config_keys::values::{Secret, named_value};
 use crate::engine::util::config_keys::{ConfigValue, config_keys};
 use crate::engine::util::platform;
 
@@ -129,7 +129,31 @@ config_keys! {
     "transactionTimeOut" transaction_time_out: i64 = 6000, Milliseconds, Live, "Age at which an undecided transaction is checked.";
     "transactionCheckMax" transaction_check_max: i32 = 15, Count, Live, "Checks before a transaction is given up.";
     "transactionCheckInterval" transaction_check_interval: i64 = 60000, Milliseconds, Live, "Between rounds of transaction checks.";
-    "aclEnable" acl_enable: bool = false, None, Start, "Check signatures and permissions.";
+    // Access control
+    "aclEnable" acl_enable: bool = false, None, Start, "Check signatures and permissions of the accounts in conf/plain_acl.yml.";
+    "authenticationEnabled" authentication_enabled: bool = false, None, Start, "ACL 2.0: check the signatures of users.";
+    "authorizationEnabled" authorization_enabled: bool = false, None, Start, "ACL 2.0: check the policies of users.";
+    "initAuthenticationUser" init_authentication_user: Option<Secret> = None, None, Start, "ACL 2.0: a super user that is created if it is missing, as JSON with username and password. Never shown.";
+    "innerClientAuthenticationCredentials" inner_client_authentication_credentials: Option<Secret> = None, None, Start, "ACL 2.0: another such user, as JSON with accessKey and secretKey, with which brokers sign their requests. Never shown.";
+    "authenticationWhitelist" authentication_whitelist: Option<String> = None, None, Start, "ACL 2.0: request codes and full names of gRPC requests that need no signature, separated by `,`.";
+    "authorizationWhitelist" authorization_whitelist: Option<String> = None, None, Start, "ACL 2.0: those that need no right.";
+    "migrateAuthFromV1Enabled" migrate_auth_from_v1_enabled: bool = false, None, Start, "ACL 2.0: create a user for each account in conf/plain_acl.yml that has none.";
+    "authenticationMetadataProvider" authentication_metadata_provider: Option<String> = None, None, Start, "ACL 2.0: a class of Apache. With it, users can be managed while nothing is checked.";
+    "authorizationMetadataProvider" authorization_metadata_provider: Option<String> = None, None, Start, "ACL 2.0: a class of Apache, with the same effect.";
+    "authenticationProvider" authentication_provider: Option<String> = None, None, Start, "ACL 2.0: a class of Apache; a broker does not start with another one.";
+    "authorizationProvider" authorization_provider: Option<String> = None, None, Start, "ACL 2.0: a class of Apache; a broker does not start with another one.";
+    "authenticationStrategy" authentication_strategy: Option<String> = None, None, Start, "ACL 2.0: a class of Apache; with each of them, every request is checked.";
+    "authorizationStrategy" authorization_strategy: Option<String> = None, None, Start, "ACL 2.0: a class of Apache; with each of them, every request is checked.";
+    "userCacheMaxNum" user_cache_max_num: i32 = 1000, Count, Never, "A cache of ACL 2.0 (Apache only).";
+    "userCacheExpiredSecond" user_cache_expired_second: i32 = 600, Seconds, Never, "A cache of ACL 2.0 (Apache only).";
+    "userCacheRefreshSecond" user_cache_refresh_second: i32 = 60, Seconds, Never, "A cache of ACL 2.0 (Apache only).";
+    "aclCacheMaxNum" acl_cache_max_num: i32 = 1000, Count, Never, "A cache of ACL 2.0 (Apache only).";
+    "aclCacheExpiredSecond" acl_cache_expired_second: i32 = 600, Seconds, Never, "A cache of ACL 2.0 (Apache only).";
+    "aclCacheRefreshSecond" acl_cache_refresh_second: i32 = 60, Seconds, Never, "A cache of ACL 2.0 (Apache only).";
+    "statefulAuthenticationCacheMaxNum" stateful_authentication_cache_max_num: i32 = 10000, Count, Never, "A cache of ACL 2.0 (Apache only).";
+    "statefulAuthenticationCacheExpiredSecond" stateful_authentication_cache_expired_second: i32 = 60, Seconds, Never, "A cache of ACL 2.0 (Apache only).";
+    "statefulAuthorizationCacheMaxNum" stateful_authorization_cache_max_num: i32 = 10000, Count, Never, "A cache of ACL 2.0 (Apache only).";
+    "statefulAuthorizationCacheExpiredSecond" stateful_authorization_cache_expired_second: i32 = 60, Seconds, Never, "A cache of ACL 2.0 (Apache only).";
     // Thread pools and queues
     "sendMessageThreadPoolNums" send_message_thread_pool_nums: i32 = cores().min(4), Count, Never, "Threads for sends (Apache only).";
     "putMessageFutureThreadPoolNums" put_message_future_thread_pool_nums: i32 = cores().min(4), Count, Never, "Threads that answer sends (Apache only).";
@@ -284,6 +308,11 @@ impl BrokerConfig {
     /// Text of GET_BROKER_CONFIG (26): a line `key=value` for every key that has a value.
     pub fn to_text(&self) -> String {
         self.entries().map(|(key, value)| format!("{key}={value}\n")).collect()
+    }
+
+    /// Whether one of the switches of ACL 2.0 is on.
+    pub(crate) fn checks_users(&self) -> bool {
+        self.authentication_enabled || self.authorization_enabled
     }
 
     /// Whether this broker is a slave.

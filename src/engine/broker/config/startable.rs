@@ -9,13 +9,14 @@ use super::BrokerConfig;
 use super::start_error::{
     CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, check_port,
 };
-use crate::engine::broker::acl::Acl;
+use crate::engine::broker::acl::{Acl, Users, initial_users};
 use crate::engine::remoting::tls::ClientTls;
 
 /// Checks whether a broker could start with `config`, except for the store and the tables. Blocks.
 pub fn check(config: &BrokerConfig) -> Result<(), StartError> {
     advertised(config)?;
-    access_control(config)?;
+    accounts(config)?;
+    initial_users(config)?;
     if config.use_tls {
         ClientTls::open(&config.tls)?;
     }
@@ -36,12 +37,20 @@ fn ports(config: &BrokerConfig) -> Vec<(&'static str, i32)> {
 }
 
 /// Reads the account files if `aclEnable` is on.
-pub fn access_control(config: &BrokerConfig) -> Result<Option<Arc<Acl>>, StartError> {
+fn accounts(config: &BrokerConfig) -> Result<Option<Acl>, StartError> {
     if !config.acl_enable {
         return Ok(None);
     }
     let home = config.rocketmq_home.as_deref().ok_or(StartError::NoHome)?;
-    Ok(Some(Arc::new(Acl::open(Path::new(home))?)))
+    Ok(Some(Acl::open(Path::new(home))?))
+}
+
+/// Access control, with the accounts and with `users`; `None` if it is off.
+pub(in crate::engine::broker) fn access_control(
+    config: &BrokerConfig,
+    users: Option<&Arc<Users>>,
+) -> Result<Option<Arc<Acl>>, StartError> {
+    Ok(Acl::combine(accounts(config)?, config, users)?.map(Arc::new))
 }
 
 /// The address that clients use.

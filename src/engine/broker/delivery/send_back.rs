@@ -7,7 +7,7 @@ use std::sync::Arc;
 use rand::RngExt;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Permission;
+use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::broker::operations::retry::put_again;
@@ -84,7 +84,7 @@ fn send_back(
     let retries = retries(broker.announcer(), &group, header.unit_mode)?;
     let bytes = broker.store.record_at(header.offset, None).ok().flatten();
     if let Some(bytes) = &bytes {
-        Caller::of(&broker.acl, connection, request).check_record(bytes, Permission::SUB)?;
+        Caller::of(&broker.acl, connection, request).check_record(bytes, Actions::SUB)?;
     }
     let record = bytes.as_ref().and_then(|bytes| Record::decode(bytes).ok());
     let Some(record) = record else {

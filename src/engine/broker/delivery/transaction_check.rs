@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::{Acl, Permission};
+use crate::engine::broker::acl::{Acl, Actions, Asker};
 use crate::engine::broker::operations::half_messages;
 use crate::engine::broker::operations::half_messages::{
     HALF_QUEUE, check_progress, finished_by, real_place,
@@ -370,7 +370,8 @@ fn ask_producer(producers: &Producers, acl: Option<&Acl>, half: &Record<'_>) {
     let may_publish = |member: &Member| {
         acl.is_none_or(|acl| {
             let (access_key, peer) = (member.access_key.as_deref(), member.connection.peer().ip());
-            acl.check_topic(access_key, peer, topic, Permission::PUB).is_ok()
+            let checks = acl.checks(&|| RequestCode::EndTransaction.code().to_string());
+            acl.check_topic(Asker { access_key, peer, checks }, topic, Actions::PUB).is_ok()
         })
     };
     let Some(producer) = producers.next(group, may_publish) else {

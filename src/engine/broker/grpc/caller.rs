@@ -8,9 +8,9 @@ use hyper::HeaderMap;
 use super::forward::origin::Origin;
 use super::session::{Introduction, Session};
 use super::sessions::{Identity, Sessions};
-use super::status::status;
+use super::status::{refused, status};
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Acl;
+use crate::engine::broker::acl::{Acl, Checks};
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::protocol::grpc::definition::{Code, Status};
 use crate::engine::protocol::version::{Language, version_number};
@@ -45,10 +45,11 @@ impl Call {
     }
 }
 
-/// Finds the session of the client.
+/// Finds the session of the client that makes the call `name`.
 pub fn identify(
     sessions: &Arc<Sessions>,
     connection: Ends,
+    name: &str,
     headers: &HeaderMap,
 ) -> Result<Call, Status> {
     let text = |name: &str| headers.get(name)?.to_str().ok();
@@ -58,13 +59,19 @@ pub fn identify(
     let client = text(CLIENT_ID).filter(|id| !id.is_empty() && id.len() <= 1024);
     let missing = || status(Code::ClientIdRequired, "the header x-mq-client-id is missing");
     let client = client.ok_or_else(missing)?;
+    let checks = broker.acl.as_ref().map_or(Checks::ALL, |acl| acl.checks(&|| request_of(name)));
     let access_key = match &broker.acl {
-        Some(acl) => verify(acl, headers)?,
+        Some(acl) => verify(acl, checks, headers)?,
         None => None,
     };
     let origin = Origin::of(headers, client, broker.acl.as_deref());
     let origin = origin.unwrap_or(Origin { ends: connection, hops: 0, is_placed: false });
     let Ends { peer, local } = origin.ends;
+    let caller = Caller::new(&broker.acl, access_key.clone(), peer, checks);
+    if broker.acl.as_ref().is_some_and(|acl| acl.has_users()) {
+        let unknown = |refusal| Status { code: Code::Unauthorized.into(), ..refused(refusal) };
+        caller.check_known().map_err(unknown)?;
+    }
     // Anybody can claim a client id, and white lists give rights to addresses.
     let identity: Identity = (client.into(), broker.acl.as_ref().map(|_| peer.ip().to_canonical()));
     let session = sessions.session(&identity, || {
@@ -82,14 +89,19 @@ pub fn identify(
     }
     let deadline =
         text("grpc-timeout").and_then(timeout).and_then(|t| Instant::now().checked_add(t));
-    let (sessions, caller) = (sessions.clone(), Caller::new(&broker.acl, access_key, peer));
+    let sessions = sessions.clone();
     // The handler gets the headers when the request is decoded.
     let headers = HeaderMap::new();
     Ok(Call { sessions, broker, identity, session, caller, origin, headers, deadline })
 }
 
+/// The full name of the request of a call, as in `authenticationWhitelist`.
+fn request_of(call: &str) -> String {
+    format!("apache.rocketmq.v2.{call}{}", if call == "Telemetry" { "Command" } else { "Request" })
+}
+
 /// Verifies the signature of a call. Returns the account; `None` without a signature.
-fn verify(acl: &Acl, headers: &HeaderMap) -> Result<Option<String>, Status> {
+fn verify(acl: &Acl, checks: Checks, headers: &HeaderMap) -> Result<Option<String>, Status> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let Some(authorization) = text("authorization") else { return Ok(None) };
     let part = |name: &str| {
@@ -102,7 +114,7 @@ fn verify(acl: &Acl, headers: &HeaderMap) -> Result<Option<String>, Status> {
     let (Some(account), Some(date), Some(signature)) = (account, date, signature) else {
         return Err(status(Code::Unauthorized, "the header authorization is incomplete"));
     };
-    acl.verify(account, date, signature).map_err(|reason| status(Code::Unauthorized, reason))?;
+    acl.verify_with(checks, account, date, signature).map_err(|reason| status(Code::Unauthorized, reason))?;
     Ok(Some(account.to_owned()))
 }
 

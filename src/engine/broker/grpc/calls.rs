@@ -35,9 +35,10 @@ pub async fn answer(
         };
         return refusal;
     }
-    let caller = identify(&sessions, connection, request.headers());
     let path = request.uri().path().to_owned();
-    match path.strip_prefix(SERVICE).unwrap_or_default() {
+    let name = path.strip_prefix(SERVICE).unwrap_or_default();
+    let caller = identify(&sessions, connection, name, request.headers());
+    match name {
         "QueryRoute" => unary(caller, request, routes::query_route).await,
         "QueryAssignment" => unary(caller, request, routes::query_assignment).await,
         "Heartbeat" => unary(caller, request, settings::heartbeat).await,

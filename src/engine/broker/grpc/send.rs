@@ -17,7 +17,7 @@ use super::message::{is_reserved, milliseconds, type_of};
 use super::routes::names::topic_name;
 use super::status::{of_code, ok, overall, refused, status};
 use super::transaction::transaction_id;
-use crate::engine::broker::acl::Permission;
+use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::send::Sends;
 use crate::engine::broker::operations::send::checks::{NO_LITE_TOPICS, NotAccepted, Outgoing};
@@ -64,7 +64,7 @@ pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessage
     let topic = &topic_name(&call, first.topic.as_ref()).await;
     let is_retry = topic.starts_with(RETRY_TOPIC_PREFIX);
     call.caller
-        .check(topic, if is_retry { Permission::SUB } else { Permission::PUB })
+        .check(topic, if is_retry { Actions::SUB } else { Actions::PUB })
         .map_err(refused)?;
     let passed = |broker| Passed { name: "SendMessage", request: &request, topic, broker };
     let here = || async {
@@ -371,7 +371,7 @@ pub async fn recall(
     request: RecallMessageRequest,
 ) -> Result<RecallMessageResponse, Status> {
     let topic = topic_name(&call, request.topic.as_ref()).await;
-    call.caller.check(&topic, Permission::PUB).map_err(refused)?;
+    call.caller.check(&topic, Actions::PUB).map_err(refused)?;
     let handle = RecallHandle::parse(&request.recall_handle);
     let broker = handle.as_ref().map_or("", |handle| &handle.broker_name);
     let here = || async {

@@ -10,7 +10,7 @@ use super::forward;
 use super::receive::ms;
 use super::routes::names::{full_name, plain_name, topic_and_group, topic_name};
 use super::status::{ok, refused, status};
-use crate::engine::broker::acl::Permission;
+use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::presence::join;
 use crate::engine::broker::operations::receive::LONGEST_INVISIBLE_MS;
@@ -102,9 +102,12 @@ fn backoff(policy: &GroupRetryPolicy) -> Backoff {
 async fn register(call: &Call, groups: Arc<HeartbeatData>) -> Result<(), Status> {
     call.caller.check_known().map_err(refused)?;
     for group in &groups.consumer_data_set {
-        call.caller.check(&retry_topic(&group.group_name), Permission::SUB).map_err(refused)?;
+        call.caller.check(&retry_topic(&group.group_name), Actions::SUB).map_err(refused)?;
         let mut topics = group.subscription_data_set.iter().map(|wanted| &wanted.topic);
-        topics.try_for_each(|topic| call.caller.check(topic, Permission::SUB)).map_err(refused)?;
+        topics.try_for_each(|topic| call.caller.check(topic, Actions::SUB)).map_err(refused)?;
+    }
+    for producer in &groups.producer_data_set {
+        call.caller.check_policy(&producer.group_name, Actions::PUB).map_err(refused)?;
     }
     let member = call.session.member();
     let joining = blocking(&call.broker, move |broker| {
@@ -207,7 +210,7 @@ pub async fn heartbeat(call: Call, request: HeartbeatRequest) -> Result<StatusRe
     };
     if request.client_type == i32::from(ClientType::PushConsumer)
         && check_len(&group).is_ok()
-        && call.caller.check(&retry_topic(&group), Permission::SUB).is_ok()
+        && call.caller.check(&retry_topic(&group), Actions::SUB).is_ok()
     {
         call.session.consume_in(&call.broker.consumers, &group);
     }

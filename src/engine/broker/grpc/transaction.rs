@@ -9,7 +9,7 @@ use super::message::translate;
 use super::routes::names::topic_name;
 use super::session::Session;
 use super::status::{ok, refused, status};
-use crate::engine::broker::acl::Permission;
+use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::transaction::decide;
 use crate::engine::broker::parts::appends::hidden_messages::records_with_id;
@@ -44,7 +44,7 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
         }
     };
     let topic = &topic_name(&call, request.topic.as_ref()).await;
-    call.caller.check(topic, Permission::PUB).map_err(refused)?;
+    call.caller.check(topic, Actions::PUB).map_err(refused)?;
     let named = request.transaction_id.rsplit_once(AT_BROKER);
     let (id, broker) = named.unwrap_or((&request.transaction_id, ""));
     // Earlier releases only understand the id without the broker.

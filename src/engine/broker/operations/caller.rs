@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::engine::broker::acl::{Acl, Permission};
+use crate::engine::broker::acl::{Acl, Actions, Asker, Checks};
 use crate::engine::broker::parts::appends::hidden_messages::real_topic;
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::retry_topic;
@@ -24,6 +24,14 @@ pub enum Refusal {
 impl Refusal {
     pub fn new(code: ResponseCode, remark: impl Into<Cow<'static, str>>) -> Self {
         Self::Rejected(Reply::refuse(code, remark))
+    }
+
+    /// The refusal by `acl`. With ACL 2.0, it has another code.
+    pub fn by(acl: &Acl, reason: String) -> Self {
+        match acl.has_users() {
+            true => Self::new(ResponseCode::NoPermission, reason),
+            false => Self::Forbidden(reason),
+        }
     }
 }
 
@@ -53,51 +61,67 @@ pub struct Caller {
     acl: Option<Arc<Acl>>,
     pub account: Option<String>,
     pub peer: SocketAddr,
+    checks: Checks,
 }
 
 impl Caller {
-    pub fn new(acl: &Option<Arc<Acl>>, account: Option<String>, peer: SocketAddr) -> Self {
-        Self { acl: acl.clone(), account, peer }
+    pub fn new(acl: &Option<Arc<Acl>>, account: Option<String>, peer: SocketAddr, checks: Checks) -> Self {
+        Self { acl: acl.clone(), account, peer, checks }
     }
 
     /// The sender of a request that [`Acl::check`] has accepted.
     pub fn of(acl: &Option<Arc<Acl>>, connection: &Connection, request: &Frame) -> Self {
         let account = acl.as_ref().and_then(|_| request.fields().get(ACCESS_KEY).ok()?);
-        Self::new(acl, account.map(Cow::into_owned), connection.peer())
+        let checks = acl.as_ref().map_or(Checks::ALL, |acl| acl.checks(&|| request.code.to_string()));
+        Self::new(acl, account.map(Cow::into_owned), connection.peer(), checks)
     }
 
-    /// Checks that the caller has an account, or an address that needs none.
+    /// Checks that the caller has an account, or needs none.
     pub fn check_known(&self) -> Result<(), Refusal> {
-        self.check_with(|acl| acl.check_account(self.account.as_deref(), self.peer.ip()))
+        self.check_with(|acl| acl.check_known(self.asker()))
     }
 
-    /// Checks that the caller has `right` for a topic, or for the group whose retry topic it is.
-    pub fn check(&self, topic: &str, right: Permission) -> Result<(), Refusal> {
-        self.check_with(|acl| {
-            acl.check_topic(self.account.as_deref(), self.peer.ip(), topic, right)
-        })
+    /// Checks that the caller may do one of `actions` with a topic, or with the group whose retry topic
+    /// it is.
+    pub fn check(&self, topic: &str, actions: Actions) -> Result<(), Refusal> {
+        self.check_with(|acl| acl.check_topic(self.asker(), topic, actions))
+    }
+
+    /// Like [`Caller::check`], for something that needs no right without ACL 2.0.
+    pub fn check_policy(&self, topic: &str, actions: Actions) -> Result<(), Refusal> {
+        self.check_with(|acl| acl.check_policy(self.asker(), topic, actions))
+    }
+
+    /// Whether the caller may see and change super users.
+    pub fn is_super(&self) -> bool {
+        self.acl.as_ref().is_none_or(|acl| acl.is_super(self.asker()))
+    }
+
+    fn asker(&self) -> Asker<'_> {
+        Asker { access_key: self.account.as_deref(), peer: self.peer.ip(), checks: self.checks }
     }
 
     /// Checks that the caller may consume `topic` as a member of `group`.
     pub fn check_consumer(&self, topic: &str, group: &str) -> Result<(), Refusal> {
-        self.check(topic, Permission::SUB)?;
-        self.check(&retry_topic(group), Permission::SUB)
+        self.check(topic, Actions::SUB)?;
+        self.check(&retry_topic(group), Actions::SUB)
     }
 
-    /// Checks that the caller has `right` for the topic of a stored record. This is for requests that
+    /// Checks that the caller may do one of `actions` with the topic of a stored record. This is for requests that
     /// name a message by its log offset only.
-    pub fn check_record(&self, record: &[u8], right: Permission) -> Result<(), Refusal> {
+    pub fn check_record(&self, record: &[u8], actions: Actions) -> Result<(), Refusal> {
         if self.acl.is_none() {
             return Ok(());
         }
         let record = Record::decode(record).map_err(|e| Refusal::Forbidden(e.to_string()))?;
-        self.check(real_topic(&record), right)
+        self.check(real_topic(&record), actions)
     }
 
     fn check_with(&self, check: impl FnOnce(&Acl) -> Result<(), String>) -> Result<(), Refusal> {
-        self.acl.as_deref().map_or(Ok(()), check).map_err(|reason| {
+        let Some(acl) = &self.acl else { return Ok(()) };
+        check(acl).map_err(|reason| {
             tracing::debug!(peer = %self.peer, reason, "not allowed");
-            Refusal::Forbidden(reason)
+            Refusal::by(acl, reason)
         })
     }
 }

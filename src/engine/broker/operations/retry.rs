@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::caller::{Caller, Refusal};
 use super::send::checks::{DEAD_LETTER_QUEUE, group_not_exist};
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Permission;
+use crate::engine::broker::acl::Actions;
 use crate::engine::broker::parts::appends::{NotPut, Outcome};
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
@@ -43,7 +43,7 @@ pub fn bury_at(
     let failed = |remark: String| Refusal::new(ResponseCode::SystemError, remark);
     let record = broker.store.record_at(offset, None).ok().flatten();
     let record = record.ok_or_else(|| failed(format!("there is no message at offset {offset}")))?;
-    caller.check_record(&record, Permission::SUB)?;
+    caller.check_record(&record, Actions::SUB)?;
     bury(broker, &settings, &record).map_err(|error| failed(error.to_string()))
 }
 

@@ -10,7 +10,7 @@ use super::caller::{Caller, Refusal};
 use super::half_messages::{DONE_TAG, HALF_QUEUE, real_place};
 use super::send::checks::message_illegal;
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Permission;
+use crate::engine::broker::acl::Actions;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::parts::appends::hidden_messages::real_topic;
 use crate::engine::broker::parts::appends::{Appender, NotPut, Outcome, Puts};
@@ -109,7 +109,7 @@ pub fn decide(
     // Cleaning may have deleted the first copy.
     let bytes = named.or_else(|| read(ledger.newest(header.commit_log_offset)?.physical));
     let bytes = bytes.ok_or_else(missing)?;
-    caller.check_record(&bytes, Permission::PUB)?;
+    caller.check_record(&bytes, Actions::PUB)?;
     let record = Record::decode(&bytes).map_err(|_| missing())?;
     check_half(&record, header, is_named)?;
     let half = Half::of(&record);

@@ -1,6 +1,6 @@
 //! Copies the settings and progress of a master to its slave (Apache's `SlaveSynchronize`). The
 //! slave requests four tables: topics (request code 21), consumer offsets (43), progress of delayed
-//! messages (45) and consumer groups (201).
+//! messages (45) and consumer groups (201). With ACL 2.0, it also requests the users (3005, 3010).
 //!
 //! The slave copies the tables every 10 s, and when a replicated message has an unknown topic. If a
 //! table cannot be copied, the slave keeps the old version of this table until the next attempt, and
@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use super::queue_ends;
 use super::queue_ends::Page;
 use crate::engine::broker::Broker;
+use crate::engine::broker::acl::Users;
 use crate::engine::broker::delivery::transaction_check::CHECK_GROUP;
 use crate::engine::broker::parts::catalog::offsets::MarkedTable;
 use crate::engine::broker::parts::membership::GroupPlace;
@@ -31,6 +32,7 @@ use crate::engine::protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, DelayOffsetTable, TOPIC_GROUP_SEPARATOR,
 };
 use crate::engine::protocol::bodies::lists::KvTable;
+use crate::engine::protocol::bodies::users::UserTable;
 use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
 use crate::engine::protocol::names::PhysicalOffset;
@@ -38,7 +40,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, NoRequests};
-use crate::engine::remoting::frame::Request;
+use crate::engine::remoting::frame::{Frame, Request};
 use crate::engine::store::Store;
 use crate::engine::util::generics::{CollectSorted, spawn_blocking};
 
@@ -146,6 +148,7 @@ async fn copy_all(
     let mut results = vec![copy_delay_progress(&client, master, checks, delay_progress).await];
     if !broker.config().enable_dleger_commit_log {
         results.extend(copy_settings(broker, &client, master).await);
+        results.push(copy_users(broker.users.clone(), &client, master).await);
         results.push(copy_queue_ends(&broker.store, (&client, master), queue_ends).await);
     }
     client.close().await;
@@ -216,6 +219,25 @@ async fn copy_settings(
         }
     });
     [topics.await, groups.await]
+}
+
+/// Copies the users of ACL 2.0, if this slave has any.
+async fn copy_users(users: Option<Arc<Users>>, client: &Client, master: &str) -> Result<(), NotCopied> {
+    let Some(users) = users else { return Ok(()) };
+    let all = request_list(client, master, RequestCode::ListUsers).await?;
+    let table = UserTable::join(all, request_list(client, master, RequestCode::ListAcls).await?);
+    // A panic is already reported, and the next round tries again.
+    drop(spawn_blocking(move || users.adopt(&table)).await);
+    Ok(())
+}
+
+/// Requests a list whose answer has no body if it is empty.
+async fn request_list<T>(client: &Client, master: &str, code: RequestCode) -> Result<Vec<T>, NotCopied>
+where
+    Vec<T>: Body,
+{
+    let answer = ask(client, master, &Request::bare(code)).await?;
+    Ok(if answer.body().is_empty() { Vec::new() } else { Body::decode(answer.body())? })
 }
 
 /// Copies the progress of delayed messages, unless earlier progress of this master still waits to
@@ -296,10 +318,14 @@ async fn request<T: Body>(
 }
 
 async fn call<T: Body>(client: &Client, master: &str, request: &Request) -> Result<T, NotCopied> {
+    Ok(T::decode(ask(client, master, request).await?.body())?)
+}
+
+async fn ask(client: &Client, master: &str, request: &Request) -> Result<Frame, NotCopied> {
     let answer = client.call(master, request, TIMEOUT).await?;
     if answer.response_code() != ResponseCode::Success {
         let (code, remark) = (answer.response_code(), answer.remark.clone().unwrap_or_default());
         return Err(NotCopied::Refused { code, remark });
     }
-    Ok(T::decode(answer.body())?)
+    Ok(answer)
 }

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::by_time::with_tag;
 use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Permission;
+use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
@@ -100,7 +100,7 @@ pub fn by_id(
             return Err(Reply::refuse(ResponseCode::SystemError, remark));
         }
     };
-    Caller::of(&broker.acl, connection, request).check_record(&record, Permission::SUB)?;
+    Caller::of(&broker.acl, connection, request).check_record(&record, Actions::SUB.or(Actions::GET))?;
     Ok(Reply::with_body(record).in_json())
 }
 

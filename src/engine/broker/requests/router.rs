@@ -137,7 +137,7 @@ impl BrokerRouter {
             };
             if let Err(reason) = allowed {
                 tracing::debug!(code = request.code, %peer, reason, "not allowed");
-                return connection.reply(&request, &Refusal::Forbidden(reason).into());
+                return connection.reply(&request, &Refusal::by(acl, reason).into());
             }
         }
         if self.port == Port::Vip && request.request_code().execution() == Execution::Pull {

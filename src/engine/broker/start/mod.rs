@@ -20,6 +20,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use crate::engine::broker::acl::Users;
 use crate::engine::broker::config::live::LiveConfig;
 use crate::engine::broker::config::start_error::{
     CLIENT_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, listen_address, not_bound,
@@ -238,7 +239,8 @@ impl Broker {
     ) -> Result<Arc<Self>, StartError> {
         let config = live_config.current();
         let store_host = advertised(&config)?;
-        let acl = access_control(&config)?;
+        let users = Users::open(&config)?;
+        let acl = access_control(&config, users.as_ref())?;
         let tls = if config.use_tls { Some(ClientTls::open(&config.tls)?) } else { None };
         let table_error = |file: &str| {
             let path = config.config_file(file);
@@ -276,6 +278,7 @@ impl Broker {
             consumers: Consumers::new(config.group_address.is_some()),
             filters: Arc::new(filters),
             acl,
+            users,
             producers: Producers::default(),
             order_locks: OrderLocks::default(),
             resets: Resets::default(),

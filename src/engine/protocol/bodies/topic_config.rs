@@ -146,3 +146,12 @@ pub struct TopicConfigTable {
 
 impl Body for TopicConfig {}
 impl Body for TopicConfigTable {}
+
+/// Body of the request 18.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct TopicConfigList {
+    pub topic_config_list: Vec<TopicConfig>,
+}
+
+impl Body for TopicConfigList {}

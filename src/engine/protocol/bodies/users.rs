@@ -2,6 +2,7 @@
 //!
 //! All values are text, as clients send them. The broker checks them (`broker/acl/users/`).
 
+use std::collections::HashMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,19 @@ use super::Body;
 
 /// Precedes the name of a user in [`AclInfo::subject`].
 const USER_SUBJECT: &str = "User:";
+
+/// Types of users.
+pub(crate) const SUPER: &str = "Super";
+pub(crate) const NORMAL: &str = "Normal";
+/// States of users.
+pub(crate) const ENABLED: &str = "enable";
+pub(crate) const DISABLED: &str = "disable";
+/// Types of policies.
+pub(crate) const CUSTOM: &str = "Custom";
+pub(crate) const DEFAULT: &str = "Default";
+/// Decisions.
+pub(crate) const ALLOW: &str = "Allow";
+pub(crate) const DENY: &str = "Deny";
 
 /// A user. In an update, a missing field keeps its value.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +72,48 @@ pub(crate) struct EntryInfo {
     pub resource: String,
     /// Addresses or networks of the clients to which the entry applies; `None` for all.
     pub source_ips: Option<Vec<String>>,
+}
+
+impl EntryInfo {
+    /// The entry for a permission of RocketMQ 4. All but `PUB`, `SUB` and `PUB|SUB` deny everything.
+    pub(crate) fn of_permission(resource: String, permission: &str) -> Self {
+        let (decision, actions): (_, &[&str]) = match permission.trim() {
+            "PUB" => (ALLOW, &["Pub"]),
+            "SUB" => (ALLOW, &["Sub"]),
+            "PUB|SUB" | "SUB|PUB" => (ALLOW, &["Pub", "Sub"]),
+            _ => (DENY, &["All"]),
+        };
+        let actions = actions.iter().map(|action| (*action).to_owned()).collect();
+        Self { actions, decision: decision.to_owned(), resource, source_ips: None }
+    }
+}
+
+/// A user with its password and policies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UserRecord {
+    #[serde(flatten)]
+    pub user: UserInfo,
+    #[serde(default)]
+    pub policies: Vec<PolicyInfo>,
+}
+
+/// All users of a broker: the content of `config/users.json`, which only rmq has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UserTable {
+    pub users: Vec<UserRecord>,
+}
+
+impl UserTable {
+    /// Joins the answers to 3005 and 3010.
+    pub(crate) fn join(users: Vec<UserInfo>, acls: Vec<AclInfo>) -> Self {
+        let mut policies: HashMap<String, _> =
+            acls.into_iter().map(|acl| (acl.subject, acl.policies)).collect();
+        let users = users.into_iter().map(|user| UserRecord {
+            policies: policies.remove(&subject_of(&user.username)).unwrap_or_default(),
+            user,
+        });
+        Self { users: users.collect() }
+    }
 }
 
 impl Body for UserInfo {}

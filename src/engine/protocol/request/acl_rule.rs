@@ -71,6 +71,17 @@ const OPEN: &[RequestCode] = &[
 ];
 
 impl RequestCode {
+    /// Whether the request reads the secrets of accounts, or changes accounts or their white list.
+    pub(crate) fn is_about_accounts(self) -> bool {
+        matches!(
+            self,
+            Self::UpdateAndCreateAclConfig
+                | Self::DeleteAclConfig
+                | Self::UpdateGlobalWhiteAddrsConfig
+                | Self::GetBrokerClusterAclConfig
+        )
+    }
+
     /// Rights that a broker with access control requires for this request. Requests without a rule
     /// are reserved for administrators.
     pub fn acl_rule(self) -> AclRule {

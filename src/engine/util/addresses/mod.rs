@@ -118,6 +118,13 @@ impl Network {
     }
 }
 
+impl From<IpAddr> for Network {
+    fn from(address: IpAddr) -> Self {
+        let first = address.to_canonical();
+        Self { first, bits: if first.is_ipv4() { 32 } else { 128 } }
+    }
+}
+
 /// A list of patterns, separated by `;`, as the value of a configuration key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddressList {

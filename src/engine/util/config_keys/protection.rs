@@ -3,17 +3,20 @@
 
 use crate::engine::util::nearest::nearest;
 
-/// The switch of access control.
-const ACL: &str = "aclEnable";
-/// Other names for [`ACL`], in lower case: those of RocketMQ 5, and frequent mistakes.
-const LIKE_ACL: [&str; 5] =
-    ["authenticationenable", "authorizationenable", "aclenable", "enableacl", "enableauth"];
+/// The switches of access control, each after the beginning of its misspelt names, in lower case.
+const SWITCHES: [(&str, &str); 5] = [
+    ("authenticationenable", "authenticationEnabled"),
+    ("authorizationenable", "authorizationEnabled"),
+    ("aclenable", "aclEnable"),
+    ("enableacl", "aclEnable"),
+    ("enableauth", "aclEnable"),
+];
 /// Words with which a value declines protection.
 const OFF: [&str; 8] = ["", "false", "no", "off", "0", "disabled", "permissive", "none"];
 
 /// Whether the key `name` decides who can use a server or read its traffic.
 pub(crate) fn protects(name: &str) -> bool {
-    [ACL, "useTLS", "slaveAllowList"].contains(&name) || name.starts_with("tls.")
+    SWITCHES.iter().any(|(_, switch)| *switch == name) || ["useTLS", "slaveAllowList"].contains(&name) || name.starts_with("tls.")
 }
 
 /// Whether `value` may be meant to switch protection on, however it is written.
@@ -47,9 +50,9 @@ pub(crate) fn meant<'k>(key: &str, value: &str, known: &[&'k str]) -> Option<&'k
     // Scripts pass the keys of TLS to Java with `-D`.
     let key = key.strip_prefix("-D").unwrap_or(key);
     let own = letters(key);
-    let is_acl = LIKE_ACL.iter().any(|name| own.starts_with(name));
+    let switch = SWITCHES.iter().find(|(start, _)| own.starts_with(start)).map(|(_, name)| *name);
     protecting()
-        .find(|name| letters(name) == own || (is_acl && *name == ACL))
+        .find(|name| letters(name) == own || switch == Some(name))
         .or_else(|| nearest(key, known.iter().copied()).filter(|name| protects(name)))
 }
 
@@ -67,9 +70,9 @@ mod tests {
 
     #[test]
     fn lines_that_ask_for_protection_are_recognized() {
-        let known = ["aclEnable", "tls.server.mode", "tls.enable", "traceOn", "storePathRootDir"];
+        let known = ["aclEnable", "authenticationEnabled", "tls.server.mode", "tls.enable", "traceOn", "storePathRootDir"];
         for (key, value, name) in [
-            ("authenticationEnabled", "true", Some("aclEnable")),
+            ("authenticationEnable", "true", Some("authenticationEnabled")),
             ("aclenable", "true", Some("aclEnable")),
             ("acl.enabled", "yes", Some("aclEnable")),
             ("aclEnable＝true", "", Some("aclEnable")),
@@ -77,7 +80,7 @@ mod tests {
             ("storePathRootDir", "D:storeaclEnable=true", Some("aclEnable")),
             ("-Dtls.server.mode", "enforcing", Some("tls.server.mode")),
             ("tls.sever.mode", "enforcing", Some("tls.server.mode")),
-            ("authenticationEnabled", "false", None),
+            ("authenticationEnable", "false", None),
             ("//aclEnable", "true", None),
             ("tls.protocols", "TLSv1.3", None),
             ("traceon", "true", None),

@@ -77,6 +77,34 @@ impl ConfigValue for AddressList {
     }
 }
 
+/// A value with a password. Nothing shows it: neither requests, nor `-p`, nor logs.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(String);
+
+impl Secret {
+    pub(crate) fn reveal(&self) -> &str {
+        &self.0
+    }
+}
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+impl ConfigValue for Secret {
+    const EXPECTED: &'static str = "text";
+
+    fn parse(text: &str) -> Option<Self> {
+        Some(Self(text.to_owned()))
+    }
+
+    fn text(&self) -> Option<String> {
+        None
+    }
+}
+
 /// A value that can be absent. An empty text removes it.
 impl<T: ConfigValue> ConfigValue for Option<T> {
     const EXPECTED: &'static str = T::EXPECTED;

@@ -81,7 +81,8 @@ impl Trap {
 }
 
 fn is_secret(key: &str) -> bool {
-    key.to_ascii_lowercase().contains("password")
+    let key = key.to_ascii_lowercase();
+    ["password", "credentials", "authenticationuser"].iter().any(|part| key.contains(part))
 }
 
 /// Whether `value` begins like `D:\`, `D:/` or `D\:\\`.

@@ -4,7 +4,8 @@ pub mod names;
 
 use self::names::{topic_and_group, topic_name};
 use super::caller::Call;
-use super::status::{ok, status};
+use super::status::{ok, refused, status};
+use crate::engine::broker::acl::Actions;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::{
@@ -19,7 +20,7 @@ use crate::engine::protocol::grpc::service::{
 };
 use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
 use crate::engine::protocol::name_rules::check_topic;
-use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::names::{BrokerName, retry_topic};
 use crate::engine::protocol::version::Language;
 use crate::engine::util::generics::SortIndirect;
 
@@ -28,6 +29,8 @@ pub async fn query_route(
     call: Call,
     request: QueryRouteRequest,
 ) -> Result<QueryRouteResponse, Status> {
+    let topic = topic_name(&call, request.topic.as_ref()).await;
+    call.caller.check_policy(&topic, Actions::PUB.or(Actions::SUB)).map_err(refused)?;
     let route = Route::of(&call, request.topic, request.endpoints).await?;
     let queues = route.queues.iter().flat_map(|(data, broker)| {
         let count = data.write_queue_nums.max(data.read_queue_nums);
@@ -42,7 +45,10 @@ pub async fn query_assignment(
     call: Call,
     request: QueryAssignmentRequest,
 ) -> Result<QueryAssignmentResponse, Status> {
-    let (_, group) = topic_and_group(&call, request.topic.as_ref(), request.group.as_ref()).await;
+    let (topic, group) = topic_and_group(&call, request.topic.as_ref(), request.group.as_ref()).await;
+    for name in [&*retry_topic(&group), &topic] {
+        call.caller.check_policy(name, Actions::SUB).map_err(refused)?;
+    }
     let route = Route::of(&call, request.topic, request.endpoints).await?;
     let group = call.broker.groups.get(&group);
     let in_order = group.is_some_and(|group| group.consume_message_orderly);

@@ -149,6 +149,12 @@ fn is_for_leader(request: &Frame) -> bool {
             | RequestCode::UpdateAndCreateAclConfig
             | RequestCode::DeleteAclConfig
             | RequestCode::UpdateGlobalWhiteAddrsConfig
+            | RequestCode::CreateUser
+            | RequestCode::UpdateUser
+            | RequestCode::DeleteUser
+            | RequestCode::CreateAcl
+            | RequestCode::UpdateAcl
+            | RequestCode::DeleteAcl
             | RequestCode::TransferLeader
     )
 }

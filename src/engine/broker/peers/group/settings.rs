@@ -1,4 +1,4 @@
-//! The settings that all members of a group have: topics, consumer groups and accounts.
+//! The settings that all members of a group have: topics, consumer groups, accounts and users.
 //!
 //! The leader notes the names of changed settings, and proposes their current values as an entry. The
 //! request that made a change is answered when a majority has this entry. A topic that a send creates
@@ -105,13 +105,15 @@ impl BrokerSettings {
         };
         broker.topics.table().on_change(listener(|changed| &mut changed.topics));
         broker.groups.table().on_change(listener(|changed| &mut changed.groups));
-        if let Some(acl) = &broker.acl {
+        let of_accounts = || {
             let this = this.clone();
-            acl.on_change(Box::new(move || {
+            Box::new(move || {
                 this.keys.get().inspect(|keys| keys.refresh());
                 this.changes.note(|changed| changed.accounts = true);
-            }));
-        }
+            })
+        };
+        broker.acl.as_ref().inspect(|acl| acl.on_change(of_accounts()));
+        broker.users.as_ref().inspect(|users| users.on_change(of_accounts()));
         this
     }
 
@@ -138,10 +140,12 @@ impl LocalSettings for BrokerSettings {
                 lifecycle::pause_for_next_leader(broker);
                 shared::note_clients(broker, Instant::now(), false);
             }
+            let has_users = changed.accounts || scope == Scope::All;
+            let users = broker.users.as_ref().filter(|_| has_users).map(|users| users.to_table());
             // Only a failed allocation would be an error.
             let mut entry =
                 postcard::to_allocvec(&content(broker, scope, changed)).unwrap_or_default();
-            let shared = Shared::of(broker, &changes, scope, progress);
+            let shared = Shared::of(broker, &changes, scope, progress).with_users(users);
             entry.extend(serde_json::to_vec(&shared).unwrap_or_default());
             deflate(&entry)
         }))

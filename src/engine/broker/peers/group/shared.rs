@@ -1,5 +1,5 @@
 //! What a new leader needs besides settings and messages: the owners of queue locks, the online
-//! consumers, the offsets that an operator has set, and the ends of queues.
+//! consumers, the offsets that an operator has set, the ends of queues, and the users of ACL 2.0.
 //!
 //! The leader appends this state as JSON to the settings in a Raft entry. Members of earlier releases
 //! ignore the JSON. Locks and consumers are kept in memory only, so the leader sends all of them again
@@ -21,6 +21,7 @@ use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR,
 };
+use crate::engine::protocol::bodies::users::UserTable;
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 use crate::engine::store::StoreError;
 use crate::engine::util::generics::CollectSorted;
@@ -36,6 +37,8 @@ pub struct Shared {
     offsets: ConsumerOffsetTable,
     /// For members whose log begins after the last message of a queue.
     queue_ends: Vec<(TopicName, QueueId, QueueOffset)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    users: Option<UserTable>,
 }
 
 impl Shared {
@@ -61,11 +64,19 @@ impl Shared {
             consumers,
             offsets: ConsumerOffsetTable { offset_table },
             queue_ends: if scope == Scope::All { broker.store.queue_ends() } else { Vec::new() },
+            users: None,
         }
+    }
+
+    pub(super) fn with_users(self, users: Option<UserTable>) -> Self {
+        Self { users, ..self }
     }
 
     /// Applies the content of an entry of another leader. Blocks.
     pub fn adopt(self, broker: &Broker, changes: &Changes) -> Result<(), StoreError> {
+        if let Some((own, users)) = broker.users.as_ref().zip(self.users) {
+            own.adopt(&users);
+        }
         broker.order_locks.adopt(self.locks, self.is_whole, Instant::now());
         let mut known = changes.consumers.lock();
         if self.is_whole {

@@ -147,3 +147,12 @@ impl From<SubscriptionGroupTable> for StoredTable {
 
 impl Body for SubscriptionGroupConfig {}
 impl Body for SubscriptionGroupTable {}
+
+/// Body of the request 225.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct GroupConfigList {
+    pub group_config_list: Vec<SubscriptionGroupConfig>,
+}
+
+impl Body for GroupConfigList {}

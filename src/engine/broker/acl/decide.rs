@@ -1,0 +1,257 @@
+//! Decides about requests and calls, for both kinds of caller: the accounts of RocketMQ 4 and the users
+//! of ACL 2.0. All errors are reasons for the client, worded as in Apache.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::account::Account;
+use super::needs::{Fields, Needs};
+use super::permission::Permission;
+use super::users::needs::for_each_need;
+use super::users::policy::{Actions, Need, User};
+use super::users::settings::Checks;
+use super::{Acl, Rules};
+use crate::engine::protocol::name_rules::TRACE_TOPIC;
+use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
+use crate::engine::protocol::request::signature::{ACCESS_KEY, Credentials, SIGNATURE};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Frame;
+
+/// Header field that marks a query by unique key.
+const UNIQUE_KEY_QUERY: &str = "_UNIQUE_KEY_QUERY";
+
+/// Whoever has an access key.
+pub(super) enum Holder<'r> {
+    Account(&'r Account),
+    User(Arc<User>),
+}
+
+impl Holder<'_> {
+    pub(super) fn credentials(&self) -> &Credentials {
+        match self {
+            Self::Account(account) => &account.credentials,
+            Self::User(user) => &user.credentials,
+        }
+    }
+
+    pub(super) fn is_admin(&self) -> bool {
+        match self {
+            Self::Account(account) => account.admin,
+            Self::User(user) => user.is_super,
+        }
+    }
+
+    fn wrong_signature(&self) -> String {
+        match self {
+            Self::Account(account) => {
+                format!("Check signature failed for accessKey={}", account.credentials.access_key)
+            }
+            Self::User(_) => "check signature failed.".to_owned(),
+        }
+    }
+}
+
+/// A client whose signature is verified, as far as that is demanded.
+#[derive(Clone, Copy)]
+pub(in crate::engine::broker) struct Asker<'a> {
+    pub access_key: Option<&'a str>,
+    pub peer: IpAddr,
+    pub checks: Checks,
+}
+
+impl Acl {
+    /// Checks whether `request` from `peer` is allowed. The error is the reason, worded as in
+    /// Apache.
+    pub fn check(&self, request: &Frame, peer: IpAddr) -> Result<(), String> {
+        self.decide(request, peer, is_signed)
+    }
+
+    /// Like [`Acl::check`] for a request of a client whose signature was verified before.
+    pub fn check_verified(&self, request: &Frame, peer: IpAddr) -> Result<(), String> {
+        self.decide(request, peer, |_, _, _| true)
+    }
+
+    /// Checks whether the account `access_key` has created `signature` for `text`.
+    pub fn verify(&self, access_key: &str, text: &str, signature: &str) -> Result<(), String> {
+        self.verify_with(Checks::ALL, access_key, text, signature)
+    }
+
+    /// Like [`Acl::verify`]. Only accounts must pass if `checks` demands no signature.
+    pub(in crate::engine::broker) fn verify_with(
+        &self,
+        checks: Checks,
+        access_key: &str,
+        text: &str,
+        signature: &str,
+    ) -> Result<(), String> {
+        let rules = self.rules.read().clone();
+        match self.holder(&rules, Some(access_key)) {
+            Ok(Holder::User(_)) | Err(_) if !checks.signature => Ok(()),
+            Ok(holder) if holder.credentials().verify_text(text, signature) => Ok(()),
+            Ok(holder) => Err(holder.wrong_signature()),
+            Err(reason) => Err(reason),
+        }
+    }
+
+    /// Whether ACL 2.0 is on.
+    pub(in crate::engine::broker) fn has_users(&self) -> bool {
+        self.guard.is_some()
+    }
+
+    /// The checks for a request. `request` returns its code, or the full name of a gRPC request.
+    pub(in crate::engine::broker) fn checks(&self, request: &dyn Fn() -> String) -> Checks {
+        self.guard.as_ref().map_or(Checks::ALL, |guard| guard.checks(request))
+    }
+
+    /// A user hides an account with the same name.
+    pub(super) fn holder<'r>(
+        &self,
+        rules: &'r Rules,
+        access_key: Option<&str>,
+    ) -> Result<Holder<'r>, String> {
+        let Some(guard) = &self.guard else { return rules.account(access_key).map(Holder::Account) };
+        let name = access_key.filter(|name| !name.is_empty()).ok_or("username cannot be null.")?;
+        match (guard.users.get(name), rules.accounts.get(name)) {
+            (Some(user), _) if user.is_enabled => Ok(Holder::User(user)),
+            (Some(_), _) => Err(format!("User:{name} is disabled.")),
+            (None, Some(account)) => Ok(Holder::Account(account)),
+            (None, None) => Err(format!("User:{name} is not found.")),
+        }
+    }
+
+    fn decide(
+        &self,
+        request: &Frame,
+        peer: IpAddr,
+        is_signed: impl Fn(&Credentials, &Frame, &Fields<'_>) -> bool,
+    ) -> Result<(), String> {
+        let rules = self.rules.read().clone();
+        if rules.is_white(peer) {
+            return Ok(());
+        }
+        let mut fields = Fields::new();
+        let read = request.fields().for_each(&mut |name, value| {
+            fields.insert(name.to_owned(), value);
+            Ok(())
+        });
+        read.map_err(|error| error.to_string())?;
+        let verify = |holder: &Holder<'_>| match is_signed(holder.credentials(), request, &fields) {
+            true => Ok(()),
+            false => Err(holder.wrong_signature()),
+        };
+        let user = match self.holder(&rules, fields.get(ACCESS_KEY).map(|name| &**name)) {
+            Ok(Holder::Account(account)) if account.white_list.contains(peer) => return Ok(()),
+            Ok(holder @ Holder::Account(account)) => {
+                return verify(&holder).and_then(|()| allows(account, request, &fields));
+            }
+            Ok(Holder::User(user)) => Ok(user),
+            Err(reason) => Err(reason),
+        };
+        let checks = self.checks(&|| request.code.to_string());
+        if checks.signature {
+            verify(&Holder::User(user.clone()?))?;
+        }
+        let Some(guard) = self.guard.as_ref().filter(|_| checks.rights) else { return Ok(()) };
+        // Whoever knows or changes the secrets of accounts can act as an administrator.
+        if request.request_code().is_about_accounts() && !user.clone()?.is_super {
+            return Err("only a super user may read or change accounts".to_owned());
+        }
+        for_each_need(request, &fields, &guard.cluster, &|need| user.clone()?.check(need, peer))
+    }
+
+    /// Checks that `asker` may do one of `actions` with a topic, or with the group whose retry topic it
+    /// is. An account needs `PUB` for [`Actions::PUB`], and `SUB` for all others.
+    pub(in crate::engine::broker) fn check_topic(
+        &self,
+        asker: Asker<'_>,
+        topic: &str,
+        actions: Actions,
+    ) -> Result<(), String> {
+        let right = if actions == Actions::PUB { Permission::PUB } else { Permission::SUB };
+        self.check_holder(asker, Some(Need::topic(topic, actions)), |account| {
+            match account.white_list.contains(asker.peer) {
+                true => Ok(()),
+                false => holds(account, topic, right),
+            }
+        })
+    }
+
+    /// Like [`Acl::check_topic`], for something that needs no right without ACL 2.0.
+    pub(in crate::engine::broker) fn check_policy(
+        &self,
+        asker: Asker<'_>,
+        topic: &str,
+        actions: Actions,
+    ) -> Result<(), String> {
+        match self.has_users() {
+            true => self.check_holder(asker, Some(Need::topic(topic, actions)), |_| Ok(())),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks that `asker` has an account or needs none.
+    pub(in crate::engine::broker) fn check_known(&self, asker: Asker<'_>) -> Result<(), String> {
+        self.check_holder(asker, None, |_| Ok(()))
+    }
+
+    /// Whether `asker` may see and change super users.
+    pub(in crate::engine::broker) fn is_super(&self, asker: Asker<'_>) -> bool {
+        let rules = self.rules.read().clone();
+        rules.is_white(asker.peer) || self.holder(&rules, asker.access_key).is_ok_and(|holder| holder.is_admin())
+    }
+
+    fn check_holder(
+        &self,
+        Asker { access_key, peer, checks }: Asker<'_>,
+        need: Option<Need<'_>>,
+        check_account: impl FnOnce(&Account) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let rules = self.rules.read().clone();
+        if rules.is_white(peer) {
+            return Ok(());
+        }
+        match (self.holder(&rules, access_key), need.filter(|_| checks.rights)) {
+            (Ok(Holder::Account(account)), _) => check_account(account),
+            (Ok(Holder::User(user)), Some(need)) => user.check(need, peer),
+            (Err(reason), need) if checks.signature || need.is_some() => Err(reason),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Whether `request` is signed with these credentials. For queries, the signature may include the field
+/// `_UNIQUE_KEY_QUERY` or not: newer Java clients include it, but Apache's brokers do not expect that.
+fn is_signed(credentials: &Credentials, request: &Frame, fields: &Fields<'_>) -> bool {
+    let Some(signature) = fields.get(SIGNATURE) else { return false };
+    let verify = |without: Option<&str>| {
+        let signed = fields.iter().map(|(name, value)| (name.as_str(), &**value));
+        let signed = signed.filter(|(name, _)| Some(*name) != without);
+        credentials.verify(signed, request.body(), signature)
+    };
+    let is_query = request.request_code() == RequestCode::QueryMessage;
+    verify(None) || (is_query && verify(Some(UNIQUE_KEY_QUERY)))
+}
+
+fn allows(account: &Account, request: &Frame, fields: &Fields<'_>) -> Result<(), String> {
+    let needs = Needs::of(request, fields)?;
+    if needs.admin && !account.admin {
+        let (code, name) = (request.code, &account.credentials.access_key);
+        return Err(format!(
+            "Need admin permission for request code={code}, but accessKey={name} is not"
+        ));
+    }
+    needs.resources.iter().try_for_each(|(resource, right)| holds(account, resource, *right))
+}
+
+fn holds(account: &Account, resource: &str, right: Permission) -> Result<(), String> {
+    // Every account may send traces.
+    if resource == TRACE_TOPIC && right == Permission::PUB {
+        return Ok(());
+    }
+    let group = resource.strip_prefix(RETRY_TOPIC_PREFIX);
+    if account.allows(resource, group.is_some(), right) {
+        return Ok(());
+    }
+    let (kind, name) = group.map_or(("topic", resource), |group| ("group", group));
+    Err(format!("No default permission for {kind}:{name}"))
+}

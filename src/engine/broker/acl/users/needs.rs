@@ -1,0 +1,187 @@
+//! The rights that a user needs for each request.
+//!
+//! They are those of Apache 5.5, except that Apache lets every user send the requests in
+//! [`stricter`], with which one can read any topic or take over the broker.
+
+use super::policy::{Actions, Kind, Need};
+use crate::engine::broker::acl::needs::{Fields, retried_topic};
+use crate::engine::protocol::bodies::{Body, BodyError};
+use crate::engine::protocol::bodies::groups::assignment::ReceiveModeBody;
+use crate::engine::protocol::bodies::groups::batch_ack::BatchAckBody;
+use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
+use crate::engine::protocol::bodies::groups::lock_batch::LockBatchBody;
+use crate::engine::protocol::bodies::groups::subscription_group::{
+    GroupConfigList, SubscriptionGroupConfig,
+};
+use crate::engine::protocol::bodies::topic_config::TopicConfigList;
+use crate::engine::protocol::headers::messages::send::SendMessageHeader;
+use crate::engine::protocol::name_rules::is_reply_topic;
+use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
+use crate::engine::protocol::request::acl_rule::AclRule;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Frame;
+
+const PUB: Actions = Actions::PUB;
+const SUB: Actions = Actions::SUB;
+const GET: Actions = Actions::GET;
+const CREATE: Actions = Actions::CREATE;
+const UPDATE: Actions = Actions::UPDATE;
+const DELETE: Actions = Actions::DELETE;
+
+/// Where a request names the resources for which it needs a right.
+#[derive(Clone, Copy)]
+enum Named {
+    /// In a header field. A missing field needs no right.
+    Field(Kind, &'static str),
+    /// In a header field, separated by this character.
+    List(Kind, &'static str, char),
+    Body,
+    /// Nowhere: it is about the cluster.
+    Cluster,
+    /// As the destination of a message.
+    Destination,
+}
+
+const TOPIC: Named = Named::Field(Kind::Topic, "topic");
+const GROUP: Named = Named::Field(Kind::Group, "group");
+const CONSUMER: Named = Named::Field(Kind::Group, "consumerGroup");
+
+/// The rule that Apache has for a request.
+fn of_apache(code: RequestCode) -> Option<(Actions, &'static [Named])> {
+    use RequestCode as R;
+    Some(match code {
+        R::SendMessage | R::SendMessageV2 | R::SendBatchMessage => (PUB, &[Named::Destination]),
+        R::RecallMessage | R::EndTransaction => (PUB, &[TOPIC]),
+        R::PullMessage | R::PopMessage | R::PeekMessage | R::Notification => (SUB, &[TOPIC, CONSUMER]),
+        R::AckMessage | R::ChangeInvisibleTime | R::ConsumeMessageDirectly => (SUB, &[CONSUMER, TOPIC]),
+        R::HeartBeat | R::LockBatchMq | R::UnlockBatchMq => (SUB, &[Named::Body]),
+        R::ConsumerSendMsgBack => (SUB, &[GROUP]),
+        R::UnregisterClient => (SUB, &[CONSUMER]),
+        R::QueryMessage => (SUB.or(GET), &[TOPIC]),
+        R::QueryConsumerOffset => (SUB.or(GET), &[TOPIC, CONSUMER]),
+        R::GetConsumerListByGroup => (SUB.or(GET), &[CONSUMER]),
+        R::UpdateConsumerOffset => (SUB.or(UPDATE), &[TOPIC, CONSUMER]),
+        // A proxy lets a broker decide about this request.
+        R::GetRouteInfoByTopic => (PUB.or(SUB).or(GET), &[TOPIC]),
+        R::UpdateAndCreateTopic => (CREATE, &[TOPIC]),
+        R::DeleteTopicInBroker => (DELETE, &[TOPIC]),
+        R::DeleteSubscriptionGroup => (DELETE, &[Named::Field(Kind::Group, "groupName")]),
+        R::InvokeBrokerToResetOffset | R::UpdateGroupForbidden => (UPDATE, &[GROUP, TOPIC]),
+        R::CloneGroupOffset => (UPDATE, &[Named::Field(Kind::Group, "destGroup"), TOPIC]),
+        R::ResumeCheckHalfMessage => (UPDATE, &[TOPIC]),
+        R::SearchOffsetByTimestamp | R::GetMaxOffset | R::GetMinOffset => (GET, &[TOPIC]),
+        R::GetEarliestMsgStoreTime | R::ViewMessageById | R::GetTopicConfig => (GET, &[TOPIC]),
+        R::GetTopicStatsInfo | R::QueryTopicConsumeByWho => (GET, &[TOPIC]),
+        R::GetConsumerConnectionList | R::GetConsumerRunningInfo => (GET, &[CONSUMER]),
+        R::QueryTopicsByConsumer | R::GetGroupConfig => (GET, &[GROUP]),
+        R::InvokeBrokerToGetConsumerStatus | R::QueryConsumeTimeSpan => (GET, &[TOPIC, GROUP]),
+        R::QuerySubscriptionByConsumer => (GET, &[GROUP, TOPIC]),
+        R::QueryConsumeQueue | R::PollingInfo => (GET, &[TOPIC, CONSUMER]),
+        R::GetConsumeStats => (GET, &[CONSUMER, TOPIC, Named::List(Kind::Topic, "topicList", ';')]),
+        R::QueryCorrectionOffset => {
+            const FILTER: Named = Named::List(Kind::Group, "filterGroups", ',');
+            (GET, &[FILTER, Named::Field(Kind::Group, "compareGroup"), TOPIC])
+        }
+        R::GetProducerConnectionList | R::GetAllProducerInfo => (GET, &[Named::Cluster]),
+        R::ViewBrokerStatsData | R::GetBrokerConsumeStats => (GET, &[Named::Cluster]),
+        R::GetUser | R::ListUsers | R::GetAcl | R::ListAcls => (GET, &[Named::Cluster]),
+        R::CreateUser | R::UpdateUser | R::DeleteUser => (UPDATE, &[Named::Cluster]),
+        R::CreateAcl | R::UpdateAcl | R::DeleteAcl => (UPDATE, &[Named::Cluster]),
+        _ => return None,
+    })
+}
+
+/// The rule for a request that has none in Apache.
+fn stricter(code: RequestCode) -> (Actions, &'static [Named]) {
+    use RequestCode as R;
+    match code {
+        R::LitePullMessage => (SUB, &[TOPIC, CONSUMER]),
+        R::BatchAckMessage => (SUB, &[Named::Body]),
+        R::SendReplyMessage | R::SendReplyMessageV2 => (PUB, &[Named::Destination]),
+        R::UpdateAndCreateTopicList => (CREATE, &[Named::Body]),
+        R::UpdateAndCreateSubscriptionGroup | R::UpdateAndCreateGroupList | R::SetReceiveMode => {
+            (CREATE.or(UPDATE), &[Named::Body])
+        }
+        _ if code.acl_rule() == AclRule::Signed => (GET, &[]),
+        _ => (UPDATE, &[Named::Cluster]),
+    }
+}
+
+/// Calls `check` with everything that `request` needs on a broker of `cluster`. Also fails if the header
+/// or the body cannot be decoded.
+pub(in crate::engine::broker::acl) fn for_each_need(
+    request: &Frame,
+    fields: &Fields<'_>,
+    cluster: &str,
+    check: &dyn Fn(Need<'_>) -> Result<(), String>,
+) -> Result<(), String> {
+    let code = request.request_code();
+    let (actions, places) = of_apache(code).unwrap_or_else(|| stricter(code));
+    let check_name = |kind, name: &str| check(Need::new(kind, name, actions));
+    let field = |name: &str| fields.get(name).map(|value| &**value).filter(|value| !value.is_empty());
+    places.iter().try_for_each(|place| match *place {
+        Named::Field(Kind::Topic, name) => {
+            let topic = retried_topic(request, field(name), field("consumerGroup"));
+            topic.or(field(name)).map_or(Ok(()), |topic| check_name(Kind::Topic, topic))
+        }
+        Named::Field(kind, name) => field(name).map_or(Ok(()), |name| check_name(kind, name)),
+        Named::List(kind, name, separator) => {
+            let names = field(name).unwrap_or_default().split(separator);
+            names.filter(|name| !name.is_empty()).try_for_each(|name| check_name(kind, name))
+        }
+        Named::Body => {
+            let names = in_body(code, request.body()).map_err(|error| error.to_string())?;
+            names.iter().try_for_each(|(kind, name)| check_name(*kind, name))
+        }
+        Named::Cluster => check_name(Kind::Cluster, cluster),
+        Named::Destination => {
+            // Each field has a long and a short name, so the header is decoded like in the handler.
+            let header: SendMessageHeader<'_> = request.header().map_err(|e| e.to_string())?;
+            match &*header.topic {
+                topic if code.acl_rule() == AclRule::Reply && is_reply_topic(topic) => Ok(()),
+                topic if topic.starts_with(RETRY_TOPIC_PREFIX) => check(Need::topic(topic, SUB)),
+                topic => check(Need::topic(topic, PUB)),
+            }
+        }
+    })
+}
+
+/// The topics and groups in the body of a request.
+fn in_body(
+    code: RequestCode,
+    body: &[u8],
+) -> Result<Vec<(Kind, String)>, BodyError> {
+    let topic = |name: &str| (Kind::Topic, name.to_owned());
+    let group = |name: &str| (Kind::Group, name.to_owned());
+    let mut names = Vec::new();
+    match code {
+        RequestCode::HeartBeat => {
+            for consumer in HeartbeatData::decode(body)?.consumer_data_set {
+                names.push(group(&consumer.group_name));
+                names.extend(consumer.subscription_data_set.iter().map(|data| topic(&data.topic)));
+            }
+        }
+        RequestCode::LockBatchMq | RequestCode::UnlockBatchMq => {
+            let lock = LockBatchBody::decode(body)?;
+            names.push(group(&lock.consumer_group));
+            names.extend(lock.mq_set.iter().map(|queue| topic(&queue.topic)));
+        }
+        RequestCode::BatchAckMessage => {
+            let acks = BatchAckBody::decode(body)?.acks;
+            names.extend(acks.iter().flat_map(|ack| [topic(&ack.topic), group(&ack.group)]));
+        }
+        RequestCode::UpdateAndCreateTopicList => {
+            let topics = TopicConfigList::decode(body)?.topic_config_list;
+            names.extend(topics.iter().map(|settings| topic(&settings.topic_name)));
+        }
+        RequestCode::UpdateAndCreateGroupList => {
+            let groups = GroupConfigList::decode(body)?.group_config_list;
+            names.extend(groups.iter().map(|settings| group(&settings.group_name)));
+        }
+        RequestCode::SetReceiveMode => {
+            names.push(group(&ReceiveModeBody::decode(body)?.consumer_group));
+        }
+        _ => names.push(group(&SubscriptionGroupConfig::decode(body)?.group_name)),
+    }
+    Ok(names)
+}
