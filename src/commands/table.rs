@@ -5,7 +5,7 @@
 //! this table.
 
 use super::administration::acl::{
-    delete::AclDelete, list::AclList, set::AclSet, show::AclShow, versions::AclVersions,
+    copy::AclCopy, delete::AclDelete, list::AclList, set::AclSet, show::AclShow, versions::AclVersions,
     white_list::get::WhiteListGet, white_list::set::WhiteListSet,
 };
 use super::administration::broker::{
@@ -156,6 +156,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         view::<AclShow>                    ("acl show",                 "getAclConfig"),
         command::<AclSet>                  ("acl set",                  "updateAclConfig"),
         command::<AclDelete>               ("acl delete",               "deleteAclConfig"),
+        command::<AclCopy>                 ("acl copy",                 "copyUser"),
         view::<WhiteListGet>               ("acl white-list get",       "getAclConfig"),
         command::<WhiteListSet>            ("acl white-list set",       "updateGlobalWhiteAddr"),
         view::<AclVersions>                ("acl versions",             "clusterAclConfigVersion"),

@@ -19,6 +19,28 @@ use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
+/// The request that creates or changes an account.
+pub(crate) fn account_change(account: &PlainAccessConfig) -> Request {
+        let list = |rights: &Option<Vec<String>>| rights.as_ref().map(|rights| rights.join(","));
+        let header = UpdateAclConfigHeader {
+            access_key: account.access_key.clone().unwrap_or_default(),
+            secret_key: account.secret_key.clone(),
+            white_remote_address: account.white_remote_address.clone(),
+            admin: account.admin,
+            default_topic_perm: account.default_topic_perm.clone(),
+            default_group_perm: account.default_group_perm.clone(),
+            topic_perms: list(&account.topic_perms),
+            group_perms: list(&account.group_perms),
+        };
+    Request::new(RequestCode::UpdateAndCreateAclConfig, &header)
+}
+
+/// The request that deletes an account.
+pub(crate) fn account_deletion(access_key: &str) -> Request {
+    let header = DeleteAclConfigHeader { access_key: access_key.to_owned() };
+    Request::new(RequestCode::DeleteAclConfig, &header)
+}
+
 impl Admin {
     /// Returns whether a broker accepts the signature of this client.
     ///
@@ -44,18 +66,7 @@ impl Admin {
         target: &Target,
         account: &PlainAccessConfig,
     ) -> Result<Vec<Outcome>> {
-        let list = |rights: &Option<Vec<String>>| rights.as_ref().map(|rights| rights.join(","));
-        let header = UpdateAclConfigHeader {
-            access_key: account.access_key.clone().unwrap_or_default(),
-            secret_key: account.secret_key.clone(),
-            white_remote_address: account.white_remote_address.clone(),
-            admin: account.admin,
-            default_topic_perm: account.default_topic_perm.clone(),
-            default_group_perm: account.default_group_perm.clone(),
-            topic_perms: list(&account.topic_perms),
-            group_perms: list(&account.group_perms),
-        };
-        let request = Request::new(RequestCode::UpdateAndCreateAclConfig, &header);
+        let request = account_change(account);
         Ok(self.on_each(&self.brokers_of(target).await?, request).await)
     }
 
@@ -65,8 +76,7 @@ impl Admin {
         target: &Target,
         access_key: &str,
     ) -> Result<Vec<Outcome>> {
-        let header = DeleteAclConfigHeader { access_key: access_key.to_owned() };
-        let request = Request::new(RequestCode::DeleteAclConfig, &header);
+        let request = account_deletion(access_key);
         Ok(self.on_each(&self.brokers_of(target).await?, request).await)
     }
 

@@ -5,7 +5,7 @@
 //! its row in the result contains the [`outcome::Failure`]. The rows of the other servers are
 //! complete.
 
-mod acl;
+pub(crate) mod acl;
 pub mod broker;
 pub mod cluster;
 pub mod export;

@@ -1,12 +1,16 @@
 //! Shows and changes the users of ACL 2.0 and their policies. Each broker name has its own.
 
-use super::Admin;
+use super::servers::BrokerAt;
+use super::servers::outcome::{Failure, Outcome};
+use super::view::AclConfigRow;
+use super::{Admin, for_all};
 use crate::engine::client::error::{Result, unreadable_body};
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::users::{AclInfo, UserInfo, UserTable};
+use crate::engine::protocol::bodies::users::{AclInfo, UserInfo, UserRecord, UserTable, subject_of};
 use crate::engine::protocol::headers::users::{
     ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader,
 };
+use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
@@ -26,7 +30,45 @@ pub(crate) enum UserChange {
     DeleteAcl(SubjectHeader),
 }
 
+/// Both kinds of account of a broker. Contains secrets and must not be printed as it is.
+pub(crate) struct Access {
+    /// The accounts of RocketMQ 4. It has an error only if the users are missing too.
+    pub accounts: AclConfigRow,
+    pub users: Option<UserTable>,
+}
+
+impl Access {
+    pub(crate) fn user(&self, name: &str) -> Option<&UserRecord> {
+        self.users.as_ref()?.get(name)
+    }
+}
+
 impl UserChange {
+    /// The changes that turn `old` into `new`. Entries are added before others are removed, so that no
+    /// right that both have is missing meanwhile.
+    pub(crate) fn between(old: Option<&UserRecord>, new: &UserRecord) -> Vec<Self> {
+        let subject = subject_of(&new.user.username);
+        let old_entries = || old.into_iter().flat_map(UserRecord::entries);
+        let mut changes = Vec::from_iter(old.is_none().then(|| Self::Create(new.user.clone())));
+        if new.entries().any(|entry| old_entries().all(|old| old != entry)) {
+            let mut policies = new.policies.clone();
+            policies.retain(|policy| !policy.entries.is_empty());
+            changes.push(Self::UpdateAcl(AclInfo { policies, subject: subject.clone() }));
+        }
+        for (policy, old) in old_entries() {
+            if new.entries().all(|(own, entry)| own != policy || entry.resource != old.resource) {
+                let (policy_type, resource) = (Some(policy.to_owned()), Some(old.resource.clone()));
+                let subject = subject.clone();
+                changes.push(Self::DeleteAcl(SubjectHeader { subject, policy_type, resource }));
+            }
+        }
+        // Last, because the user may be the one that signs these requests.
+        if old.is_some_and(|old| old.user != new.user) {
+            changes.push(Self::Update(new.user.clone()));
+        }
+        changes
+    }
+
     /// The request, for one broker or for [`Admin::on_each`].
     pub(crate) fn request(&self) -> Request {
         let of_user = |code, name: &str| Request::new(code, &UserHeader { username: name.into() });
@@ -50,6 +92,44 @@ fn subject_header(subject: &str) -> SubjectHeader {
 }
 
 impl Admin {
+    /// Returns the accounts and the users of each of `brokers`, in their order.
+    pub(crate) async fn access_of(&self, brokers: Vec<BrokerAt>) -> Vec<Access> {
+        let rows = for_all(self.acl_configs_of(brokers).await, |mut accounts| {
+            let admin = self.clone();
+            async move {
+                if accounts.error.as_ref().is_some_and(|error| error.unreachable) {
+                    return Access { accounts, users: None };
+                }
+                let users = admin.user_table_at(&accounts.broker.address).await;
+                let unknown = Some(ResponseCode::RequestCodeNotSupported.code());
+                accounts.error = accounts.error.take().and_then(|failure| {
+                    let error = users.as_ref().err()?;
+                    let is_about_users = failure.code == unknown
+                        || error.response_code() == Some(ResponseCode::NoPermission);
+                    Some(if is_about_users { Failure::from(error) } else { failure })
+                });
+                Access { accounts, users: users.ok() }
+            }
+        });
+        rows.await
+    }
+
+    /// Sends `requests` to `broker`, up to the first that fails.
+    pub(crate) async fn in_turn(
+        &self,
+        broker: &BrokerAt,
+        requests: impl IntoIterator<Item = Request>,
+    ) -> Outcome {
+        let mut error = None;
+        for request in requests {
+            if let Err(failed) = self.session().ask(&broker.address, None, &request).await {
+                error = Some(Failure::from(&failed));
+                break;
+            }
+        }
+        Outcome { address: broker.address.clone(), broker_name: Some(broker.name.clone()), error }
+    }
+
     /// Makes `change` on the broker at `address`.
     pub(crate) async fn change_users_at(&self, address: &str, change: &UserChange) -> Result<()> {
         self.session().ask(address, None, &change.request()).await.map(drop)

@@ -1,14 +1,15 @@
 //! `rmq acl delete`: delete an account.
 
-use super::{account, conclude_asked, summary};
+use super::{account, conclude_asked, summary, users};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
-use crate::engine::admin::servers::Target;
+use crate::engine::admin::acl::account_deletion;
+use crate::engine::admin::users::{Access, UserChange};
 
-/// Delete an account
+/// Delete an account, or a user of ACL 2.0
 ///
 /// Brokers then reject all requests that are signed with its access key.
 #[derive(Debug, clap::Args)]
@@ -32,28 +33,31 @@ impl Command for AclDelete {
     fn run(self, cli: &Cli) -> CommandResult {
         let name = &self.account;
         cli.with_admin(async |admin| {
-            let brokers = admin.acl_configs_of(self.target.brokers(&admin).await?).await;
-            conclude_asked(&brokers)?;
-            let plan: Vec<ChangeRow> = brokers
-                .iter()
-                .filter_map(|row| {
-                    let before = Some(summary(account(row, name)?));
-                    let (broker, address) = (&row.broker.name, row.broker.address.as_str());
-                    Some(ChangeRow::planned(broker, address, before, None))
-                })
-                .collect();
+            let mut brokers = admin.access_of(self.target.brokers(&admin).await?).await;
+            conclude_asked(brokers.iter().map(|access| &access.accounts))?;
+            let described = |access: &Access| {
+                let account = account(&access.accounts, name).map(summary);
+                account.or_else(|| access.user(name).map(users::summary))
+            };
+            brokers.retain(|access| described(access).is_some());
+            let row = |access: &Access| {
+                let broker = &access.accounts.broker;
+                ChangeRow::planned(&broker.name, &broker.address, described(access), None)
+            };
+            let plan: Vec<ChangeRow> = brokers.iter().map(row).collect();
             if plan.is_empty() {
                 let headline = format!("account `{name}` does not exist on any broker");
                 return Err(CommandError::not_found(headline).hint("rmq acl list"));
             }
             let question = format!("Delete account {name}?");
             let way = Way { dry_run: self.dry_run, question: Some(&question) };
-            let addresses: Vec<String> = plan.iter().map(|row| row.address.clone()).collect();
             carry_out(cli, plan, way, async {
                 let mut outcomes = Vec::new();
-                for address in addresses {
-                    let broker = Target::Broker(address);
-                    outcomes.extend(admin.acl_account_delete(&broker, name).await?);
+                for access in &brokers {
+                    let account = account(&access.accounts, name).map(|_| account_deletion(name));
+                    let user = access.user(name).map(|_| UserChange::Delete(name.clone()).request());
+                    let requests = account.into_iter().chain(user);
+                    outcomes.push(admin.in_turn(&access.accounts.broker, requests).await);
                 }
                 Ok(outcomes)
             })

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{accounts, conclude_asked, or_deny};
+use super::{accounts, conclude_asked, or_deny, users};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -10,7 +10,9 @@ use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::or_dash;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::users::Access;
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
+use crate::engine::protocol::bodies::users::UserRecord;
 use crate::engine::protocol::names::BrokerName;
 
 /// List accounts and their default permissions
@@ -19,6 +21,9 @@ use crate::engine::protocol::names::BrokerName;
 /// OVERRIDES is the number of topics and consumer groups that have a separate permission instead of
 /// the default. Requests of the account from an address in WHITE LIST need no signature. Secrets
 /// are never shown.
+///
+/// The users of ACL 2.0 are listed too: ADMIN marks super users, and the defaults are their entries
+/// for `Topic:*` and `Group:*`. `rmq acl show` has all entries.
 #[derive(Debug, clap::Args)]
 pub struct AclList {
     #[command(flatten)]
@@ -34,14 +39,16 @@ impl Command for AclList {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let brokers = cli.with_admin(async |admin| {
-            Ok(admin.acl_configs_of(self.target.brokers(&admin).await?).await)
+            Ok(admin.access_of(self.target.brokers(&admin).await?).await)
         })?;
-        let rows: Vec<AccountRow> = brokers
-            .iter()
-            .flat_map(|row| accounts(row).map(|account| AccountRow::new(&row.broker, account)))
-            .collect();
+        let mut rows = Vec::new();
+        for Access { accounts: row, users } in &brokers {
+            rows.extend(accounts(row).map(|account| AccountRow::new(&row.broker, account)));
+            let users = users.iter().flat_map(|table| &table.users);
+            rows.extend(users.map(|user| AccountRow::of_user(&row.broker, user)));
+        }
         cli.out.list(&rows)?;
-        conclude_asked(&brokers)
+        conclude_asked(brokers.iter().map(|access| &access.accounts))
     }
 }
 
@@ -69,6 +76,10 @@ struct AccountRow {
     group_perms: Vec<String>,
     /// Addresses from which the account needs no signature.
     white_remote_address: Option<String>,
+    /// 1 for an account of RocketMQ 4, 2 for a user of ACL 2.0.
+    acl_version: u8,
+    /// False for a user that is disabled.
+    enabled: bool,
 }
 
 impl AccountRow {
@@ -85,7 +96,34 @@ impl AccountRow {
             topic_perms: account.topic_perms.clone().unwrap_or_default(),
             group_perms: account.group_perms.clone().unwrap_or_default(),
             white_remote_address: said(&account.white_remote_address),
+            acl_version: 1,
+            enabled: true,
         }
+    }
+
+    fn of_user(broker: &BrokerAt, record: &UserRecord) -> Self {
+        let rights = |kind: &str| {
+            let (all, mut listed) = (format!("{kind}*"), Vec::new());
+            for (_, entry) in record.entries().filter(|(_, entry)| entry.resource != all) {
+                let name = entry.resource.strip_prefix(kind);
+                listed.extend(name.map(|name| format!("{name}={}", users::permission(entry))));
+            }
+            let entry = |resource: &str| record.entries().find(|(_, entry)| entry.resource == resource);
+            let default = entry(&all).or_else(|| entry("*")).map(|(_, entry)| users::permission(entry));
+            (default, Some(listed))
+        };
+        let (default_topic_perm, topic_perms) = rights("Topic:");
+        let (default_group_perm, group_perms) = rights("Group:");
+        let account = PlainAccessConfig {
+            access_key: Some(record.user.username.clone()),
+            admin: users::is_super(record),
+            default_topic_perm,
+            default_group_perm,
+            topic_perms,
+            group_perms,
+            ..PlainAccessConfig::default()
+        };
+        Self { acl_version: 2, enabled: users::is_enabled(record), ..Self::new(broker, &account) }
     }
 }
 
@@ -103,6 +141,7 @@ impl View for AccountRow {
             }),
             Column::text("WHITE LIST", |r| or_dash(r.white_remote_address.as_ref())),
             Column::text("ADDRESS", |r: &Self| r.address.clone()).wide(),
+            Column::text("ENABLED", |r: &Self| if r.enabled { "yes" } else { "no" }.to_owned()).wide(),
         ]
     }
 

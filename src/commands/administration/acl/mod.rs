@@ -1,10 +1,12 @@
-//! `rmq acl`: show and change the accounts of access control, and the addresses that need no
-//! account. Secrets are never printed.
+//! `rmq acl`: show and change the accounts of RocketMQ 4, the users of ACL 2.0, and the addresses that
+//! need no account. Secrets are never printed.
 
+pub(crate) mod copy;
 pub mod delete;
 pub mod list;
 pub mod set;
 pub mod show;
+mod users;
 pub mod versions;
 pub mod white_list;
 
@@ -68,8 +70,8 @@ fn summary(account: &PlainAccessConfig) -> String {
 }
 
 /// Returns an error if a broker did not return its accounts.
-fn conclude_asked(rows: &[AclConfigRow]) -> CommandResult {
-    let asked = rows.iter().map(|row| (row.broker.address.as_str(), row.error.as_ref()));
+fn conclude_asked<'r>(rows: impl IntoIterator<Item = &'r AclConfigRow>) -> CommandResult {
+    let asked = rows.into_iter().map(|row| (row.broker.address.as_str(), row.error.as_ref()));
     conclude("brokers did not return their accounts", asked)
 }
 

@@ -1,14 +1,19 @@
 //! `rmq acl set`: create or change an account.
 
-use super::{account, conclude_asked, named_right, right, summary};
+use super::{account, conclude_asked, named_right, right, summary, users};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::messages::lines::first_line_of;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
-use crate::engine::admin::servers::Target;
+use crate::engine::admin::acl::account_change;
+use crate::engine::admin::users::{Access, UserChange};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
+use crate::engine::protocol::bodies::users::{
+    CUSTOM, DEFAULT, DENY, DISABLED, ENABLED, EntryInfo, NORMAL, SUPER, UserInfo, UserRecord,
+};
+use crate::engine::remoting::frame::Request;
 
 /// Value of `--secret` that stands for a line of standard input.
 const FROM_INPUT: &str = "-";
@@ -18,6 +23,11 @@ const FROM_INPUT: &str = "-";
 /// Permissions are DENY, PUB, SUB and PUB|SUB. Settings that you do not specify stay as they are;
 /// in a new account, all permissions are DENY. Access keys and secrets must have more than 6
 /// characters.
+///
+/// On a broker with ACL 2.0, the same options change a user: --admin makes a super user, --topic and
+/// --group also take a prefix such as `shop-*`, and the defaults become its default policy. Actions
+/// for --allow and --deny are Pub, Sub, Create, Update, Delete, Get, List and All. A user has one
+/// entry for each resource, so a new entry replaces the old one.
 #[derive(Debug, clap::Args)]
 pub struct AclSet {
     /// Access key of the account
@@ -43,6 +53,21 @@ pub struct AclSet {
     /// Addresses from which the account needs no signature, such as 192.168.0.*
     #[arg(long, value_name = "ADDRESSES")]
     unsigned_from: Option<String>,
+    /// ACL 2.0: allow actions, such as Topic:shop-*=Create,Get; can be repeated
+    #[arg(long, value_name = "RESOURCE=ACTIONS", value_parser = users::entry)]
+    allow: Vec<EntryInfo>,
+    /// ACL 2.0: deny actions, such as Topic:Salaries=All; can be repeated
+    #[arg(long, value_name = "RESOURCE=ACTIONS", value_parser = users::entry)]
+    deny: Vec<EntryInfo>,
+    /// ACL 2.0: limit the entries of this command to these clients, such as 10.0.0.0/8,10.1.2.3
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',')]
+    source: Vec<String>,
+    /// ACL 2.0: remove the entries for a resource, such as Topic:Orders; can be repeated
+    #[arg(long, value_name = "RESOURCE", value_parser = users::resource)]
+    revoke: Vec<String>,
+    /// ACL 2.0: whether the user may send requests
+    #[arg(long, value_name = "true|false")]
+    enabled: Option<bool>,
     #[command(flatten)]
     target: TargetArgs,
     /// Show the planned changes without applying them
@@ -55,6 +80,7 @@ impl Command for AclSet {
         "rmq acl set my-account --secret my-secret --default-group SUB --topic TopicTest=PUB|SUB --dry-run",
         "echo my-secret | rmq acl set my-account --secret - --topic TopicTest=SUB",
         "rmq acl set my-account --admin true",
+        "rmq acl set shop --secret my-secret --allow Topic:shop-*=Pub,Sub --allow Group:shop=Sub",
     ];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
@@ -65,26 +91,15 @@ impl Command for AclSet {
             self.secret = Some(first_line()?);
         }
         cli.with_admin(async |admin| {
-            let brokers = admin.acl_configs_of(self.target.brokers(&admin).await?).await;
-            conclude_asked(&brokers)?;
-            let (mut plan, mut wanted) = (Vec::new(), Vec::new());
-            for row in &brokers {
-                let old = account(row, &self.account);
-                let new = self.applied_to(old)?;
-                let has_new_secret = old.is_some_and(|old| old.secret_key != new.secret_key);
-                let after = match has_new_secret {
-                    true => format!("{} with a new secret", summary(&new)),
-                    false => summary(&new),
-                };
-                let (name, address) = (&row.broker.name, row.broker.address.as_str());
-                plan.push(ChangeRow::planned(name, address, old.map(summary), Some(after)));
-                wanted.push((Target::Broker(address.to_owned()), new));
-            }
+            let brokers = admin.access_of(self.target.brokers(&admin).await?).await;
+            conclude_asked(brokers.iter().map(|access| &access.accounts))?;
+            let planned = brokers.iter().map(|access| self.plan(access));
+            let (plan, wanted): (Vec<_>, Vec<_>) = planned.collect::<CommandResult<_>>()?;
             let way = Way { dry_run: self.dry_run, question: None };
             carry_out(cli, plan, way, async {
                 let mut outcomes = Vec::new();
-                for (broker, account) in &wanted {
-                    outcomes.extend(admin.acl_account_put(broker, account).await?);
+                for (access, requests) in brokers.iter().zip(wanted) {
+                    outcomes.push(admin.in_turn(&access.accounts.broker, requests).await);
                 }
                 Ok(outcomes)
             })
@@ -94,6 +109,88 @@ impl Command for AclSet {
 }
 
 impl AclSet {
+    /// The change on one broker, and the requests for it. If the broker has an account and a user with the
+    /// name, the options apply to both as far as they can.
+    fn plan(&self, access: &Access) -> CommandResult<(ChangeRow, Vec<Request>)> {
+        let broker = &access.accounts.broker;
+        let (old_account, old_user) = (account(&access.accounts, &self.account), access.user(&self.account));
+        let needs_user = self.enabled.is_some()
+            || self.allow.len() + self.deny.len() + self.source.len() + self.revoke.len() > 0;
+        let is_user = needs_user || old_user.is_some() || access.accounts.config.is_none();
+        if is_user && access.users.is_none() {
+            return Err(CommandError::usage(format!("{} has no users of ACL 2.0", broker.address))
+                .hint("use --topic and --group, or set authenticationEnabled=true on the broker"));
+        }
+        let is_account = !is_user || (old_account.is_some() && !needs_user);
+        if self.unsigned_from.is_some() && !is_account {
+            return Err(CommandError::usage("users of ACL 2.0 must sign from every address")
+                .hint("leave out --unsigned-from"));
+        }
+        let (mut states, mut requests) = (Vec::new(), Vec::new());
+        if is_account {
+            let new = self.applied_to(old_account)?;
+            let has_new_secret = old_account.is_some_and(|old| old.secret_key != new.secret_key);
+            let after = summary(&new) + if has_new_secret { " with a new secret" } else { "" };
+            states.push((old_account.map(summary), after));
+            requests.push(account_change(&new));
+        }
+        if is_user {
+            let new = self.applied_to_user(old_user)?;
+            states.push(users::before_and_after(old_user, &new));
+            requests.extend(UserChange::between(old_user, &new).iter().map(UserChange::request));
+        }
+        let (before, after): (Vec<_>, Vec<_>) = states.into_iter().unzip();
+        let before = before.into_iter().collect::<Option<Vec<_>>>().map(|all| all.join("; "));
+        Ok((ChangeRow::planned(&broker.name, &broker.address, before, Some(after.join("; "))), requests))
+    }
+
+    /// Like [`AclSet::applied_to`], for a user of ACL 2.0.
+    fn applied_to_user(&self, old: Option<&UserRecord>) -> CommandResult<UserRecord> {
+        if old.is_none() && self.secret.is_none() {
+            return Err(self.no_secret());
+        }
+        let mut new = old.cloned().unwrap_or_default();
+        let word = |is: Option<bool>, yes: &str, no: &str| is.map(|is| if is { yes } else { no }.to_owned());
+        new.user = UserInfo {
+            username: self.account.clone(),
+            password: self.secret.clone().or(new.user.password),
+            user_type: word(self.admin, SUPER, NORMAL).or(new.user.user_type),
+            user_status: word(self.enabled, ENABLED, DISABLED).or(new.user.user_status),
+        };
+        for policy in &mut new.policies {
+            policy.entries.retain(|entry| !self.revoke.contains(&entry.resource));
+        }
+        let mut entries: Vec<_> = self.allow.iter().map(|entry| (CUSTOM, entry.clone())).collect();
+        let denied = |entry: &EntryInfo| (CUSTOM, EntryInfo { decision: DENY.into(), ..entry.clone() });
+        entries.extend(self.deny.iter().map(denied));
+        for (kind, default, named) in [
+            ("Topic", &self.default_topic, &self.topic_rights),
+            ("Group", &self.default_group, &self.group_rights),
+        ] {
+            let entry = |name, right| EntryInfo::of_permission(format!("{kind}:{name}"), right);
+            entries.extend(default.iter().map(|right| (DEFAULT, entry("*", right))));
+            let named = named.iter().filter_map(|text| text.split_once('='));
+            entries.extend(named.map(|(name, right)| (CUSTOM, entry(name, right))));
+        }
+        if entries.is_empty() && !self.source.is_empty() {
+            return Err(CommandError::usage("--source limits entries, but none is given")
+                .hint("add --allow, --deny, --topic or --group"));
+        }
+        let source_ips = Some(self.source.clone()).filter(|sources| !sources.is_empty());
+        for (at, (policy, entry)) in entries.iter().enumerate() {
+            if entries[..at].iter().any(|(other, old)| other == policy && old.resource == entry.resource) {
+                return Err(CommandError::usage(format!("{} is given twice", entry.resource))
+                    .because("a user has one entry for each resource, which allows or denies"));
+            }
+            users::put(&mut new, policy, EntryInfo { source_ips: source_ips.clone(), ..entry.clone() });
+        }
+        Ok(new)
+    }
+
+    fn no_secret(&self) -> CommandError {
+        CommandError::usage(format!("new account `{}` needs a secret", self.account)).hint("add --secret")
+    }
+
     /// Returns the account with the requested changes. `old` is the account as the broker has it
     /// now; `None` creates a new one.
     fn applied_to(&self, old: Option<&PlainAccessConfig>) -> CommandResult<PlainAccessConfig> {
@@ -101,8 +198,7 @@ impl AclSet {
         new.access_key = Some(self.account.clone());
         new.secret_key = self.secret.clone().or(new.secret_key);
         if new.secret_key.is_none() {
-            let headline = format!("new account `{}` needs a secret", self.account);
-            return Err(CommandError::usage(headline).hint("add --secret"));
+            return Err(self.no_secret());
         }
         new.admin = self.admin.unwrap_or(new.admin);
         new.default_topic_perm = self.default_topic.clone().or(new.default_topic_perm);

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{account, conclude_asked, or_deny};
+use super::{account, conclude_asked, or_deny, users};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -11,12 +11,16 @@ use crate::commands::cli::values::or_dash;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
+use crate::engine::protocol::bodies::users::{DEFAULT, UserRecord};
 use crate::engine::protocol::names::BrokerName;
 
 /// Show the permissions of an account
 ///
 /// A row without a NAME applies to all topics or consumer groups that have no row of their own. The
 /// secret is never shown.
+///
+/// For a user of ACL 2.0, each entry is a row, and --topic and --group show all that match. Among
+/// the entries with the needed action, the most specific one decides, and default entries come last.
 #[derive(Debug, clap::Args)]
 pub struct AclShow {
     /// Access key of the account
@@ -40,23 +44,29 @@ impl Command for AclShow {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let brokers = cli.with_admin(async |admin| {
-            Ok(admin.acl_configs_of(self.target.brokers(&admin).await?).await)
+            Ok(admin.access_of(self.target.brokers(&admin).await?).await)
         })?;
         let name = &self.account;
         let only = self.topic.as_deref().map(|topic| (Resource::Topic, topic));
         let only = only.or(self.group.as_deref().map(|group| (Resource::Group, group)));
-        let rows: Vec<RightRow> = brokers
-            .iter()
-            .filter_map(|row| Some(rights(&row.broker, account(row, name)?)))
-            .flat_map(|rights| match only {
-                Some((resource, name)) => applying(rights, resource, name).into_iter().collect(),
-                None => rights,
-            })
-            .collect();
+        let mut rows = Vec::new();
+        for access in &brokers {
+            let broker = &access.accounts.broker;
+            if let Some(all) = account(&access.accounts, name).map(|account| rights(broker, account)) {
+                match only {
+                    Some((resource, name)) => rows.extend(applying(all, resource, name)),
+                    None => rows.extend(all),
+                }
+            }
+            if let Some(mut all) = access.user(name).map(|user| rights_of_user(broker, user)) {
+                all.retain(|row| only.is_none_or(|(resource, name)| row.matches(resource, name)));
+                rows.extend(all);
+            }
+        }
         if !rows.is_empty() {
             cli.out.list(&rows)?;
         }
-        conclude_asked(&brokers)?;
+        conclude_asked(brokers.iter().map(|access| &access.accounts))?;
         match rows.is_empty() {
             false => Ok(()),
             true => Err(CommandError::not_found(format!(
@@ -79,6 +89,12 @@ enum Resource {
     Administration,
     /// Addresses from which the account needs no signature.
     Address,
+    /// Clusters, for a user of ACL 2.0.
+    Cluster,
+    /// Namespaces, for a user of ACL 2.0.
+    Namespace,
+    /// All resources, for a user of ACL 2.0.
+    Everything,
 }
 
 /// One permission of an account on one broker.
@@ -98,20 +114,66 @@ struct RightRow {
     /// The topic, consumer group or addresses; null for all topics or groups without a permission
     /// of their own.
     name: Option<String>,
-    /// DENY, PUB, SUB or PUB|SUB; `yes` or `no` for administration, `unsigned` for addresses.
+    /// DENY, PUB, SUB or PUB|SUB; `yes` or `no` for administration, `unsigned` for addresses. For a
+    /// user of ACL 2.0 also other actions, DENY before some of them, and `disabled` for administration.
     right: String,
+    /// Whether it is an entry of ACL 2.0 that counts only if no other one matches.
+    default_policy: bool,
+    /// The addresses of the clients to which an entry of ACL 2.0 is limited.
+    source_ips: Vec<String>,
+}
+
+impl RightRow {
+    fn new(broker: &BrokerAt, account: &str, resource: Resource, name: Option<&str>, right: &str) -> Self {
+        Self {
+            account: account.to_owned(),
+            broker_name: broker.name.clone(),
+            broker_id: broker.id,
+            address: broker.address.clone(),
+            resource,
+            name: name.map(str::to_owned),
+            right: right.to_owned(),
+            default_policy: false,
+            source_ips: Vec::new(),
+        }
+    }
+
+    /// Whether this right of a user concerns the topic or group `name`.
+    fn matches(&self, resource: Resource, name: &str) -> bool {
+        let is_named = |own: &str| own.strip_suffix('*').map_or(own == name, |start| name.starts_with(start));
+        matches!(self.resource, Resource::Administration | Resource::Everything)
+            || (self.resource == resource && self.name.as_deref().is_none_or(is_named))
+    }
+}
+
+fn rights_of_user(broker: &BrokerAt, record: &UserRecord) -> Vec<RightRow> {
+    let row = |resource, name, right: &str| RightRow::new(broker, &record.user.username, resource, name, right);
+    let admin = match users::is_super(record) {
+        _ if !users::is_enabled(record) => "disabled",
+        true => "yes",
+        false => "no",
+    };
+    let entries = record.entries().map(|(policy, entry)| {
+        let (kind, name) = entry.resource.split_once(':').unwrap_or(("", "*"));
+        let resource = match kind {
+            "Topic" => Resource::Topic,
+            "Group" => Resource::Group,
+            "Cluster" => Resource::Cluster,
+            "Namespace" => Resource::Namespace,
+            _ => Resource::Everything,
+        };
+        RightRow {
+            default_policy: policy == DEFAULT,
+            source_ips: entry.source_ips.clone().unwrap_or_default(),
+            ..row(resource, Some(name).filter(|name| *name != "*"), &users::permission(entry))
+        }
+    });
+    [row(Resource::Administration, None, admin)].into_iter().chain(entries).collect()
 }
 
 fn rights(broker: &BrokerAt, account: &PlainAccessConfig) -> Vec<RightRow> {
-    let row = |resource, name: Option<&str>, right: &str| RightRow {
-        account: account.access_key.clone().unwrap_or_default(),
-        broker_name: broker.name.clone(),
-        broker_id: broker.id,
-        address: broker.address.clone(),
-        resource,
-        name: name.map(str::to_owned),
-        right: right.to_owned(),
-    };
+    let owner = account.access_key.as_deref().unwrap_or_default();
+    let row = |resource, name: Option<&str>, right: &str| RightRow::new(broker, owner, resource, name, right);
     let admin = if account.admin { "yes" } else { "no" };
     let mut rows = vec![row(Resource::Administration, None, admin)];
     let from = account.white_remote_address.as_deref().filter(|from| !from.is_empty());
@@ -152,11 +214,18 @@ impl View for RightRow {
                     Resource::Group => "group",
                     Resource::Administration => "administration",
                     Resource::Address => "address",
+                    Resource::Cluster => "cluster",
+                    Resource::Namespace => "namespace",
+                    Resource::Everything => "everything",
                 };
                 on.to_owned()
             }),
             Column::text("NAME", |r| or_dash(r.name.as_ref())),
-            Column::text("PERMISSION", |r| r.right.clone()),
+            Column::text("PERMISSION", |r| {
+                let from = (!r.source_ips.is_empty()).then(|| format!(" from {}", r.source_ips.join(",")));
+                let default = if r.default_policy { " (default)" } else { "" };
+                format!("{}{}{default}", r.right, from.unwrap_or_default())
+            }),
             Column::text("ADDRESS", |r: &Self| r.address.clone()).wide(),
         ]
     }

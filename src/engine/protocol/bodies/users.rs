@@ -60,6 +60,13 @@ pub(crate) struct PolicyInfo {
     pub policy_type: Option<String>,
 }
 
+impl PolicyInfo {
+    /// [`CUSTOM`] or [`DEFAULT`].
+    pub(crate) fn kind(&self) -> &str {
+        self.policy_type.as_deref().unwrap_or(CUSTOM)
+    }
+}
+
 /// Allows or denies actions on a resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -97,6 +104,13 @@ pub(crate) struct UserRecord {
     pub policies: Vec<PolicyInfo>,
 }
 
+impl UserRecord {
+    /// The entries, each with the type of its policy.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, &EntryInfo)> {
+        self.policies.iter().flat_map(|policy| policy.entries.iter().map(|entry| (policy.kind(), entry)))
+    }
+}
+
 /// All users of a broker: the content of `config/users.json`, which only rmq has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UserTable {
@@ -104,6 +118,10 @@ pub(crate) struct UserTable {
 }
 
 impl UserTable {
+    pub(crate) fn get(&self, name: &str) -> Option<&UserRecord> {
+        self.users.iter().find(|record| record.user.username == name)
+    }
+
     /// Joins the answers to 3005 and 3010.
     pub(crate) fn join(users: Vec<UserInfo>, acls: Vec<AclInfo>) -> Self {
         let mut policies: HashMap<String, _> =

@@ -1,0 +1,145 @@
+//! `rmq acl copy`: copy the users of ACL 2.0 from another cluster.
+
+use std::path::PathBuf;
+
+use super::users::{before_and_after, summary};
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::common_args::GlobalArgs;
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::output::changes::{ChangeRow, Way, carry_out};
+use crate::engine::admin::Admin;
+use crate::engine::admin::users::UserChange;
+use crate::engine::protocol::bodies::users::{UserRecord, UserTable};
+use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::text::versioned;
+
+/// Copy the users of ACL 2.0 from a running broker, with their passwords and policies
+///
+/// The source can be Apache RocketMQ 5 or rmq, and must be asked as a super user. Users that exist
+/// on both sides become like those of the source; all others stay.
+///
+/// Apache keeps its users in RocksDB, which rmq cannot read. Before rmq takes over the store of such
+/// a broker, use --to-file with the file config/users.json of that store.
+#[derive(Debug, clap::Args)]
+pub struct AclCopy {
+    /// The source: a context, or the address of a broker that accepts the account of this command
+    #[arg(long, value_name = "CONTEXT|HOST:PORT")]
+    from: String,
+    /// Write the users to this file, for a broker that does not run, and change no broker
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["cluster", "broker"])]
+    to_file: Option<PathBuf>,
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Show the planned changes without applying them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Command for AclCopy {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq acl copy --from apache --context new --dry-run",
+        "rmq acl copy --from 10.0.0.5:10911 --to-file store/config/users.json",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let mut source = self.source(cli)?;
+        if let Some(path) = &self.to_file {
+            let row = |user: &UserRecord| {
+                let after = format!("{}: {}", user.user.username, summary(user));
+                let row = ChangeRow::planned("file", path.display().to_string(), None, Some(after));
+                ChangeRow { result: if self.dry_run { row.result } else { "done" }, ..row }
+            };
+            if !self.dry_run {
+                let failed = |error| CommandError::io(format!("writing {}", path.display()), &error);
+                versioned::save_large(path, &source).map_err(failed)?;
+            }
+            return cli.out.list(&source.users.iter().map(row).collect::<Vec<_>>());
+        }
+        // A new password of this command's own user would lock it out of the remaining changes.
+        let own = cli.client_config()?.credentials.map(|own| own.access_key);
+        source.users.order_by_key(|user| Some(&user.user.username) == own.as_ref());
+        cli.with_admin(async |admin| self.copy(cli, &admin, &source).await)
+    }
+}
+
+impl AclCopy {
+    /// The users of all masters of the source.
+    fn source(&self, cli: &Cli) -> CommandResult<UserTable> {
+        if self.from.contains(':') {
+            return cli.with_admin(async |admin| self.users_of(&admin, vec![self.from.clone()]).await);
+        }
+        let context = Some(self.from.clone());
+        let (namesrv, access_key, secret_key) = (None, None, None);
+        let there = GlobalArgs { context, namesrv, access_key, secret_key, ..cli.global.clone() };
+        Cli::new(there).with_admin(async |admin| {
+            let masters = admin.all_masters().await?.into_iter().map(|master| master.address);
+            self.users_of(&admin, masters.collect()).await
+        })
+    }
+
+    async fn users_of(&self, admin: &Admin, brokers: Vec<String>) -> CommandResult<UserTable> {
+        let mut all = UserTable::default();
+        for address in &brokers {
+            for user in admin.user_table_at(address).await?.users {
+                let name = &user.user.username;
+                if user.user.password.is_none() {
+                    let headline = format!("{address} does not show the password of `{name}`");
+                    return Err(CommandError::new(Kind::Refused, headline).hint("ask as a super user"));
+                }
+                match all.get(name) {
+                    None => all.users.push(user),
+                    Some(known) if *known == user => {}
+                    Some(_) => {
+                        let headline = format!("the brokers of the source disagree about `{name}`");
+                        let hint = format!("name one of them: --from {address}");
+                        return Err(CommandError::failed(headline).hint(hint));
+                    }
+                }
+            }
+        }
+        match all.users.is_empty() {
+            true => Err(CommandError::not_found(format!("{} has no users", self.from))),
+            false => Ok(all),
+        }
+    }
+
+    async fn copy(&self, cli: &Cli, admin: &Admin, source: &UserTable) -> CommandResult {
+        let (mut plan, mut wanted, mut replaces) = (Vec::new(), Vec::new(), Vec::new());
+        for broker in self.target.brokers(admin).await? {
+            let there = admin.user_table_at(&broker.address).await?;
+            let (mut before, mut after, mut changes) = (Vec::new(), Vec::new(), Vec::new());
+            for new in &source.users {
+                let (name, old) = (&new.user.username, there.get(&new.user.username));
+                let needed = UserChange::between(old, new);
+                if !needed.is_empty() {
+                    let (old, new) = before_and_after(old, new);
+                    replaces.extend(old.is_some().then(|| name.clone()));
+                    before.extend(old.map(|old| format!("{name}: {old}")));
+                    after.push(format!("{name}: {new}"));
+                    changes.extend(needed);
+                }
+            }
+            let text = |users: Vec<String>| Some(users.join("; ")).filter(|text| !text.is_empty());
+            let row = ChangeRow::planned(&broker.name, &broker.address, text(before), text(after));
+            plan.push(row);
+            wanted.push((broker, changes));
+        }
+        replaces.order();
+        replaces.dedup();
+        let question = format!("Replace the passwords and policies of {}?", replaces.join(", "));
+        let question = Some(question.as_str()).filter(|_| !replaces.is_empty());
+        carry_out(cli, plan, Way { dry_run: self.dry_run, question }, async {
+            let mut outcomes = Vec::new();
+            for (broker, changes) in &wanted {
+                outcomes.push(admin.in_turn(broker, changes.iter().map(UserChange::request)).await);
+            }
+            Ok(outcomes)
+        })
+        .await
+    }
+}
