@@ -5,8 +5,8 @@
 //! this table.
 
 use super::administration::acl::{
-    copy::AclCopy, delete::AclDelete, list::AclList, set::AclSet, show::AclShow, versions::AclVersions,
-    white_list::get::WhiteListGet, white_list::set::WhiteListSet,
+    copy::AclCopy, delete::AclDelete, list::AclList, set::AclSet, show::AclShow,
+    versions::AclVersions, white_list::get::WhiteListGet, white_list::set::WhiteListSet,
 };
 use super::administration::broker::{
     Broker, clean::BrokerClean, config_get::BrokerConfigGet, config_set::BrokerConfigSet,
@@ -56,8 +56,8 @@ use super::diagnosis::store::{
     verify::StoreVerify,
 };
 use super::local::{
-    down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, ps::Ps, ready::Ready, shutdown::Shutdown,
-    standalone::Standalone, start::Start, up::Up,
+    down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, proxy::Proxy, ps::Ps, ready::Ready,
+    shutdown::Shutdown, standalone::Standalone, start::Start, up::Up,
 };
 use super::messages::dlq::{export::DlqExport, list::DlqList, resend::DlqResend};
 use super::messages::message::{
@@ -88,6 +88,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
     ("Servers", &[
         command::<Standalone>              ("standalone",               ""),
         command::<Namesrv>                 ("namesrv",                  ""),
+        command::<Proxy>                   ("proxy",                    ""),
         view::<NamesrvConfigGet>           ("namesrv-config get",       "getNamesrvConfig"),
         command::<NamesrvConfigSet>        ("namesrv-config set",       "updateNamesrvConfig"),
         command::<Broker>                  ("broker",                   ""),

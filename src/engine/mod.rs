@@ -19,6 +19,9 @@ pub mod broker;
 
 pub mod client;
 
+#[doc(hidden)]
+pub mod proxy;
+
 pub mod admin;
 
 pub mod doctor;

@@ -261,6 +261,8 @@ retell! {
     RegisterTopicInNamesrv Long TopicHeader [TopicRouteData] => NoFields [Nothing];
     GetBrokerMemberGroup Long BrokerNameHeader [Nothing] => NoFields [Opaque];
     BrokerHeartbeat Long BrokerIdentityHeader [Nothing] => NoFields [Nothing];
+    GetTimerCheckpoint Long NoFields [Nothing] => NoFields [Opaque];
+    GetTimerMetrics Long NoFields [Nothing] => NoFields [Opaque];
     CreateUser Long UserHeader [Opaque] => NoFields [Nothing];
     UpdateUser Long UserHeader [Opaque] => NoFields [Nothing];
     DeleteUser Long UserHeader [Nothing] => NoFields [Nothing];

@@ -15,7 +15,7 @@ use crate::engine::node::{NodeRecord, Role};
 /// Maximum time to wait for a server to stop. A broker flushes its store first.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Stop all brokers or name servers on this machine
+/// Stop all brokers, name servers or proxies on this machine
 ///
 /// Finds the rmq nodes of this user in the run directory (RMQ_RUN_DIR), asks them to stop, and
 /// waits until they have ended. The output is that of Apache's mqshutdown.
@@ -32,6 +32,7 @@ pub enum Nodes {
     Broker,
     Namesrv,
     All,
+    Proxy,
 }
 
 impl Nodes {
@@ -41,7 +42,8 @@ impl Nodes {
         match self {
             Nodes::Broker => &[Role::Broker],
             Nodes::Namesrv => &[Role::Namesrv],
-            Nodes::All => &[Role::Broker, Role::Namesrv],
+            Nodes::Proxy => &[Role::Proxy],
+            Nodes::All => &[Role::Proxy, Role::Broker, Role::Namesrv],
         }
     }
 }
@@ -60,7 +62,8 @@ pub fn stop_all(cli: &Cli, which: Nodes) -> CommandResult {
     let mut stopped = 0;
     for role in which.roles() {
         let nodes: Vec<NodeRecord> = running()?.into_iter().filter(|n| n.role == *role).collect();
-        if nodes.is_empty() {
+        // Most machines have no proxy.
+        if nodes.is_empty() && (*role != Role::Proxy || which == Nodes::Proxy) {
             cli.out.text(&format!("No mq{role} running."))?;
         }
         stopped += nodes.len();

@@ -2,6 +2,9 @@
 //! stored together and answered with one write.
 
 use std::sync::Arc;
+use std::time::Instant;
+
+use smallvec::SmallVec;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
@@ -11,6 +14,7 @@ use crate::engine::broker::operations::send::checks::{
     NotAccepted, Outgoing, create_topics, prepare,
 };
 use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
+use crate::engine::broker::stats::requests::Exchange;
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
 use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -25,6 +29,7 @@ struct Asked {
     form: HeaderForm,
     opaque: i32,
     is_oneway: bool,
+    code: RequestCode,
 }
 
 /// Writes the answers to a connection.
@@ -32,6 +37,7 @@ struct Asked {
 struct Answers {
     broker: Arc<Broker>,
     connection: Arc<Connection>,
+    arrived: Instant,
 }
 
 /// The sends that were read together, until they are submitted to the append thread.
@@ -41,6 +47,8 @@ pub struct SendGroup<'b> {
     sends: Sends<'b, Asked>,
     /// Sends that need a new topic or group.
     unprepared: Vec<Frame>,
+    /// When the first of the sends has arrived.
+    arrived: Option<Instant>,
 }
 
 /// SEND_MESSAGE (10, 310), SEND_BATCH_MESSAGE (320): adds a send to those that were read together
@@ -94,23 +102,39 @@ impl<'b> SendGroup<'b> {
     /// Creates an empty group for the sends in `frames`, which were read from `connection`.
     pub fn new(broker: &'b Arc<Broker>, connection: &'b Arc<Connection>, frames: &[Frame]) -> Self {
         let expected = (frames.len(), frames.iter().map(Frame::wire_len).sum());
-        Self { broker, connection, sends: Sends::new(broker, expected), unprepared: Vec::new() }
+        Self {
+            broker,
+            connection,
+            sends: Sends::new(broker, expected),
+            unprepared: Vec::new(),
+            arrived: None,
+        }
     }
 
     fn add(&mut self, request: &Frame) -> Result<(), NotAccepted> {
+        self.arrived = self.arrived.or(request.arrived);
         let is_oneway = request.is_oneway();
-        let asked = Asked { form: request.form, opaque: request.opaque, is_oneway };
+        let asked = Asked {
+            form: request.form,
+            opaque: request.opaque,
+            is_oneway,
+            code: request.request_code(),
+        };
         self.sends.add(outgoing(self.connection, request)?, asked, !is_oneway)
     }
 
     /// Submits the group to the append thread, and the sends that need a new topic to a blocking
     /// thread.
     pub fn submit(self) {
-        let Self { broker, connection, sends, unprepared } = self;
+        let Self { broker, connection, sends, unprepared, arrived } = self;
         if !unprepared.is_empty() {
             run_blocking_group(broker, connection, unprepared, prepare_and_send);
         }
-        sends.submit(|| Answers { broker: broker.clone(), connection: connection.clone() });
+        sends.submit(|| Answers {
+            broker: broker.clone(),
+            connection: connection.clone(),
+            arrived: arrived.unwrap_or_else(Instant::now),
+        });
     }
 }
 
@@ -119,19 +143,33 @@ impl Producer for Answers {
 
     fn answer(&self, when: When, all: impl FnOnce(Answer<'_, Asked>)) {
         let (config, ids) = (self.broker.config(), &self.broker.message_ids);
+        // Sends that were read together mostly have the same answer, and are counted together.
+        let mut series: SmallVec<[(Exchange, u64); 2]> = SmallVec::new();
         let fill = |out: &mut Vec<u8>| {
-            all(&mut |asked, result| match result {
-                _ if asked.is_oneway => {}
-                Ok(stored) => write_stored(out, (&config, ids), asked, &stored),
-                Err(refusal) => {
-                    let form = if refusal.always_json { HeaderForm::Json } else { asked.form };
-                    refusal.encode_for(form, asked.opaque, out);
+            all(&mut |asked, result| {
+                let code =
+                    result.as_ref().map_or_else(|refusal| refusal.code, |stored| stored.code);
+                let exchange = Exchange::Remoting(asked.code, code);
+                match series.last_mut() {
+                    Some((last, times)) if *last == exchange => *times += 1,
+                    _ => series.push((exchange, 1)),
+                }
+                match result {
+                    _ if asked.is_oneway => {}
+                    Ok(stored) => write_stored(out, (&config, ids), asked, &stored),
+                    Err(refusal) => {
+                        let form = if refusal.always_json { HeaderForm::Json } else { asked.form };
+                        refusal.encode_for(form, asked.opaque, out);
+                    }
                 }
             });
         };
         match when {
             When::Now => self.connection.write(fill),
             When::Soon => self.connection.write_later(fill),
+        }
+        for (exchange, times) in series {
+            self.broker.stats.requests.add(exchange, self.arrived.elapsed(), times);
         }
     }
 }

@@ -203,7 +203,7 @@ impl Clusters {
         let wave_of = |node: &PlannedNode| match (node.role, node.broker_id) {
             (Role::Namesrv, _) => 0,
             (Role::Broker, None | Some(MASTER_ID)) => 1,
-            (Role::Broker, Some(_)) => 2,
+            (Role::Broker, Some(_)) | (Role::Proxy, _) => 2,
         };
         for wave in 0..=2 {
             for node in absent.iter().filter(|node| wave_of(node) == wave) {

@@ -4,19 +4,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::host::signals::StopSignals;
-use super::introduction;
 use super::run_dir::{self, Announcement, Registration};
 use super::settings::Warning;
 use super::settings::broker_options::Loaded;
-use super::{BrokerOptions, Role, StartError};
+use super::{BrokerOptions, Role, StartError, introduction, proxy};
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::{self, Broker};
+use crate::engine::proxy::Proxy;
 use crate::engine::store::StoreError;
 use crate::engine::util::holder::{self, Holder};
 
 /// A running broker.
 pub struct BrokerNode {
     broker: Arc<Broker>,
+    proxy: Option<Proxy>,
     signals: StopSignals,
     banner: Vec<String>,
     introduction: Vec<String>,
@@ -31,6 +32,7 @@ impl BrokerNode {
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         refuse_used_store(config.root())?;
         let broker = start_broker(config, options.config.clone()).await?;
+        let proxy = proxy::beside(&broker).await?;
         let config = broker.config();
         let record = run_dir::announce(Announcement {
             role: Role::Broker,
@@ -45,7 +47,7 @@ impl BrokerNode {
         let banner = vec![banner(&config)];
         let introduction = introduction::lines(&config, &settings);
         warnings.extend(introduction::warnings(&config));
-        Ok(Self { broker, signals, banner, introduction, warnings, _record: record })
+        Ok(Self { broker, proxy, signals, banner, introduction, warnings, _record: record })
     }
 
     /// The running broker.
@@ -83,6 +85,9 @@ impl BrokerNode {
     /// Stops cleanly: unregisters the broker from the name servers, flushes and closes the store,
     /// and removes the run record.
     pub async fn stop(self) {
+        if let Some(proxy) = self.proxy {
+            proxy.stop().await;
+        }
         self.broker.stop().await;
     }
 }

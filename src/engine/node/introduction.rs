@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use super::proxy::port_lines;
 use super::settings::Warning;
 use super::settings::provenance::{Setting, Source};
 use crate::engine::broker::config::{self, BrokerConfig};
@@ -80,6 +81,7 @@ fn ports(config: &BrokerConfig) -> Vec<String> {
         format!("port {port} for clients: listenPort, on {bind} (bindAddress)"),
         format!("port {} for clients with VIP channels: listenPort - 2", config.vip_port()),
     ];
+    lines.extend(port_lines(config.grpc_server_port, config.remoting_listen_port));
     if let Some(address) = &config.group_address {
         let port = config.group_listen_port;
         lines.push(format!("port {port} for clients of {address}: groupListenPort"));

@@ -7,6 +7,7 @@ pub mod host;
 mod introduction;
 pub mod namesrv;
 pub mod offline_store;
+pub(crate) mod proxy;
 pub mod run_dir;
 pub mod settings;
 pub mod standalone;
@@ -51,6 +52,8 @@ pub enum Role {
     Namesrv,
     /// A broker, master or slave.
     Broker,
+    /// A proxy.
+    Proxy,
 }
 
 impl fmt::Display for Role {
@@ -58,6 +61,7 @@ impl fmt::Display for Role {
         f.write_str(match self {
             Role::Namesrv => "namesrv",
             Role::Broker => "broker",
+            Role::Proxy => "proxy",
         })
     }
 }

@@ -19,12 +19,13 @@ use super::host::signals::StopSignals;
 use super::run_dir::{self, Announcement, Registration};
 use super::settings::Warning;
 use super::settings::broker_options::Loaded;
-use super::{BrokerOptions, NamesrvOptions, Role, StartError};
+use super::{BrokerOptions, NamesrvOptions, Role, StartError, proxy};
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::start::error::listen_address;
 use crate::engine::namesrv::NameServer;
 use crate::engine::namesrv::config::NamesrvConfig;
+use crate::engine::proxy::Proxy;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::Frame;
 use crate::engine::remoting::http::{Answering, HttpService};
@@ -149,7 +150,7 @@ impl Prepared {
     ) -> Result<StandaloneNode, StartError> {
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         let has_console = console.is_some();
-        let (broker, expiry) = self.serve(console).await?;
+        let (broker, beside) = self.serve(console).await?;
         let config = broker.config();
         let record = run_dir::announce(Announcement {
             role: Role::Broker,
@@ -161,15 +162,14 @@ impl Prepared {
             config: self.file.as_deref(),
             console: has_console.then(|| self.address.to_string()),
         });
-        Ok(StandaloneNode { broker, expiry, signals, warnings: self.warnings, _record: record })
+        Ok(StandaloneNode { broker, beside, signals, warnings: self.warnings, _record: record })
     }
 
-    /// Starts both servers. Returns the broker, and the task that removes expired brokers from the
-    /// name server.
+    /// Starts both servers. Returns the broker, and what runs beside it.
     pub(super) async fn serve(
         &self,
         console: Option<Arc<dyn HttpService>>,
-    ) -> Result<(Arc<Broker>, JoinHandle<()>), StartError> {
+    ) -> Result<(Arc<Broker>, Beside), StartError> {
         refuse_used_store(self.broker.root())?;
         let kv_path = self.namesrv.kv_config_path.clone();
         let name_server = NameServer::new(self.namesrv.clone())
@@ -181,15 +181,32 @@ impl Prepared {
             Arc::new(SharedPort { name_server: name_server.router(), broker, http })
         };
         let broker = Broker::start_on_one_port(self.broker.clone(), self.file.clone(), &share);
-        Ok((broker.await.map_err(explain)?, name_server.expire()))
+        let broker = broker.await.map_err(explain)?;
+        let proxy = proxy::beside(&broker).await?;
+        Ok((broker, Beside { expiry: name_server.expire(), proxy }))
+    }
+}
+
+/// What runs beside the broker.
+pub(super) struct Beside {
+    /// Removes brokers from the name server that no longer register.
+    expiry: JoinHandle<()>,
+    proxy: Option<Proxy>,
+}
+
+impl Beside {
+    pub(super) async fn stop(&mut self) {
+        self.expiry.abort();
+        if let Some(proxy) = self.proxy.take() {
+            proxy.stop().await;
+        }
     }
 }
 
 /// A running server.
 pub struct StandaloneNode {
     broker: Arc<Broker>,
-    /// Removes brokers from the name server that no longer register.
-    expiry: JoinHandle<()>,
+    beside: Beside,
     signals: StopSignals,
     warnings: Vec<Warning>,
     _record: Option<Registration>,
@@ -209,7 +226,7 @@ impl StandaloneNode {
     /// Serves until SIGTERM or SIGINT, then stops cleanly. Returns the name of the signal.
     pub async fn run(mut self) -> &'static str {
         let signal = self.signals.next().await;
-        self.expiry.abort();
+        self.beside.stop().await;
         self.broker.stop().await;
         signal
     }

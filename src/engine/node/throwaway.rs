@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
-
+use super::standalone::Beside;
 use super::{StandaloneOptions, StartError};
 use crate::engine::broker::Broker;
 use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
@@ -36,7 +35,7 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
 /// deleted too, but the port stays open until the runtime ends.
 pub struct ThrowawayBroker {
     broker: Arc<Broker>,
-    expiry: JoinHandle<()>,
+    beside: Beside,
     address: SocketAddr,
     client: ClientConfig,
     _directory: TemporaryDirectory,
@@ -53,7 +52,7 @@ impl ThrowawayBroker {
     pub async fn with_settings(settings: &[(&str, &str)]) -> Result<Self, StartError> {
         let directory = TemporaryDirectory::create()?;
         let mut attempts = 1;
-        let (address, (broker, expiry)) = loop {
+        let (address, (broker, beside)) = loop {
             let prepared = options(&directory.0, settings)?.prepare()?;
             match prepared.serve(None).await {
                 Err(StartError::PortTaken { .. }) if attempts < ATTEMPTS => attempts += 1,
@@ -62,7 +61,7 @@ impl ThrowawayBroker {
         };
         let namesrv = NamesrvAddrs::parse(&address.to_string());
         let client = ClientConfig::new(namesrv.map_err(|error| StartError::Role(error.into()))?);
-        let started = Self { broker, expiry, address, client, _directory: directory };
+        let started = Self { broker, beside, address, client, _directory: directory };
         if tokio::time::timeout(REGISTRATION_TIMEOUT, started.registered()).await.is_err() {
             started.stop().await;
             return Err(StartError::Role(
@@ -89,8 +88,8 @@ impl ThrowawayBroker {
     }
 
     /// Stops the servers and deletes their files.
-    pub async fn stop(self) {
-        self.expiry.abort();
+    pub async fn stop(mut self) {
+        self.beside.stop().await;
         self.broker.stop().await;
         drop(spawn_blocking(move || drop(self)).await);
     }

@@ -33,6 +33,8 @@ use super::http::HttpService;
 use super::outbox::{Outbox, Writing};
 use super::socket::{self, SharedStream};
 use super::unread::{MOST_OF_ONE, STEP, Unread};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::util::addresses::Ends;
 
 /// Smallest read buffer in bytes, for connections with little traffic.
@@ -149,6 +151,11 @@ enum Side {
     Client,
 }
 
+/// Is told how long requests have waited for their answers.
+pub(crate) trait AnswerLog: Send + Sync {
+    fn answered(&self, request: RequestCode, answer: ResponseCode, took: Duration);
+}
+
 /// A connection, shared by its task and all threads that send on it.
 pub struct Connection {
     id: u64,
@@ -160,6 +167,7 @@ pub struct Connection {
     unread: Arc<Unread>,
     /// The client, if it is in this process.
     receiver: Option<Receiver>,
+    pub(crate) answer_log: OnceLock<Arc<dyn AnswerLog>>,
     outbox: Outbox,
     closing: AtomicBool,
     /// Whether the connection ends with a TCP reset.
@@ -228,6 +236,7 @@ impl Connection {
             outbox: Outbox::new(&unread),
             unread,
             receiver,
+            answer_log: OnceLock::new(),
             closing: AtomicBool::new(false),
             resets: AtomicBool::new(false),
             closed: AtomicBool::new(false),
@@ -292,6 +301,19 @@ impl Connection {
         if !request.is_oneway() {
             self.write(|out| reply.encode(request, out));
         }
+        self.log_answer(request, reply.code);
+    }
+
+    /// Tells the [`AnswerLog`], if there is one, that `request` is answered with `code`.
+    pub(crate) fn log_answer(&self, request: &Frame, code: ResponseCode) {
+        if let Some((log, arrived)) = self.answer_log.get().zip(request.arrived) {
+            log.answered(request.request_code(), code, arrived.elapsed());
+        }
+    }
+
+    /// Whether the client is in this process, and stands for a gRPC client.
+    pub(crate) fn is_in_process(&self) -> bool {
+        self.receiver.is_some()
     }
 
     /// Sends the encoded frames that `fill` appends. The calling thread may write them to the

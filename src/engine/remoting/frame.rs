@@ -10,12 +10,14 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
+use std::time::Instant;
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::engine::protocol::bodies::BodyError;
 use crate::engine::protocol::bodies::json::text::{Escapes, push_string};
 use crate::engine::protocol::names::NameTooLong;
+use crate::engine::protocol::request::absent;
 use crate::engine::protocol::request::ext::{
     FieldError, FieldList, FieldSink, Fields, Header, Spelling,
 };
@@ -87,6 +89,8 @@ pub struct Frame {
     fields: Range<usize>,
     /// Number of bytes before the body.
     body_at: usize,
+    /// When a server has begun to handle the request, if it measures that.
+    pub(crate) arrived: Option<Instant>,
     /// Encoding of the header.
     pub form: HeaderForm,
     /// Request or response code.
@@ -145,6 +149,7 @@ impl Frame {
         let mut frame = Self {
             bytes: bytes.clone(),
             fields: 0..0,
+            arrived: None,
             body_at: MARK_LEN + header.len(),
             form: HeaderForm::Json,
             code: 0,
@@ -193,7 +198,19 @@ impl Frame {
         let body_at = MARK_LEN + header.len();
         let form = HeaderForm::Binary;
         let bytes = bytes.clone();
-        Ok(Self { bytes, fields, body_at, form, code, language, version, opaque, flag, remark })
+        Ok(Self {
+            bytes,
+            fields,
+            body_at,
+            arrived: None,
+            form,
+            code,
+            language,
+            version,
+            opaque,
+            flag,
+            remark,
+        })
     }
 
     /// Copies the frame to its own memory. A frame that is kept for longer would otherwise retain
@@ -223,6 +240,7 @@ impl Frame {
             bytes: Bytes::new(),
             fields: 0..0,
             body_at: 0,
+            arrived: self.arrived,
             form: self.form,
             code: self.code,
             language: self.language,
@@ -590,7 +608,9 @@ impl Reply {
 
     /// Code 3 for an unsupported request, with the remark of Apache's `NettyRemotingAbstract`.
     pub fn not_supported(code: i32) -> Self {
-        let remark = format!(" request type {code} not supported");
+        let way_out =
+            absent::way_out(code).map(|way_out| format!(": {way_out}")).unwrap_or_default();
+        let remark = format!(" request type {code} not supported{way_out}");
         Self::refuse(ResponseCode::RequestCodeNotSupported, remark).in_json()
     }
 

@@ -103,6 +103,16 @@ struct Unanswered {
 pub(crate) struct Arrival(Weak<Unanswered>);
 
 impl Arrival {
+    /// Lets a gRPC call report its arrival. tonic drops the extensions when a handler takes the decoded
+    /// request, so a long poll has no time limit. A telemetry stream keeps its limit until its settings are
+    /// accepted.
+    pub(crate) fn attach_to_call(request: &mut Request<Incoming>) {
+        if !request.uri().path().ends_with("/Telemetry") {
+            let arrival = Arc::new(Self::of(request));
+            request.extensions_mut().insert(arrival);
+        }
+    }
+
     pub(crate) fn of(request: &Request<Incoming>) -> Self {
         Self(request.extensions().get::<Weak<Unanswered>>().cloned().unwrap_or_default())
     }

@@ -17,8 +17,12 @@ pub mod http;
 
 pub mod server;
 
+pub mod exporter;
+
 pub mod client;
 
 pub mod address_server;
 
 pub mod tls;
+
+pub(crate) mod passing;

@@ -13,7 +13,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::connection::{CloseReason, Connection, Router};
+use super::connection::{CloseReason, Connection, NoRequests, Router};
+use super::frame::Frame;
 use super::http::{self, ACCEPT_PAUSE, HttpService, HttpStream, Limits};
 use super::socket::set_resetting;
 use super::stalled::Waiting;
@@ -37,6 +38,19 @@ pub(crate) enum Ending {
     Orderly,
     /// See [`Connection::reset`].
     Reset,
+}
+
+/// The router of a port that serves only HTTP and gRPC.
+pub(crate) struct OnlyHttp(pub Arc<dyn http::HttpService>);
+
+impl Router for OnlyHttp {
+    fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
+        NoRequests.handle(connection, frames);
+    }
+
+    fn http(&self) -> Option<Arc<dyn http::HttpService>> {
+        Some(self.0.clone())
+    }
 }
 
 /// A listening socket with the connections that it accepted.

@@ -10,13 +10,16 @@ use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
-use prometheus_client::encoding::{prometheus_text, text};
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text, text};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::sync::Mutex;
 
+use super::config_keys::ConfigValue;
+use super::histogram::Histogram;
 use super::platform;
 use crate::engine::util::generics::spawn_blocking;
 
@@ -26,6 +29,10 @@ pub trait Monitored: Send + Sync + 'static {
     fn is_monitored(&self) -> bool;
     /// Labels of all its figures.
     fn labels(&self) -> Labels;
+    /// Further labels of all its figures, which an operator has chosen.
+    fn configured_labels(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
     /// Adds its figures. May access files.
     fn collect(&self, metrics: &mut Metrics);
     /// Why it cannot serve clients; `None` if it can.
@@ -40,9 +47,10 @@ pub struct Metrics(Registry);
 
 impl Metrics {
     /// Starts with the figures of this process.
-    fn new(labels: Labels) -> Self {
+    fn new(labels: Labels, configured: Vec<(String, String)>) -> Self {
         let labels = labels.into_iter().map(|(name, value)| (Cow::from(name), Cow::from(value)));
-        let mut metrics = Self(Registry::with_labels(labels));
+        let configured = configured.into_iter().map(|(name, value)| (name.into(), value.into()));
+        let mut metrics = Self(Registry::with_labels(labels.chain(configured)));
         if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
             let time = usage.user_time() + usage.system_time();
             let seconds = time.num_microseconds() as f64 / 1e6;
@@ -92,6 +100,67 @@ impl Metrics {
         }
         self.0.register(name, help, family);
     }
+
+    /// Adds histograms with the upper `bounds`.
+    pub(crate) fn histograms(
+        &mut self,
+        name: &str,
+        help: &str,
+        bounds: &'static [f64],
+        all: Vec<(Labels, Histogram)>,
+    ) {
+        self.0.register(name, help, Histograms { bounds, all });
+    }
+}
+
+#[derive(Debug)]
+struct Histograms {
+    bounds: &'static [f64],
+    all: Vec<(Labels, Histogram)>,
+}
+
+impl EncodeMetric for Histograms {
+    fn encode(&self, mut encoder: MetricEncoder) -> std::fmt::Result {
+        self.all.iter().try_for_each(|(labels, values)| {
+            let buckets = values.buckets(self.bounds);
+            encoder.encode_family(labels)?.encode_histogram::<NoLabelSet>(
+                values.sum,
+                values.count(),
+                &buckets,
+                None,
+            )
+        })
+    }
+
+    fn metric_type(&self) -> MetricType {
+        MetricType::Histogram
+    }
+}
+
+/// The value of `metricsLabel`: labels of all figures, such as `region:north,tier:gold`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfiguredLabels(pub(crate) Vec<(String, String)>);
+
+impl ConfigValue for ConfiguredLabels {
+    const EXPECTED: &'static str = "labels such as region:north,tier:gold";
+
+    fn parse(text: &str) -> Option<Self> {
+        let label = |text: &str| {
+            let (name, value) =
+                text.split_once(':').map(|(name, value)| (name.trim(), value.trim()))?;
+            let is_name = name.starts_with(|c: char| c.is_ascii_alphabetic())
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+                && !["cluster", "node_type", "node_id", "topic", "le"].contains(&name);
+            let is_value = !value.contains(|c: char| c.is_control() || "\"\\".contains(c));
+            (is_name && is_value).then(|| (name.to_owned(), value.to_owned()))
+        };
+        text.split(',').map(label).collect::<Option<_>>().map(Self)
+    }
+
+    fn text(&self) -> Option<String> {
+        let labels: Vec<_> = self.0.iter().map(|(name, value)| format!("{name}:{value}")).collect();
+        Some(labels.join(","))
+    }
 }
 
 /// A page for monitoring.
@@ -133,12 +202,19 @@ pub struct Monitor<S> {
     server: Weak<S>,
     /// Held while figures are collected, so that many requests cost no more than one at a time.
     collecting: Mutex<()>,
+    /// Whether the port exists for `/metrics` alone, so that the page cannot be switched off.
+    is_exporter: bool,
 }
 
 impl<S: Monitored> Monitor<S> {
     /// The pages of `server`.
     pub fn new(server: &Arc<S>) -> Self {
-        Self { server: Arc::downgrade(server), collecting: Mutex::default() }
+        Self { server: Arc::downgrade(server), collecting: Mutex::default(), is_exporter: false }
+    }
+
+    /// The pages for the port of `metricsPromExporterPort`.
+    pub(crate) fn of_exporter(server: &Arc<S>) -> Self {
+        Self { is_exporter: true, ..Self::new(server) }
     }
 
     /// Answers a request for one of the pages. `None` if `request` is for something else, or if the page
@@ -163,7 +239,7 @@ impl<S: Monitored> Monitor<S> {
                     }
                 });
             }
-            _ if !server.is_monitored() => return None,
+            _ if !self.is_exporter && !server.is_monitored() => return None,
             Asked::OpenMetrics => true,
             Asked::Metrics => false,
         };
@@ -188,7 +264,7 @@ fn page(status: StatusCode, kind: &'static str, text: impl Into<Bytes>) -> Respo
 
 /// The figures of `server` in the format of OpenMetrics, or in the older one of Prometheus.
 fn written(server: &impl Monitored, is_open: bool) -> Result<String, std::fmt::Error> {
-    let mut metrics = Metrics::new(server.labels());
+    let mut metrics = Metrics::new(server.labels(), server.configured_labels());
     server.collect(&mut metrics);
     let mut written = String::new();
     match is_open {

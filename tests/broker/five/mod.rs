@@ -2,11 +2,14 @@
 //! are built as Apache 5.5.0 writes them.
 
 mod apache_store;
+mod decisions;
 mod grpc;
 mod pops;
+mod proxy;
 mod requests;
 mod stores;
 mod timers;
+mod users;
 
 use rmq::engine::protocol::bodies::json::fastjson;
 use rmq::engine::protocol::request::table::RequestCode;
@@ -18,7 +21,7 @@ use crate::broker::support::TestBroker;
 const HOUR: i64 = 3_600_000;
 
 /// A request with these header fields, written as `name=value name=value`.
-fn request(code: i32, fields: &str) -> Request {
+pub fn request(code: i32, fields: &str) -> Request {
     let mut request = Request::bare(RequestCode::from(code));
     for (name, value) in fields.split(' ').filter_map(|field| field.split_once('=')) {
         request.fields.set(name.to_owned(), value.to_owned());

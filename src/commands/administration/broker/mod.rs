@@ -102,10 +102,16 @@ pub fn print(cli: &Cli, options: &BrokerOptions, important: bool) -> CommandResu
 
 /// Runs a broker until a signal stops it.
 pub fn serve(cli: &Cli, options: &BrokerOptions) -> CommandResult {
+    serve_with(cli, options, None)
+}
+
+/// Like [`serve`], with a further line after the banner.
+pub(crate) fn serve_with(cli: &Cli, options: &BrokerOptions, line: Option<&str>) -> CommandResult {
     cli.serve(async {
         let node = BrokerNode::start(options).await?;
         warn(cli, node.warnings());
         cli.out.text(&node.banner().join("\n"))?;
+        line.map_or(Ok(()), |line| cli.out.text(line))?;
         node.introduction().iter().for_each(|line| cli.out.note(line));
         let signal = node.run().await;
         tracing::info!(signal, "stopped");

@@ -29,7 +29,7 @@ use crate::commands::output::view::{Column, View};
 /// Create drop-in replacements for Apache's scripts (mqadmin, mqbroker, tools.sh, ...)
 ///
 /// The replacements run rmq, without Java. They accept the arguments of the original scripts:
-/// mqnamesrv, mqbroker, mqshutdown, mqadmin, tools.sh with the quickstart classes, and others.
+/// mqnamesrv, mqbroker, mqproxy, mqshutdown, mqadmin, tools.sh with the quickstart classes, and others.
 /// System properties that RocketMQ reads, such as -Drocketmq.namesrv.addr, have the same effect as
 /// in Apache's scripts. Other JVM options, including those in JAVA_OPT, have no effect; the
 /// replacements print a note about them. A symbolic link to rmq with the name of a script works
@@ -39,11 +39,17 @@ pub struct Shims {
     /// Directory for the scripts, such as bin
     #[arg(value_name = "DIR")]
     dir: PathBuf,
+    /// Version of RocketMQ whose options and output mqadmin has where they differ [default: 4]
+    #[arg(long, value_name = "VERSION", value_parser = ["4", "5"])]
+    mqadmin_version: Option<String>,
 }
 
 impl Command for Shims {
-    const EXAMPLES: &'static [&'static str] =
-        &["rmq shims bin", "rmq shims /opt/rocketmq/bin --yes", "rmq shims bin -o name"];
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq shims bin",
+        "rmq shims /opt/rocketmq/bin --yes",
+        "rmq shims bin --mqadmin-version 5",
+    ];
     const EXITS: &'static [Kind] = &[Kind::Failed];
 
     fn run(self, cli: &Cli) -> CommandResult {
@@ -64,7 +70,8 @@ impl Command for Shims {
         let mut rows = Vec::new();
         for script in SCRIPTS {
             let path = dir.join(script.path);
-            write(&path, &text(script, &program, &dir)).map_err(|error| failed(&path, &error))?;
+            write(&path, &text(script, &program, &dir, self.mqadmin_version.as_deref()))
+                .map_err(|error| failed(&path, &error))?;
             rows.push(ShimRow { name: script.name(), path, about: script.about });
         }
         cli.out.list(&rows)
@@ -84,7 +91,7 @@ fn is_not_ours(path: &Path) -> bool {
 
 /// Returns the text of a script. The script can be executed directly or with `sh`, from any
 /// directory.
-fn text(script: &Script, program: &Path, dir: &Path) -> String {
+fn text(script: &Script, program: &Path, dir: &Path, mqadmin_version: Option<&str>) -> String {
     let mut text = format!("#!/bin/sh\n{MARK}: {}, without Java.\n", script.name());
     // Like Apache's scripts, uses the parent directory of `bin` as the home directory, which
     // contains conf/plain_acl.yml.
@@ -92,6 +99,11 @@ fn text(script: &Script, program: &Path, dir: &Path) -> String {
         let home = quoted(home);
         text.push_str(&format!(
             "[ -n \"$ROCKETMQ_HOME\" ] || ROCKETMQ_HOME={home}\nexport ROCKETMQ_HOME\n"
+        ));
+    }
+    if let Some(version) = mqadmin_version {
+        text.push_str(&format!(
+            "export RMQ_MQADMIN_VERSION=\"${{RMQ_MQADMIN_VERSION:-{version}}}\"\n"
         ));
     }
     text.push_str(&format!(

@@ -51,7 +51,9 @@ const fn class_script(path: &'static str) -> Script {
 pub static SCRIPTS: &[Script] = &[
     script("mqnamesrv", "a name server in the foreground", Server(servers::namesrv)),
     script("mqbroker", "a broker in the foreground", Server(servers::broker)),
-    script("mqshutdown", "stops the brokers or the name servers of this machine", Client(servers::shutdown)),
+    script("mqproxy", "a proxy in the foreground", Server(servers::proxy)),
+    script("mqcontroller", "names the way to failover without a controller", Client(servers::controller)),
+    script("mqshutdown", "stops the brokers, name servers or proxies of this machine", Client(servers::shutdown)),
     script("mqadmin", "the commands of mqadmin", MQADMIN),
     class_script("tools.sh"),
     class_script("runserver.sh"),
@@ -75,6 +77,7 @@ const CLASSES: &[(&str, Program)] = &[
     ("org.apache.rocketmq.tools.command.MQAdminStartup", MQADMIN),
     ("org.apache.rocketmq.namesrv.NamesrvStartup", Server(servers::namesrv)),
     ("org.apache.rocketmq.broker.BrokerStartup", Server(servers::broker)),
+    ("org.apache.rocketmq.proxy.ProxyStartup", Server(servers::proxy)),
 ];
 
 impl Script {

@@ -1,4 +1,7 @@
-//! Replaces Apache's scripts for servers: `mqnamesrv`, `mqbroker`, `mqshutdown` and `fast-try.sh`.
+//! Replaces Apache's scripts for servers: `mqnamesrv`, `mqbroker`, `mqproxy`, `mqshutdown` and
+//! `fast-try.sh`.
+
+use std::path::PathBuf;
 
 use super::command_line;
 use super::jvm_options::JvmOptions;
@@ -8,14 +11,17 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::compat::options::{Opt, ParsedOptions, flag, value};
 use crate::commands::local::down::Down;
-use crate::commands::local::namesrv::Namesrv;
+use crate::commands::local::namesrv::{Namesrv, warn};
+use crate::commands::local::proxy as local_proxy;
 use crate::commands::local::ps::Ps;
 use crate::commands::local::shutdown;
 use crate::commands::local::shutdown::Nodes;
 use crate::commands::local::up::{FAST_TRY, Up};
 use crate::engine::node::BrokerOptions;
+use crate::engine::node::proxy::ProxyOptions;
 use crate::engine::node::settings::java_properties;
 
+const ENABLE_PROXY: &str = "--enable-proxy";
 const CONFIG: Opt = value('c', "configFile", "Apache's .properties file");
 const PRINT: Opt = flag('p', "printConfigItem", "Print the whole configuration and exit");
 const PRINT_IMPORTANT: Opt =
@@ -40,6 +46,11 @@ fn parse(
 
 /// Runs `mqbroker`.
 pub fn broker(cli: &Cli, jvm: &JvmOptions, words: &[String]) -> CommandResult {
+    if words.iter().any(|word| word == ENABLE_PROXY) {
+        let local = ["--proxyMode".to_owned(), "local".to_owned()];
+        let others = words.iter().filter(|word| *word != ENABLE_PROXY).cloned();
+        return proxy(cli, jvm, &local.into_iter().chain(others).collect::<Vec<_>>());
+    }
     let defaults = jvm.settings(&cli.out, java_properties::for_broker);
     let own = [CONFIG, PRINT, PRINT_IMPORTANT];
     let Some(options) = parse(cli, "mqbroker", &own, words)? else { return Ok(()) };
@@ -55,6 +66,54 @@ pub fn broker(cli: &Cli, jvm: &JvmOptions, words: &[String]) -> CommandResult {
     broker_command::serve(cli, &broker)
 }
 
+/// Runs `mqproxy`. In local mode, that is a broker with the ports of a proxy.
+pub fn proxy(cli: &Cli, jvm: &JvmOptions, words: &[String]) -> CommandResult {
+    let own = [
+        value('c', "brokerConfigPath", "The broker's .properties file, in local mode (also -bc)"),
+        value('j', "proxyConfigPath", "The JSON file of the proxy (also -pc)"),
+        value('m', "proxyMode", "cluster, or local for a broker in this process (also -pm)"),
+    ];
+    let spelt = |word: &String| match word.as_str() {
+        "-bc" => "-c".to_owned(),
+        "-pc" => "-j".to_owned(),
+        "-pm" => "-m".to_owned(),
+        _ => word.clone(),
+    };
+    let words: Vec<String> = words.iter().map(spelt).collect();
+    let Some(given) = parse(cli, "mqproxy", &own, &words)? else { return Ok(()) };
+    let namesrv = given.get('n').map(|text| text.replace(',', ";"));
+    let settings = [("proxyMode", given.get('m')), ("namesrvAddr", namesrv.as_deref())];
+    let mut options = ProxyOptions {
+        config: given.get('j').map(Into::into).or_else(|| in_home("rmq-proxy.json")),
+        settings: settings
+            .iter()
+            .filter_map(|(key, value)| Some(((*key).into(), (*value)?.into())))
+            .collect(),
+        ..ProxyOptions::default()
+    };
+    let defaults = jvm.settings(&cli.out, java_properties::for_broker);
+    let Some(file) = options.local_mode()? else {
+        options.defaults = defaults;
+        return local_proxy::serve(cli, &options);
+    };
+    let config = given.get('c').map(Into::into).or(file).or_else(|| in_home("broker.conf"));
+    let mut broker = BrokerOptions { defaults, config, namesrv, ..BrokerOptions::default() };
+    warn(cli, &options.apply_to(&mut broker)?);
+    broker_command::serve_with(cli, &broker, Some(local_proxy::BANNER))
+}
+
+/// The file `name` in the folder `conf` of Apache's home directory, if it exists.
+fn in_home(name: &str) -> Option<PathBuf> {
+    let home = ["RMQ_PROXY_HOME", "ROCKETMQ_HOME"].into_iter().find_map(std::env::var_os)?;
+    Some(PathBuf::from(home).join("conf").join(name)).filter(|file| file.exists())
+}
+
+/// Refuses to run `mqcontroller`.
+pub fn controller(_: &Cli, _: &[String]) -> CommandResult {
+    Err(CommandError::failed("rmq has no controller: its brokers elect their master themselves")
+        .hint("remove this server, and set enableDLegerCommitLog=true on three brokers"))
+}
+
 /// Runs `mqnamesrv`.
 pub fn namesrv(cli: &Cli, jvm: &JvmOptions, words: &[String]) -> CommandResult {
     let defaults = jvm.settings(&cli.out, java_properties::for_namesrv);
@@ -62,11 +121,12 @@ pub fn namesrv(cli: &Cli, jvm: &JvmOptions, words: &[String]) -> CommandResult {
     Namesrv::of_script(defaults, options.get('c').map(Into::into), options.has('p')).run(cli)
 }
 
-/// Runs `mqshutdown broker|namesrv`.
+/// Runs `mqshutdown broker|namesrv|proxy`.
 pub fn shutdown(cli: &Cli, words: &[String]) -> CommandResult {
     match words.first().map(String::as_str) {
         Some("broker") => shutdown::stop_all(cli, Nodes::Broker),
         Some("namesrv") => shutdown::stop_all(cli, Nodes::Namesrv),
+        Some("proxy") => shutdown::stop_all(cli, Nodes::Proxy),
         _ => {
             cli.out.text("Useage: mqshutdown broker | namesrv")?;
             Err(CommandError::told(Kind::Usage))

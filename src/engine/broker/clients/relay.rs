@@ -19,6 +19,8 @@ use crate::engine::remoting::connection::{CallError, Connection};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::util::generics::spawn;
 
+pub use crate::engine::remoting::passing::upstream::verbatim;
+
 /// Timeout for the consumer's answer.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -102,13 +104,4 @@ fn forward(
         drop(room);
     });
     Ok(())
-}
-
-/// The answer of another node, for the client that sent the request.
-pub fn verbatim(answer: &Frame) -> Reply {
-    let mut reply = Reply::with_body(answer.body_bytes());
-    reply.code = answer.response_code();
-    reply.remark = answer.remark.clone().map(Into::into);
-    reply.fields = answer.fields().to_list().ok().filter(|fields| !fields.0.is_empty());
-    reply
 }

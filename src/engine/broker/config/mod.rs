@@ -11,15 +11,17 @@ pub(super) mod start_error;
 pub(super) mod startable;
 pub(crate) mod unsupported;
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use crate::engine::protocol::delay_level::DEFAULT_DELAY_LEVELS;
+use crate::engine::remoting::exporter::Exporter;
 use crate::engine::remoting::tls::TlsSettings;
 use crate::engine::util::addresses::AddressList;
 use crate::engine::util::addresses::advertised::Advertised;
 use crate::engine::util::config_keys::values::{Secret, named_value};
 use crate::engine::util::config_keys::{ConfigValue, config_keys};
+use crate::engine::util::monitor::ConfiguredLabels;
 use crate::engine::util::platform;
 
 named_value! {
@@ -74,6 +76,9 @@ config_keys! {
     "advertise" advertise: Option<Advertised> = None, None, Live, "Addresses for certain clients: NETWORK=HOST:PORT, :PORT=HOST:PORT for clients of this port of the name server, or HOST:PORT for all others, separated by `;` (rmq only).";
     "listenPort" listen_port: i32 = 10911, Port, Start, "Main port; the second port for clients is this minus 2, replication this plus 1.";
     "bindAddress" bind_address: String = "::".to_owned(), None, Start, "Local address to listen on; `::` means all IPv4 and IPv6 addresses (rmq only).";
+    "grpcServerPort" grpc_server_port: u16 = 0, Port, Start, "A further port for gRPC clients, as of Apache's proxy; 0 for none. `mqbroker --enable-proxy` makes it 8081.";
+    "remotingListenPort" remoting_listen_port: u16 = 0, Port, Start, "A port on which a proxy serves remoting clients; 0 for none. `mqbroker --enable-proxy` makes it 8080.";
+    "remotingAccessAddr" remoting_access_addr: Option<String> = None, None, Start, "HOST or HOST:PORT in the routes for clients of that port. Default: the address at which the client has arrived.";
     "haListenPort" ha_listen_port: i32 = 10912, Port, Start, "Always listenPort + 1, whatever is written.";
     "namesrvAddr" namesrv_addr: Option<String> = env("NAMESRV_ADDR"), None, Start, "Name servers, separated by `;`.";
     "fetchNamesrvAddrByAddressServer" fetch_namesrv_addr_by_address_server: bool = false, None, Start, "Ask an address server for the name servers.";
@@ -84,6 +89,10 @@ config_keys! {
     "brokerPermission" broker_permission: i32 = 6, Bits, Live, "Permission of the whole broker: 4 read, 2 write.";
     "regionId" region_id: String = "DefaultRegion".to_owned(), None, Live, "Region, sent as MSG_REGION with every send answer.";
     "monitorEnable" monitor_enable: bool = true, None, Live, "Serve /metrics on listenPort; /healthz and /readyz are always served (rmq only).";
+    "metricsExporterType" metrics_exporter_type: Exporter = Exporter::Disabled, None, Start, "PROM also serves /metrics on a port of its own (a key of Apache 5).";
+    "metricsPromExporterPort" metrics_prom_exporter_port: u16 = 5557, Port, Start, "That port.";
+    "metricsPromExporterHost" metrics_prom_exporter_host: Option<IpAddr> = None, None, Start, "The local address of that port. Default: bindAddress.";
+    "metricsLabel" metrics_label: Option<ConfiguredLabels> = None, None, Live, "Labels of all figures, such as region:north,tier:gold (a key of Apache 5).";
     "configBlackList" config_black_list: Option<String> = None, None, Start, "Keys that may not be changed while running, separated by `;`.";
     // Registration with the name servers
     "registerNameServerPeriod" register_name_server_period: i32 = 30000, Milliseconds, Start, "Between registrations, kept within 10000 and 60000.";
@@ -118,6 +127,7 @@ config_keys! {
     "maxErrorRateOfBloomFilter" max_error_rate_of_bloom_filter: i32 = 20, Percent, Start, "Error rate a bit map is sized for.";
     "filterDataCleanTimeSpan" filter_data_clean_time_span: i64 = 86_400_000, Milliseconds, Live, "How long filters of departed groups are kept.";
     // Sending
+    "enableTopicMessageTypeCheck" enable_topic_message_type_check: bool = true, None, Live, "gRPC clients can send only messages of the type of the topic (a key of Apache's proxy).";
     "rejectTransactionMessage" reject_transaction_message: bool = false, None, Live, "Refuse transactional messages.";
     "startAcceptSendRequestTimeStamp" start_accept_send_request_time_stamp: i64 = 0, Milliseconds, Live, "Refuse sends before this time.";
     "brokerFastFailureEnable" broker_fast_failure_enable: bool = true, None, Live, "Answer requests that waited too long that the broker is busy.";

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use hyper::HeaderMap;
 
-use super::forward::origin::Origin;
 use super::session::{Introduction, Session};
 use super::sessions::{Identity, Sessions};
 use super::status::{refused, status};
@@ -14,10 +13,9 @@ use crate::engine::broker::acl::{Acl, Checks};
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::protocol::grpc::definition::{Code, Status};
 use crate::engine::protocol::version::{Language, version_number};
+use crate::engine::remoting::passing::link::CLIENT_ID;
+use crate::engine::remoting::passing::origin::Origin;
 use crate::engine::util::addresses::Ends;
-
-/// Header with the client id.
-const CLIENT_ID: &str = "x-mq-client-id";
 
 /// A call with the client that makes it.
 #[derive(Clone)]
@@ -64,7 +62,12 @@ pub fn identify(
         Some(acl) => verify(acl, checks, headers)?,
         None => None,
     };
-    let origin = Origin::of(headers, client, broker.acl.as_deref());
+    let by_admin = broker.acl.as_deref().map(|acl| {
+        |account: &str, text: &[u8], signature: &str| {
+            acl.is_signed_by_admin(account, text, signature)
+        }
+    });
+    let origin = Origin::of(headers, client, by_admin);
     let origin = origin.unwrap_or(Origin { ends: connection, hops: 0, is_placed: false });
     let Ends { peer, local } = origin.ends;
     let caller = Caller::new(&broker.acl, access_key.clone(), peer, checks);
@@ -114,7 +117,8 @@ fn verify(acl: &Acl, checks: Checks, headers: &HeaderMap) -> Result<Option<Strin
     let (Some(account), Some(date), Some(signature)) = (account, date, signature) else {
         return Err(status(Code::Unauthorized, "the header authorization is incomplete"));
     };
-    acl.verify_with(checks, account, date, signature).map_err(|reason| status(Code::Unauthorized, reason))?;
+    acl.verify_with(checks, account, date, signature)
+        .map_err(|reason| status(Code::Unauthorized, reason))?;
     Ok(Some(account.to_owned()))
 }
 

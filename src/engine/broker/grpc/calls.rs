@@ -1,6 +1,7 @@
 //! Passes each call to its handler.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
@@ -13,11 +14,12 @@ use tonic::server::Grpc;
 use tonic_prost::ProstCodec;
 
 use super::caller::{Call, identify};
-use super::forward::link::{MAX_LEN, SERVICE};
 use super::sessions::Sessions;
 use super::status::Answer;
 use super::{acknowledge, receive, routes, send, settings, telemetry, transaction};
-use crate::engine::protocol::grpc::definition::Status;
+use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
+use crate::engine::protocol::grpc::definition::{Code, Status};
+use crate::engine::remoting::passing::link::{MAX_LEN, SERVICE};
 use crate::engine::util::addresses::Ends;
 
 /// Answers one call that arrived on `connection`.
@@ -39,19 +41,45 @@ pub async fn answer(
     let name = path.strip_prefix(SERVICE).unwrap_or_default();
     let caller = identify(&sessions, connection, name, request.headers());
     match name {
-        "QueryRoute" => unary(caller, request, routes::query_route).await,
-        "QueryAssignment" => unary(caller, request, routes::query_assignment).await,
-        "Heartbeat" => unary(caller, request, settings::heartbeat).await,
-        "NotifyClientTermination" => unary(caller, request, settings::terminate).await,
-        "SendMessage" => unary(caller, request, send::send).await,
-        "RecallMessage" => unary(caller, request, send::recall).await,
-        "EndTransaction" => unary(caller, request, transaction::end).await,
-        "AckMessage" => unary(caller, request, acknowledge::acknowledge).await,
-        "ChangeInvisibleDuration" => unary(caller, request, acknowledge::change_invisible).await,
-        "ForwardMessageToDeadLetterQueue" => unary(caller, request, acknowledge::bury).await,
+        "QueryRoute" => unary("QueryRoute", caller, request, routes::query_route).await,
+        "QueryAssignment" => {
+            unary("QueryAssignment", caller, request, routes::query_assignment).await
+        }
+        "Heartbeat" => unary("Heartbeat", caller, request, settings::heartbeat).await,
+        "NotifyClientTermination" => {
+            unary("NotifyClientTermination", caller, request, settings::terminate).await
+        }
+        "SendMessage" => unary("SendMessage", caller, request, send::send).await,
+        "RecallMessage" => unary("RecallMessage", caller, request, send::recall).await,
+        "EndTransaction" => unary("EndTransaction", caller, request, transaction::end).await,
+        "AckMessage" => unary("AckMessage", caller, request, acknowledge::acknowledge).await,
+        "ChangeInvisibleDuration" => {
+            unary("ChangeInvisibleDuration", caller, request, acknowledge::change_invisible).await
+        }
+        "ForwardMessageToDeadLetterQueue" => {
+            unary("ForwardMessageToDeadLetterQueue", caller, request, acknowledge::bury).await
+        }
         "ReceiveMessage" => receive_messages(caller, request).await,
         "Telemetry" => exchange_commands(caller, request).await,
         _ => tonic::Status::unimplemented(format!("{path} is not implemented")).into_http(),
+    }
+}
+
+/// Measures the time of a call.
+struct Timing {
+    name: &'static str,
+    began: Instant,
+    times: Arc<RequestTimes>,
+}
+
+impl Timing {
+    fn begin(name: &'static str, call: &Call) -> Self {
+        Self { name, began: Instant::now(), times: call.broker.stats.requests.clone() }
+    }
+
+    fn end(self, status: Option<&Status>) {
+        let code = status.and_then(|status| Code::try_from(status.code).ok()).unwrap_or_default();
+        self.times.add(Exchange::Grpc(self.name, code), self.began.elapsed(), 1);
     }
 }
 
@@ -65,6 +93,7 @@ where
 
 /// Answers a call with one request and one answer.
 async fn unary<Q, A, F>(
+    name: &'static str,
     caller: Result<Call, Status>,
     request: Request<Incoming>,
     handler: fn(Call, Q) -> F,
@@ -80,7 +109,11 @@ where
             let (headers, _, request) = request.into_parts();
             let answer = match caller {
                 Ok(call) => {
-                    handler(Call { headers: headers.into_headers(), ..call }, request).await
+                    let timing = Timing::begin(name, &call);
+                    let answer =
+                        handler(Call { headers: headers.into_headers(), ..call }, request).await;
+                    timing.end(answer.as_ref().map_or_else(Some, A::status));
+                    answer
                 }
                 Err(refusal) => Err(refusal),
             };
@@ -101,8 +134,12 @@ async fn receive_messages(
             let (headers, _, request) = request.into_parts();
             let parts = match caller {
                 Ok(call) => {
-                    receive::receive(Call { headers: headers.into_headers(), ..call }, request)
-                        .await
+                    let timing = Timing::begin("ReceiveMessage", &call);
+                    let parts =
+                        receive::receive(Call { headers: headers.into_headers(), ..call }, request)
+                            .await;
+                    timing.end(parts.as_ref().map_or_else(Some, |parts| parts.first()?.status()));
+                    parts
                 }
                 Err(refusal) => Err(refusal),
             };

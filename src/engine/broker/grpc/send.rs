@@ -11,7 +11,6 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use super::caller::Call;
 use super::forward;
 use super::forward::Passed;
-use super::forward::origin::Origin;
 use super::forward::placement::broker_for;
 use super::message::{is_reserved, milliseconds, type_of};
 use super::routes::names::topic_name;
@@ -42,6 +41,7 @@ use crate::engine::protocol::message::record::upper_hex;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::{QueueId, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::passing::origin::Origin;
 use crate::engine::store::Appended;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::java_hash::string_hash;
@@ -113,7 +113,8 @@ async fn store(
     let missing = || status(Code::TopicNotFound, format!("the topic {topic} does not exist"));
     let settings = call.broker.topics.get(topic).ok_or_else(missing)?;
     let max_body = usize::try_from(call.broker.config().max_message_size).unwrap_or(0);
-    let mut room = Room { max_body, inflated: MAX_PLAIN_LEN };
+    let checks_type = call.broker.config().enable_topic_message_type_check;
+    let mut room = Room { max_body, inflated: MAX_PLAIN_LEN, checks_type };
     let prepared = messages.iter().map(|message| Prepared::of(message, &settings, &mut room));
     let prepared: Vec<Prepared<'_>> = prepared.collect::<Result<_, _>>()?;
     let (collector, mut results) = unbounded_channel();
@@ -145,8 +146,10 @@ async fn store(
     Ok(SendMessageResponse { status, entries })
 }
 
-/// Limits for the bodies of one call, in bytes.
+/// Limits for the messages of one call. Sizes are in bytes.
 struct Room {
+    /// Whether a message must have the type of its topic.
+    checks_type: bool,
     max_body: usize,
     /// What decompressing may still produce.
     inflated: usize,
@@ -176,7 +179,9 @@ impl<'m> Prepared<'m> {
             None => None,
         };
         let kind = type_of(&properties);
-        check_type(topic, kind)?;
+        if room.checks_type {
+            check_type(topic, kind)?;
+        }
         let group = message_group(system);
         let queues = topic.write_queue_nums.max(1).unsigned_abs();
         // Messages of one message group must be in one queue.

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::forward::link::{Links, Telemetry};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::presence;
 use crate::engine::broker::parts::online::consumers::{Consumers, Presence};
@@ -22,6 +21,7 @@ use crate::engine::protocol::names::{ClientId, GroupName};
 use crate::engine::protocol::version::Language;
 use crate::engine::remoting::connection::{Connection, NoRequests};
 use crate::engine::remoting::frame::Frame;
+use crate::engine::remoting::passing::link::{Links, Telemetry};
 
 /// Most commands that wait for a client to read them.
 const MAX_COMMANDS: usize = 64;

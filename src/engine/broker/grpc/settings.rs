@@ -47,7 +47,7 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
     match &mut settings.pub_sub {
         Some(Role::Publishing(publishing)) => {
             publishing.max_body_size = broker.config().max_message_size;
-            publishing.validate_message_type = true;
+            publishing.validate_message_type = broker.config().enable_topic_message_type_check;
             let backoff = ExponentialBackoff {
                 initial: Some(Duration { seconds: 0, nanos: 10_000_000 }),
                 max: Some(Duration { seconds: 1, nanos: 0 }),

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use tokio::sync::mpsc::Receiver;
 
 use super::caller::Call;
-use super::forward::link::Mirrored;
 use super::message::translate;
 use super::session::Session;
 use super::settings::accept;
@@ -28,6 +27,7 @@ use crate::engine::protocol::names::{MessageQueue, QueueId};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::version_name;
 use crate::engine::remoting::frame::{Frame, HeaderForm, Reply};
+use crate::engine::remoting::passing::link::Mirrored;
 use crate::engine::util::generics::spawn;
 
 /// Telemetry: answers the settings of the client. Returns the stream of commands for the client.
@@ -53,7 +53,8 @@ pub fn open(
                 Ok(completed) => {
                     let (mut headers, commands) = (call.headers_for_next(), telemetry.clone());
                     headers.remove("grpc-timeout");
-                    call.session.links.mirror(Some(Mirrored { settings, headers, commands }));
+                    let mirrored = Mirrored { settings, headers, commands, is_answered: true };
+                    call.session.links.mirror(Some(mirrored));
                     let call = call.clone();
                     spawn(async move { forward::link_to_master(&call).await });
                     Ok(command_of(Command::Settings(completed)))

@@ -16,7 +16,7 @@ use crate::engine::broker::parts::appends::hidden_messages::records_with_id;
 use crate::engine::broker::parts::transactions::Decision;
 use crate::engine::protocol::grpc::definition::{Code, Resource, Status};
 use crate::engine::protocol::grpc::service::{
-    Command, EndTransactionRequest, RecoverOrphanedTransactionCommand, StatusResponse,
+    AT_BROKER, Command, EndTransactionRequest, RecoverOrphanedTransactionCommand, StatusResponse,
     TelemetryCommand, TransactionResolution,
 };
 use crate::engine::protocol::headers::messages::transaction::EndTransactionHeader;
@@ -27,9 +27,6 @@ use crate::engine::protocol::name_rules::HALF_TOPIC;
 use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset};
 use crate::engine::remoting::frame::Frame;
 use crate::engine::store::Store;
-
-/// Precedes the name of the broker in the id of a transaction.
-const AT_BROKER: &str = "@@";
 
 /// EndTransaction.
 pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusResponse, Status> {
@@ -45,8 +42,8 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
     };
     let topic = &topic_name(&call, request.topic.as_ref()).await;
     call.caller.check(topic, Actions::PUB).map_err(refused)?;
-    let named = request.transaction_id.rsplit_once(AT_BROKER);
-    let (id, broker) = named.unwrap_or((&request.transaction_id, ""));
+    let (id, broker) = request.id_and_broker();
+    let broker = broker.unwrap_or_default();
     // Earlier releases only understand the id without the broker.
     let request = &EndTransactionRequest { transaction_id: id.to_owned(), ..request.clone() };
     let here = || async {

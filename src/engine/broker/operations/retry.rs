@@ -11,6 +11,7 @@ use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::message::properties::{property, property_value, with_properties};
 use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, topic_of_pop_retries};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::store::Kind;
@@ -82,5 +83,12 @@ pub fn put_again(
         prepared_transaction_offset: PhysicalOffset::default(),
         ..record.clone()
     })?;
-    puts.submit()
+    let submitted = puts.submit()?;
+    if let Some(group) = place.0.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
+        broker
+            .stats
+            .events
+            .dead_letter(known(property::RETRY_TOPIC).unwrap_or(record.topic), group);
+    }
+    Ok(submitted)
 }

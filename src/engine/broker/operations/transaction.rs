@@ -137,6 +137,10 @@ pub fn decide(
     let submitted = added.map_err(NotPut::from).and_then(|()| puts.submit());
     let outcome = submitted.map_err(|error| not_ended(&broker.config(), &error))?;
     ledger.end(current.offset, Some(decision));
+    broker.stats.events.count(real_topic(&record), |totals| match decision {
+        Decision::Commit => totals.commits += 1,
+        Decision::Rollback => totals.rollbacks += 1,
+    });
     Ok(Some(Submitted { broker: broker.clone(), half: current.offset, outcome }))
 }
 

@@ -148,6 +148,7 @@ fn run(
         let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let count = Count::call(read.records.len() as u64, read.total_bytes as u64);
         broker.stats.got(group_name, topic, queue, Count { took_ms, ..count });
+        broker.stats.by_topic.pulled(group_name, topic, queue, read.next_offset);
     }
     let may_wait = is_first && header.sys_flag & sys_flag::PULL_SUSPEND != 0;
     if may_wait && code == ResponseCode::PullNotFound {
@@ -244,6 +245,7 @@ fn write(connection: &Connection, frame: &Frame, answer: Answer) {
     let fields = |sink: &mut dyn FieldSink| header.write(Spelling::Long, sink);
     connection
         .write_with_slices(|out| head.write(out, Some(&fields), read.total_bytes), read.records);
+    connection.log_answer(frame, code);
 }
 
 /// Registers the pull as held. Then checks the queue once more, for messages that arrived before

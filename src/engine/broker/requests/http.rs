@@ -31,12 +31,7 @@ impl HttpService for BrokerHttp {
             if let Some(page) = monitor.answer(&request).await {
                 return boxed(page);
             }
-            // tonic drops the extensions when a handler takes the decoded request, so a long poll has no
-            // time limit. A telemetry stream keeps its limit until its settings are accepted.
-            if !request.uri().path().ends_with("/Telemetry") {
-                let arrival = Arc::new(Arrival::of(&request));
-                request.extensions_mut().insert(arrival);
-            }
+            Arrival::attach_to_call(&mut request);
             boxed(grpc::answer(sessions, ends, request).await)
         })
     }

@@ -4,7 +4,9 @@
 pub mod flow_control;
 pub mod http;
 mod metrics;
+mod proxied;
 mod relay;
+
 pub mod router;
 pub(super) mod stable;
 

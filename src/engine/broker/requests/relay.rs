@@ -12,14 +12,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 use tokio::sync::{Notify, watch};
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::clients;
-use crate::engine::broker::clients::relay::verbatim;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::caller::Refusal;
 use crate::engine::broker::operations::presence;
@@ -34,8 +31,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::remoting::http;
-use crate::engine::remoting::http::HttpStream;
+use crate::engine::remoting::passing::upstream::{MAX_UNSENT, Upstream, answer_of};
 use crate::engine::util::generics::{SortIndirect, spawn};
 
 /// Longest heartbeat that is remembered, in bytes.
@@ -50,9 +46,6 @@ const LAST_ANSWERS: Duration = Duration::from_secs(1);
 const QUIET: Duration = Duration::from_millis(2);
 /// Pause before the relay connects to the same leader again.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Bytes that wait for the leader, above which the relay takes no further requests.
-const MAX_UNSENT: usize = 1 << 20;
-const READ_LEN: usize = 16 << 10;
 
 /// A request of the client.
 struct Asked {
@@ -128,67 +121,6 @@ impl Client {
         }
         self.news.notify_one();
         true
-    }
-}
-
-/// The connection to the leader.
-struct Upstream {
-    reader: ReadHalf<Box<dyn HttpStream>>,
-    writer: WriteHalf<Box<dyn HttpStream>>,
-    input: BytesMut,
-    unsent: BytesMut,
-    is_flushed: bool,
-}
-
-impl Upstream {
-    fn push(&mut self, frame: &Frame) {
-        let bytes = frame.clone().into_bytes();
-        // A frame has at most 16 MiB.
-        self.unsent.put_u32(bytes.len() as u32);
-        self.unsent.extend_from_slice(&bytes);
-    }
-
-    /// Reads or writes once. Reads only while `client` takes its answers. Can be cancelled.
-    async fn transfer(&mut self, client: &Connection) -> io::Result<()> {
-        let Self { reader, writer, input, unsent, is_flushed } = self;
-        let reading = async {
-            client.until_room().await;
-            input.reserve(READ_LEN);
-            match reader.read_buf(input).await? {
-                0 => Err(io::ErrorKind::UnexpectedEof.into()),
-                _ => Ok(()),
-            }
-        };
-        let has_work = !unsent.is_empty() || !*is_flushed;
-        let writing = async {
-            while !unsent.is_empty() {
-                *is_flushed = false;
-                if writer.write_buf(unsent).await? == 0 {
-                    return Err(io::ErrorKind::WriteZero.into());
-                }
-            }
-            writer.flush().await.map(|()| *is_flushed = true)
-        };
-        tokio::select! {
-            read = reading => read,
-            written = writing, if has_work => written,
-        }
-    }
-
-    /// Waits for the answer to the only open request. Passes notifications on to `client`.
-    async fn next_answer(&mut self, client: &Connection) -> io::Result<Frame> {
-        loop {
-            match self.next_frame()? {
-                None => self.transfer(client).await?,
-                Some(frame) if frame.is_response() => return Ok(frame),
-                Some(frame) if frame.is_oneway() => client.pass_on(frame),
-                Some(_) => {}
-            }
-        }
-    }
-
-    fn next_frame(&mut self) -> io::Result<Option<Frame>> {
-        Frame::take(&mut self.input).map_err(io::Error::other)
     }
 }
 
@@ -337,14 +269,11 @@ impl Relay {
         mut master: watch::Receiver<Master>,
     ) -> Option<Upstream> {
         let connecting = async {
-            let (reader, writer) =
-                split(http::dial(address, self.broker.registration.tls()).await?);
             let mut begin = Request::bare(RequestCode::Unknown(BEGIN_RELAY));
             begin.fields.set(CLIENT_ADDRESS, self.client.connection.peer().to_string());
             begin.fields.set(RELAYING_MEMBER, self.group.member.storage.member.to_string());
-            let unsent = BytesMut::from(&*self.group.keys.sign(&begin).encode(0, false));
-            let mut upstream =
-                Upstream { reader, writer, input: BytesMut::new(), unsent, is_flushed: true };
+            let (tls, begin) = (self.broker.registration.tls(), self.group.keys.sign(&begin));
+            let mut upstream = Upstream::open(address, tls, &begin).await?;
             // Until the leader has agreed, it would check requests with the address of this member.
             let answer = upstream.next_answer(&self.client.connection).await?;
             if answer.response_code() != ResponseCode::Success {
@@ -441,16 +370,12 @@ impl Relay {
             }
         } else if frame.is_oneway() {
             client.connection.pass_on(frame);
-        } else if let Ok(fields) = frame.fields().to_list() {
-            let (code, language) = (frame.request_code(), frame.language);
-            let question = Request { code, fields, body: frame.body_bytes(), language };
+        } else {
             spawn(async move {
-                // Without an answer, the leader reports its own timeout.
-                let Ok(answer) = client.connection.call(&question, 2 * NO_LEADER).await else {
-                    return;
-                };
-                verbatim(&answer).encode(&frame, &mut client.inbox.lock().answers);
-                client.news.notify_one();
+                if let Some(answer) = answer_of(&client.connection, &frame).await {
+                    client.inbox.lock().answers.extend(answer);
+                    client.news.notify_one();
+                }
             });
         }
     }
@@ -476,11 +401,5 @@ impl Relay {
 /// Sends the last requests of a client, and then `code`, which tells the leader why the connection ends.
 async fn say_goodbye(mut upstream: Upstream, code: i32) -> io::Result<()> {
     upstream.unsent.extend(Request::bare(RequestCode::Unknown(code)).encode(0, true));
-    let ending = async {
-        upstream.writer.write_all_buf(&mut upstream.unsent).await?;
-        upstream.writer.shutdown().await?;
-        // Closing with unread answers would reset the connection, and could drop these requests.
-        tokio::io::copy(&mut upstream.reader, &mut tokio::io::sink()).await.map(drop)
-    };
-    tokio::time::timeout(LAST_ANSWERS, ending).await?
+    upstream.close().await
 }

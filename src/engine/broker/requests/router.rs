@@ -6,7 +6,9 @@
 //! another client are answered later, without blocking a thread.
 
 use std::sync::Arc;
+use std::time::Instant;
 
+use super::proxied;
 use crate::engine::broker::clients::{order_lock, relay, reset_offsets};
 use crate::engine::broker::delivery::timer::recall;
 use crate::engine::broker::delivery::{
@@ -123,6 +125,9 @@ impl BrokerRouter {
         sends: &mut SendGroup<'b>,
     ) {
         let broker = &self.broker;
+        if self.port == Port::Main && proxied::begin(broker.acl.as_deref(), connection, &request) {
+            return;
+        }
         if let Some(group) = broker.group.get()
             && self.is_for_group(group, connection, &request)
         {
@@ -214,6 +219,9 @@ impl BrokerRouter {
 
 impl Router for BrokerRouter {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
+        connection.answer_log.get_or_init(|| self.broker.stats.requests.clone());
+        let now = Instant::now();
+        frames.iter_mut().for_each(|frame| _ = frame.arrived.get_or_insert(now));
         let mut sends = SendGroup::new(&self.broker, connection, frames);
         // Answers to sends are short, so sends are handled even if the client has not read earlier
         // answers.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::proxied;
 use super::relay::{Client, Relay};
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::membership::{GroupPlace, Master};
@@ -59,6 +60,8 @@ impl StableRouter {
 
 impl Router for StableRouter {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
+        // Before the relay begins, which names the peer to the leader.
+        frames.retain(|frame| !proxied::begin(self.broker.acl.as_deref(), connection, frame));
         if !self.client(connection).take(&self.broker.relayed, frames) {
             self.local.handle(connection, frames);
         }

@@ -64,7 +64,8 @@ use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::remoting::connection::Router;
-use crate::engine::remoting::server::{Ending, Server};
+use crate::engine::remoting::exporter::{self, Exporter};
+use crate::engine::remoting::server::{Ending, OnlyHttp, Server};
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::replication::master::Master;
 use crate::engine::store::inspect::unconverted_log;
@@ -316,18 +317,19 @@ impl Broker {
             config.server_channel_max_idle_time_seconds.max(1).unsigned_abs().into(),
         );
         let sessions = grpc::sessions(self);
-        let http = BrokerHttp::new(self, sessions.clone());
-        let main: Arc<dyn Router> = BrokerRouter::with_http(self.clone(), Arc::new(http));
+        let http = Arc::new(BrokerHttp::new(self, sessions.clone()));
+        let main: Arc<dyn Router> = BrokerRouter::with_http(self.clone(), http.clone());
         let main = match share {
             Some(share) => share(main),
             None => main,
         };
         let port = config.listen_port;
         let mut servers = vec![listen(&config, CLIENT_PORT, port, main.clone(), idle, &tls)?];
-        let others = match share {
-            Some(_) => Ok(None),
-            None => self.open_other_ports(&config, idle, &tls, &mut servers),
-        };
+        let others =
+            open_http_ports(self, http, idle, &tls, &mut servers).and_then(|()| match share {
+                Some(_) => Ok(None),
+                None => self.open_other_ports(&config, idle, &tls, &mut servers),
+            });
         let replication_port = match others {
             Ok(replication_port) => replication_port,
             Err(error) => {
@@ -490,6 +492,29 @@ fn open_store(
     }
     Store::open_on(disk, store_config, Arc::new(listener))
         .map_err(|source| StartError::Store { path: config.root().to_owned(), source })
+}
+
+/// Opens the ports that only speak HTTP, as far as they are configured, and adds them to `servers`.
+fn open_http_ports(
+    broker: &Arc<Broker>,
+    http: Arc<BrokerHttp>,
+    idle: Duration,
+    tls: &Arc<ServerTls>,
+    servers: &mut Vec<Server>,
+) -> Result<(), StartError> {
+    let config = &broker.config();
+    if config.metrics_exporter_type == Exporter::Prometheus {
+        let mut address = listen_address(config, config.metrics_prom_exporter_port.into())?;
+        address.set_ip(config.metrics_prom_exporter_host.unwrap_or(address.ip()));
+        let bound = exporter::listen(broker, address);
+        servers
+            .push(bound.map_err(|source| not_bound("metricsPromExporterPort", address, source))?);
+    }
+    if config.grpc_server_port != 0 {
+        let (port, router) = (config.grpc_server_port.into(), Arc::new(OnlyHttp(http)));
+        servers.push(listen(config, "grpcServerPort", port, router, idle, tls)?);
+    }
+    Ok(())
 }
 
 fn listen(

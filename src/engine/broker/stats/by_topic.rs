@@ -12,13 +12,22 @@ use parking_lot::{Mutex, RwLock};
 
 use super::counter::{Count, Counter, Measure, Period};
 use crate::engine::protocol::bodies::stats::BrokerStatsData;
-use crate::engine::protocol::names::{GroupName, QueueId, TopicName};
+use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use crate::engine::util::histogram::Histogram;
+
+/// Bounds of the buckets for the sizes of messages in bytes, as in Apache.
+pub(in crate::engine::broker) const SIZE_BOUNDS: [f64; 6] =
+    [1024.0, 4096.0, 524_288.0, 1_048_576.0, 2_097_152.0, 4_194_304.0];
 
 /// A counter, and one for each queue.
 #[derive(Debug, Default)]
 struct WithQueues {
     all: Counter,
     queues: BTreeMap<QueueId, Counter>,
+    /// Of stored messages: their sizes.
+    sizes: Histogram,
+    /// Of pulled messages: where the next pull of each queue begins.
+    next: BTreeMap<QueueId, QueueOffset>,
 }
 
 impl WithQueues {
@@ -51,6 +60,36 @@ pub struct TopicCounters {
 }
 
 impl TopicCounters {
+    /// Notes that a member of `group` has pulled a queue up to `next`.
+    pub(in crate::engine::broker) fn pulled(
+        &self,
+        group: &str,
+        topic: &str,
+        queue: QueueId,
+        next: QueueOffset,
+    ) {
+        of_group(&self.handed_out, group, topic).lock().next.insert(queue, next);
+    }
+
+    /// Where the last pull that has found messages has ended.
+    pub(in crate::engine::broker) fn pulled_to(
+        &self,
+        group: &str,
+        topic: &str,
+        queue: QueueId,
+    ) -> Option<QueueOffset> {
+        found(&self.handed_out, group, topic)?.lock().next.get(&queue).copied()
+    }
+
+    /// The sizes of the stored messages of each topic.
+    pub(in crate::engine::broker) fn sizes(&self) -> Vec<(TopicName, Histogram)> {
+        self.stored
+            .read()
+            .iter()
+            .map(|(topic, counters)| (topic.clone(), counters.lock().sizes))
+            .collect()
+    }
+
     /// Counts sends that were stored in queues of `topic`. Returns their sum.
     pub fn stored(&self, topic: &str, sends: impl Iterator<Item = (QueueId, Count)>) -> Count {
         let counters = of_topic(&self.stored, topic);
@@ -58,6 +97,8 @@ impl TopicCounters {
         let mut sum = Count::default();
         for (queue, count) in sends {
             counters.add(queue, count);
+            let size = count.bytes.checked_div(count.messages).unwrap_or(0);
+            counters.sizes.add(&SIZE_BOUNDS, size as f64, count.messages);
             sum.add(count);
         }
         sum

@@ -8,8 +8,11 @@
 pub mod broker_rates;
 pub mod by_topic;
 pub mod counter;
+pub(super) mod events;
 pub mod latency;
+pub(super) mod requests;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -18,7 +21,9 @@ use parking_lot::Mutex;
 use self::broker_rates::{Rates, Sample};
 use self::by_topic::TopicCounters;
 use self::counter::{Count, Counter, Measure, Period};
+use self::events::Events;
 use self::latency::Latencies;
+use self::requests::RequestTimes;
 use crate::engine::protocol::bodies::stats::BrokerStatsData;
 use crate::engine::protocol::names::QueueId;
 use crate::engine::util::clock::TimestampMs;
@@ -55,6 +60,8 @@ pub struct Stats {
     ticks: AtomicU64,
     /// Counters by topic, queue and group.
     pub(in crate::engine::broker) by_topic: TopicCounters,
+    pub(super) events: Events,
+    pub(super) requests: Arc<RequestTimes>,
 }
 
 /// Totals since the start.
@@ -97,6 +104,8 @@ impl Stats {
             days: Mutex::default(),
             ticks: AtomicU64::new(0),
             by_topic: TopicCounters::default(),
+            events: Events::default(),
+            requests: Arc::default(),
         }
     }
 
@@ -178,11 +187,13 @@ impl Stats {
     /// Removes the counters of a deleted topic.
     pub fn forget_topic(&self, topic: &str) {
         self.by_topic.forget_topic(topic);
+        self.events.forget_topic(topic);
     }
 
     /// Removes the counters of a deleted group.
     pub fn forget_group(&self, group: &str) {
         self.by_topic.forget_group(group);
+        self.events.forget_group(group);
     }
 
     /// The current totals.

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use md5::{Digest as _, Md5};
 use serde::{Deserialize, Serialize};
 
 use super::Body;
+use super::topic_config::PERM_WRITE;
 use crate::engine::protocol::names::{BrokerName, ClusterName};
 
 /// Broker id of a master.
@@ -67,6 +69,15 @@ pub struct TopicRouteData {
 }
 
 impl TopicRouteData {
+    /// The writable broker with the highest score for `key` (rendezvous hashing). Changing this function
+    /// reorders the messages of message groups.
+    pub(crate) fn writable_broker_for(&self, key: &str) -> Option<&BrokerName> {
+        let is_writable =
+            |queues: &&QueueData| queues.perm & PERM_WRITE != 0 && queues.write_queue_nums > 0;
+        let names = self.queue_datas.iter().filter(is_writable).map(|queues| &queues.broker_name);
+        names.max_by_key(|name| <[u8; 16]>::from(Md5::digest(format!("{name} {key}"))))
+    }
+
     /// The addresses of the broker `name`.
     pub fn broker(&self, name: &str) -> Option<&BrokerData> {
         self.broker_datas.iter().find(|broker| broker.broker_name.as_str() == name)
@@ -85,3 +96,30 @@ pub struct ClusterInfo {
 
 impl Body for TopicRouteData {}
 impl Body for ClusterInfo {}
+
+#[cfg(test)]
+mod tests {
+    use super::{PERM_WRITE, QueueData, TopicRouteData};
+
+    fn route(names: &[&str]) -> TopicRouteData {
+        let queues = names.iter().map(|name| QueueData {
+            broker_name: (*name).into(),
+            perm: PERM_WRITE,
+            write_queue_nums: 4,
+            ..QueueData::default()
+        });
+        TopicRouteData { queue_datas: queues.collect(), ..TopicRouteData::default() }
+    }
+
+    #[test]
+    fn only_the_message_groups_of_a_removed_broker_move() {
+        let (three, two) = (route(&["a", "b", "c"]), route(&["a", "b"]));
+        let keys: Vec<String> = (0..3000).map(|n| format!("order-{n}")).collect();
+        let (moved, kept): (Vec<_>, Vec<_>) =
+            keys.iter().partition(|key| three.writable_broker_for(key).unwrap().as_str() == "c");
+        assert!((900..1100).contains(&moved.len()), "{}", moved.len());
+        assert!(
+            kept.iter().all(|key| three.writable_broker_for(key) == two.writable_broker_for(key))
+        );
+    }
+}

@@ -399,3 +399,18 @@ pub enum Role {
     #[prost(message, tag = "6")]
     Subscription(Subscription),
 }
+
+impl Endpoints {
+    /// Parses an address such as `10.0.0.1:10911`.
+    pub(crate) fn parse(address: &str) -> Option<Self> {
+        let (host, port) = address.rsplit_once(':')?;
+        let host = host.trim_matches(['[', ']']);
+        let scheme = match host.parse::<std::net::IpAddr>() {
+            Ok(ip) if ip.is_ipv4() => AddressScheme::Ipv4,
+            Ok(_) => AddressScheme::Ipv6,
+            Err(_) => AddressScheme::DomainName,
+        };
+        let address = Address { host: host.to_owned(), port: port.parse().ok()? };
+        Some(Self { scheme: scheme.into(), addresses: vec![address] })
+    }
+}

@@ -316,3 +316,14 @@ pub enum Command {
     #[prost(message, tag = "7")]
     VerifyMessage(VerifyMessageCommand),
 }
+
+/// Precedes the name of the broker in the id that rmq gives to a transaction.
+pub(crate) const AT_BROKER: &str = "@@";
+
+impl EndTransactionRequest {
+    /// The id of the transaction on its broker, and the name of that broker.
+    pub(crate) fn id_and_broker(&self) -> (&str, Option<&str>) {
+        let named = self.transaction_id.rsplit_once(AT_BROKER);
+        named.map_or((&self.transaction_id, None), |(id, broker)| (id, Some(broker)))
+    }
+}

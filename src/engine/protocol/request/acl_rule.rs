@@ -68,6 +68,8 @@ const OPEN: &[RequestCode] = &[
     RequestCode::QueryTopicsByConsumer,
     RequestCode::QuerySubscriptionByConsumer,
     RequestCode::GetReplicationStatus,
+    RequestCode::GetTimerCheckpoint,
+    RequestCode::GetTimerMetrics,
 ];
 
 impl RequestCode {

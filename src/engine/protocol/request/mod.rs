@@ -1,6 +1,7 @@
 //! Defines all requests, the access rights that they need, the response codes, and the signatures.
 //! Also reads and writes header fields.
 
+pub(crate) mod absent;
 pub mod acl_rule;
 pub mod ext;
 pub mod header_macro;

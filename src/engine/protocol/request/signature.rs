@@ -34,6 +34,25 @@ impl Credentials {
         Self { access_key: access_key.into(), secret_key: secret_key.into() }
     }
 
+    /// Reads a value such as that of `initAuthenticationUser`. The error says what it must be.
+    pub(crate) fn from_json(json: &str) -> Result<Self, &'static str> {
+        #[derive(serde::Deserialize)]
+        struct Pair {
+            #[serde(alias = "accessKey")]
+            username: String,
+            #[serde(alias = "secretKey")]
+            password: String,
+        }
+        match serde_json::from_str(json) {
+            Ok(Pair { username, password }) if !username.is_empty() && !password.is_empty() => {
+                Ok(Self::new(username, password))
+            }
+            _ => Err(
+                r#"must be JSON such as {"username":"NAME","password":"SECRET"} or {"accessKey":"NAME","secretKey":"SECRET"}"#,
+            ),
+        }
+    }
+
     pub(crate) fn secret(&self) -> &str {
         &self.secret_key
     }

@@ -62,6 +62,8 @@ macro_rules! for_each_request {
             52 GetBrokerClusterAclInfo "GET_BROKER_CLUSTER_ACL_INFO" admin namesrv [-] broker [admin::acl::versions] client [-];
             53 UpdateGlobalWhiteAddrsConfig "UPDATE_GLOBAL_WHITE_ADDRS_CONFIG" admin namesrv [-] broker [admin::acl::set_white_list] client [-];
             54 GetBrokerClusterAclConfig "GET_BROKER_CLUSTER_ACL_CONFIG" admin namesrv [-] broker [admin::acl::all] client [-];
+            60 GetTimerCheckpoint "GET_TIMER_CHECK_POINT" now namesrv [-] broker [admin::timers::checkpoint] client [-];
+            61 GetTimerMetrics "GET_TIMER_METRICS" query namesrv [-] broker [admin::timers::counts] client [-];
             100 PutKvConfig "PUT_KV_CONFIG" admin namesrv [kv::put] broker [-] client [-];
             101 GetKvConfig "GET_KV_CONFIG" now namesrv [kv::get] broker [-] client [-];
             102 DeleteKvConfig "DELETE_KV_CONFIG" admin namesrv [kv::delete] broker [-] client [-];

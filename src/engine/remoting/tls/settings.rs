@@ -4,14 +4,15 @@
 //! `tls.config.file`. rmq reads this file too. Instead of system properties, rmq uses the
 //! configuration of the node (`-c` file, `--set`), which takes precedence over `tls.config.file`.
 
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::TlsError;
 use crate::engine::util::config_keys::values::named_value;
-use crate::engine::util::config_keys::{ConfigValue, Key, SetError, config_keys, protection};
+use crate::engine::util::config_keys::{Key, SetError, config_keys, protection};
 use crate::engine::util::properties::{self, Property};
+
+pub use crate::engine::util::config_keys::values::Secret;
 
 /// Default of `tls.config.file`. This file may be missing.
 const DEFAULT_FILE: &str = "/etc/rocketmq/tls.properties";
@@ -88,29 +89,6 @@ pub struct Named {
     pub key: &'static str,
     /// Path of the file.
     pub path: PathBuf,
-}
-
-/// A password. The `Debug` output does not contain it.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Secret(pub String);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(secret)")
-    }
-}
-
-impl ConfigValue for Secret {
-    const EXPECTED: &'static str = "a password";
-
-    fn parse(text: &str) -> Option<Self> {
-        Some(Self(text.to_owned()))
-    }
-
-    /// Does not contain the password, because the text is shown.
-    fn text(&self) -> Option<String> {
-        Some("(secret)".to_owned())
-    }
 }
 
 impl TlsSettings {

@@ -1,5 +1,7 @@
 //! Types of configuration values.
 
+use std::fmt;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use crate::engine::util::addresses::AddressList;
@@ -37,7 +39,7 @@ macro_rules! plain_value {
     )*};
 }
 
-plain_value!(u16, "a port"; i32, "a 32-bit integer"; i64, "a 64-bit integer"; String, "text");
+plain_value!(u16, "a port"; i32, "a 32-bit integer"; i64, "a 64-bit integer"; String, "text"; IpAddr, "an IP address");
 
 impl ConfigValue for bool {
     const EXPECTED: &'static str = "true or false";
@@ -77,31 +79,26 @@ impl ConfigValue for AddressList {
     }
 }
 
-/// A value with a password. Nothing shows it: neither requests, nor `-p`, nor logs.
+/// A password. The `Debug` output does not contain it.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Secret(String);
+pub struct Secret(pub String);
 
-impl Secret {
-    pub(crate) fn reveal(&self) -> &str {
-        &self.0
-    }
-}
-
-impl std::fmt::Debug for Secret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Secret")
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("(secret)")
     }
 }
 
 impl ConfigValue for Secret {
-    const EXPECTED: &'static str = "text";
+    const EXPECTED: &'static str = "a password";
 
     fn parse(text: &str) -> Option<Self> {
         Some(Self(text.to_owned()))
     }
 
+    /// Does not contain the password, because the text is shown.
     fn text(&self) -> Option<String> {
-        None
+        Some("(secret)".to_owned())
     }
 }
 

@@ -3,8 +3,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use serde::Deserialize;
-
 use super::Users;
 use super::policy::User;
 use crate::engine::broker::acl::permission::split;
@@ -15,7 +13,6 @@ use crate::engine::protocol::bodies::users::{
     CUSTOM, DEFAULT, EntryInfo, NORMAL, PolicyInfo, SUPER, UserInfo, UserRecord,
 };
 use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::util::config_keys::values::Secret;
 
 /// What is checked in a request of a user.
 #[derive(Clone, Copy, Debug)]
@@ -64,7 +61,10 @@ impl Guard {
             && users.get(&own.access_key).is_some_and(|user| user.credentials != *own)
         {
             let user = &own.access_key;
-            tracing::warn!(user, "the user exists, and keeps a password other than the configured one");
+            tracing::warn!(
+                user,
+                "the user exists, and keeps a password other than the configured one"
+            );
         }
         // Otherwise anybody could pass as a user, on a broker that demands signatures.
         let authenticates = config.authentication_enabled || config.acl_enable;
@@ -92,26 +92,10 @@ impl Guard {
     pub fn own_credentials(&self) -> Option<Credentials> {
         let may_act = |user: &Arc<User>| user.is_super && user.is_enabled;
         let configured = self.own_user.as_ref().and_then(|name| self.users.get(name));
-        let user = configured.filter(may_act).or_else(|| self.users.all().into_iter().find(may_act));
+        let user =
+            configured.filter(may_act).or_else(|| self.users.all().into_iter().find(may_act));
         user.map(|user| user.credentials.clone())
     }
-}
-
-/// Reads the value of `initAuthenticationUser` or `innerClientAuthenticationCredentials`.
-fn credentials_in(key: &'static str, json: &Secret) -> Result<Credentials, AclError> {
-    #[derive(Deserialize)]
-    struct Pair {
-        #[serde(alias = "accessKey")]
-        username: String,
-        #[serde(alias = "secretKey")]
-        password: String,
-    }
-    let pair = serde_json::from_str::<Pair>(json.reveal()).ok();
-    let pair = pair.filter(|pair| !pair.username.trim().is_empty() && !pair.password.trim().is_empty());
-    let problem = "must be JSON with two texts, as {\"username\":\"NAME\",\"password\":\"SECRET\"} \
-                   or {\"accessKey\":\"NAME\",\"secretKey\":\"SECRET\"}";
-    let Pair { username, password } = pair.ok_or(AclError::Setting { key, problem: problem.into() })?;
-    Ok(Credentials::new(username, password))
 }
 
 /// The super users in the configuration, beginning with the one for the broker's own requests.
@@ -120,7 +104,11 @@ fn configured(config: &BrokerConfig) -> Result<Vec<Credentials>, AclError> {
         ("innerClientAuthenticationCredentials", &config.inner_client_authentication_credentials),
         ("initAuthenticationUser", &config.init_authentication_user),
     ];
-    keys.into_iter().filter_map(|(key, json)| Some(credentials_in(key, json.as_ref()?))).collect()
+    let users = keys.into_iter().filter_map(|(key, json)| {
+        let user = Credentials::from_json(&json.as_ref()?.0);
+        Some(user.map_err(|problem| AclError::Setting { key, problem: problem.to_owned() }))
+    });
+    users.collect()
 }
 
 /// The users that a broker creates at its start if they are missing; `None` if `config` does not use
@@ -160,7 +148,9 @@ fn check_classes(config: &BrokerConfig) -> Result<(), AclError> {
         ("authorizationStrategy", &config.authorization_strategy),
     ];
     for (key, class) in classes {
-        if let Some(class) = class.as_ref().filter(|class| !class.starts_with("org.apache.rocketmq.")) {
+        if let Some(class) =
+            class.as_ref().filter(|class| !class.starts_with("org.apache.rocketmq."))
+        {
             let problem = format!(
                 "names the class {class}, but rmq runs no Java code. Remove the setting, and manage \
                  the users with `rmq acl`"
@@ -191,13 +181,18 @@ fn migrated(account: &PlainAccessConfig) -> UserRecord {
         ("Topic", &account.topic_perms, &account.default_topic_perm),
         ("Group", &account.group_perms, &account.default_group_perm),
     ] {
-        let entry = |name: &str, right: &str| EntryInfo::of_permission(format!("{kind}:{name}"), right);
+        let entry =
+            |name: &str, right: &str| EntryInfo::of_permission(format!("{kind}:{name}"), right);
         let listed = listed.iter().flatten().filter_map(|text| split(text));
         // In an account, `*` is a letter of a name that no topic can have.
-        custom.extend(listed.filter(|(name, _)| !name.contains('*')).map(|(name, right)| entry(name, right)));
-        default.extend(others.iter().filter(|right| !right.is_empty()).map(|right| entry("*", right)));
+        custom.extend(
+            listed.filter(|(name, _)| !name.contains('*')).map(|(name, right)| entry(name, right)),
+        );
+        default
+            .extend(others.iter().filter(|right| !right.is_empty()).map(|right| entry("*", right)));
     }
-    let policy = |(name, entries): (&str, _)| PolicyInfo { entries, policy_type: Some(name.into()) };
+    let policy =
+        |(name, entries): (&str, _)| PolicyInfo { entries, policy_type: Some(name.into()) };
     let (name, secret) = (account.access_key.as_deref(), account.secret_key.as_deref());
     UserRecord {
         user: user(name.unwrap_or_default(), secret.unwrap_or_default(), account.admin),

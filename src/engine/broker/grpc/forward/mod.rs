@@ -5,8 +5,6 @@
 //! breaks, the call is repeated, so a message can be stored twice.
 
 pub mod directory;
-pub mod link;
-pub mod origin;
 pub mod placement;
 
 use std::future::pending;
@@ -18,13 +16,13 @@ use hyper::HeaderMap;
 use prost::Message;
 use tokio::sync::watch;
 
-use self::link::Link;
 use super::caller::Call;
 use super::status::{Answer, status};
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::membership::{GroupPlace, Master};
 use crate::engine::protocol::grpc::definition::{Code, Status};
 use crate::engine::protocol::grpc::service::StatusResponse;
+use crate::engine::remoting::passing::link::Link;
 use crate::engine::util::generics::spawn;
 
 /// Most brokers that pass one call on. Brokers can disagree about the master for a moment.

@@ -10,16 +10,13 @@
 
 use std::sync::Arc;
 
-use md5::{Digest as _, Md5};
-
 use crate::engine::broker::Broker;
 use crate::engine::broker::grpc::caller::Call;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::parts::appends::hidden_messages::INDEXING;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::peers::group::settings::confirm;
-use crate::engine::protocol::bodies::route::{QueueData, TopicRouteData};
-use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::{BrokerName, GroupName, QueueId};
 use crate::engine::store::Store;
 
@@ -49,16 +46,8 @@ pub async fn broker_for(
         return None;
     }
     let random = || rand::random::<u64>().to_string();
-    let chosen = choose(&route, &message_group.map_or_else(random, str::to_owned))?;
+    let chosen = route.writable_broker_for(&message_group.map_or_else(random, str::to_owned))?;
     (!call.origin.is_placed && **chosen != *own).then(|| chosen.clone())
-}
-
-/// The writable broker with the highest score for `key`. Changing this function reorders messages.
-fn choose<'r>(route: &'r TopicRouteData, key: &str) -> Option<&'r BrokerName> {
-    let is_writable =
-        |queues: &&QueueData| queues.perm & PERM_WRITE != 0 && queues.write_queue_nums > 0;
-    let names = route.queue_datas.iter().filter(is_writable).map(|queues| &queues.broker_name);
-    names.max_by_key(|name| <[u8; 16]>::from(Md5::digest(format!("{name} {key}"))))
 }
 
 /// Sets the attribute if all messages of the topic are consumed. Returns whether it is set.
@@ -90,29 +79,4 @@ fn is_consumed(store: &Store, offsets: &Offsets, topic: &TopicConfig) -> bool {
         let is_at_end = |group: &GroupName| offsets.get(group, name, queue) >= Some(end);
         store.min_offset(name, queue) >= end || (!groups.is_empty() && groups.iter().all(is_at_end))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{PERM_WRITE, QueueData, TopicRouteData, choose};
-
-    fn route(names: &[&str]) -> TopicRouteData {
-        let queues = names.iter().map(|name| QueueData {
-            broker_name: (*name).into(),
-            perm: PERM_WRITE,
-            write_queue_nums: 4,
-            ..QueueData::default()
-        });
-        TopicRouteData { queue_datas: queues.collect(), ..TopicRouteData::default() }
-    }
-
-    #[test]
-    fn only_the_message_groups_of_a_removed_broker_move() {
-        let (three, two) = (route(&["a", "b", "c"]), route(&["a", "b"]));
-        let keys: Vec<String> = (0..3000).map(|n| format!("order-{n}")).collect();
-        let (moved, kept): (Vec<_>, Vec<_>) =
-            keys.iter().partition(|key| choose(&three, key).unwrap().as_str() == "c");
-        assert!((900..1100).contains(&moved.len()), "{}", moved.len());
-        assert!(kept.iter().all(|key| choose(&three, key) == choose(&two, key)));
-    }
 }

@@ -45,7 +45,8 @@ pub async fn query_assignment(
     call: Call,
     request: QueryAssignmentRequest,
 ) -> Result<QueryAssignmentResponse, Status> {
-    let (topic, group) = topic_and_group(&call, request.topic.as_ref(), request.group.as_ref()).await;
+    let (topic, group) =
+        topic_and_group(&call, request.topic.as_ref(), request.group.as_ref()).await;
     for name in [&*retry_topic(&group), &topic] {
         call.caller.check_policy(name, Actions::SUB).map_err(refused)?;
     }
@@ -171,7 +172,7 @@ fn accepted_types(topic: Option<TopicType>) -> Vec<i32> {
 /// The address of the master of `broker`, or of another member if it has no master now. With `all`, those
 /// of all members, unless they have host names: clients take only one of these.
 fn members(broker: &BrokerData, all: bool) -> Option<Endpoints> {
-    let mut members = broker.broker_addrs.values().filter_map(|address| endpoints(address));
+    let mut members = broker.broker_addrs.values().filter_map(|address| Endpoints::parse(address));
     let mut first = members.next()?;
     let scheme = first.scheme;
     if all && scheme != i32::from(AddressScheme::DomainName) {
@@ -181,17 +182,4 @@ fn members(broker: &BrokerData, all: bool) -> Option<Endpoints> {
         first.addresses.order_by(|a, b| (&a.host, a.port).cmp(&(&b.host, b.port)));
     }
     Some(first)
-}
-
-/// Parses an address such as `10.0.0.1:10911`.
-fn endpoints(address: &str) -> Option<Endpoints> {
-    let (host, port) = address.rsplit_once(':')?;
-    let host = host.trim_matches(['[', ']']);
-    let scheme = match host.parse::<std::net::IpAddr>() {
-        Ok(ip) if ip.is_ipv4() => AddressScheme::Ipv4,
-        Ok(_) => AddressScheme::Ipv6,
-        Err(_) => AddressScheme::DomainName,
-    };
-    let address = Address { host: host.to_owned(), port: port.parse().ok()? };
-    Some(Endpoints { scheme: scheme.into(), addresses: vec![address] })
 }

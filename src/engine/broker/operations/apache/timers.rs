@@ -116,7 +116,7 @@ fn write_files(
 }
 
 /// The messages among `entries` that are not recalled and have no later copy.
-fn without_dropped(store: &Store, mut entries: Vec<Entry>) -> Vec<Entry> {
+pub fn without_dropped(store: &Store, mut entries: Vec<Entry>) -> Vec<Entry> {
     let mut counting: HashMap<TimestampMs, HashMap<String, u32>> = HashMap::new();
     for note in entries.iter().filter(|entry| !entry.is_message) {
         if let Some((key, number)) = copy_of(store, note) {

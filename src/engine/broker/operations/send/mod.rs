@@ -30,7 +30,7 @@ use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::message::{record, sys_flag};
 use crate::engine::protocol::name_rules::{HALF_TOPIC, TIMER_TOPIC};
 use crate::engine::protocol::names::{
-    PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+    DEAD_LETTER_TOPIC_PREFIX, PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
 };
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
@@ -122,6 +122,11 @@ impl<'b, R> Sends<'b, R> {
             Some(detour) if *detour != send.topic.topic_name => detour.clone(),
             _ => send.topic.topic_name.clone(),
         };
+        // A client sends a message that it has given up to the retry topic of its group.
+        if let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
+            let [first] = property_values(&self.text, [property::RETRY_TOPIC]);
+            self.broker.stats.events.dead_letter(first.unwrap_or(&topic), group);
+        }
         let recall_handle = (*topic == *TIMER_TOPIC).then(|| self.recall_handle(&send)).flatten();
         self.waiting.push(Waiting {
             recall_handle,

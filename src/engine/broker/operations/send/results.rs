@@ -10,6 +10,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::config::{BrokerConfig, BrokerRole};
 use crate::engine::broker::parts::waiting::busy::busy_for;
 use crate::engine::broker::stats::counter::Count;
+use crate::engine::broker::stats::events::DELAY_BOUNDS_S;
 use crate::engine::protocol::message::recall_handle::RecallHandle;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -133,6 +134,12 @@ impl<P: Producer> Results<P> {
                 (send.stored_in, Count::call(*messages as u64, send.log_len as u64))
             });
             stats.put(&run[0].0.topic, sends);
+        }
+        for handle in stored.iter().filter_map(|(send, _)| send.recall_handle.as_deref()) {
+            let seconds = handle.due.since(self.broker.store.now()).max(0) as f64 / 1000.0;
+            stats
+                .events
+                .count(&handle.topic, |totals| totals.delays.add(&DELAY_BOUNDS_S, seconds, 1));
         }
         if failed > 0 {
             stats.put_failed(failed as u64);

@@ -14,6 +14,7 @@ use super::apache_files::Checkpoint;
 use super::levels::Delay;
 use super::timer_records::{copy_of, entries_of};
 use crate::engine::broker::parts::appends::copies::{add_copy, store_each};
+use crate::engine::broker::parts::appends::hidden_messages::real_topic;
 use crate::engine::broker::parts::appends::hidden_messages::units_from;
 use crate::engine::broker::parts::appends::{Appender, NotPut};
 use crate::engine::broker::parts::schedule::{Delivered, Entry, Timetable};
@@ -158,6 +159,15 @@ impl State {
         }
         let results = store_each(puts)?;
         let error = results.iter().find_map(|result| result.err());
+        for (entry, _) in added.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
+            let bytes = appender.store.record_at(entry.offset, Some(entry.size)).ok().flatten();
+            if let Some(record) = bytes.as_deref().and_then(|bytes| Record::decode(bytes).ok()) {
+                appender
+                    .stats
+                    .events
+                    .count(real_topic(&record), |totals| totals.timers_delivered += 1);
+            }
+        }
         let failed = added.into_iter().zip(results).filter(|(_, result)| result.is_err());
         self.timetable.settle(failed.map(|(entry, _)| entry).collect());
         error.map_or(Ok(()), |error| Err(error.into()))

@@ -90,6 +90,11 @@ impl Producers {
         Some(ProducerConnection { connection_set })
     }
 
+    /// The members of all groups. A client that is in several groups is listed for each.
+    pub(in crate::engine::broker) fn members(&self) -> Vec<Member> {
+        self.tables.read().groups.values().flat_map(|members| members.iter().cloned()).collect()
+    }
+
     /// All producers, for GET_ALL_PRODUCER_INFO (328).
     pub fn all(&self) -> Vec<(GroupName, Vec<ProducerInfo>)> {
         let info = |member: &Member| ProducerInfo {

@@ -135,14 +135,17 @@ impl Progress {
         self.news.notify_waiters();
     }
 
-    /// Number of messages that were delivered and not acknowledged.
-    pub fn in_flight(&self) -> usize {
-        self.cursors.lock().values().map(|tracked| tracked.cursor.in_flight()).sum()
-    }
-
-    /// Like [`Progress::in_flight`], for one queue.
+    /// Number of messages of a queue that were delivered and not acknowledged.
     pub fn in_flight_in(&self, id: QueueId) -> usize {
         self.cursors.lock().get(&id).map_or(0, |tracked| tracked.cursor.in_flight())
+    }
+
+    /// The first offset of a queue that was never delivered, and the number of its unacknowledged messages.
+    pub fn position_in(&self, id: QueueId) -> Option<(QueueOffset, usize)> {
+        self.cursors
+            .lock()
+            .get(&id)
+            .map(|tracked| (tracked.cursor.next(), tracked.cursor.in_flight()))
     }
 
     /// Adds the changes since the last call to `updates`, or the whole cursors. Deletes the cursors

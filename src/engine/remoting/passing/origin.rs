@@ -1,4 +1,4 @@
-//! The headers with which a broker names the client of a call that it passes on.
+//! The headers with which a broker or proxy names the client of a call that it passes on.
 //!
 //! The call keeps the signature of the client, which the next broker verifies again. Only the address
 //! of the client needs trust, because white lists give rights to addresses: with access control, an
@@ -9,7 +9,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
 
-use crate::engine::broker::acl::Acl;
 use crate::engine::protocol::request::signature::Credentials;
 use crate::engine::util::addresses::Ends;
 
@@ -31,22 +30,27 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// Reads the headers of a call of `client`. `None` if the call comes directly from the client.
-    pub fn of(headers: &HeaderMap, client: &str, acl: Option<&Acl>) -> Option<Self> {
+    /// Reads the headers of a call of `client`. `None` if the call comes directly from the client. With
+    /// access control, `is_signed_by_admin` checks an account, a text and its signature.
+    pub fn of(
+        headers: &HeaderMap,
+        client: &str,
+        is_signed_by_admin: Option<impl Fn(&str, &[u8], &str) -> bool>,
+    ) -> Option<Self> {
         let text = |name| headers.get(name)?.to_str().ok();
         let given = text(ORIGIN)?;
         let mut words = given.split(' ');
         let (peer, local) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         let (hops, is_placed) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-        let is_signed = |acl: &Acl| {
+        let is_signed = is_signed_by_admin.is_none_or(|check| {
             let signature = text(SIGNATURE).and_then(|text| text.rsplit_once(' '));
             signature.is_some_and(|(account, signature)| {
-                acl.is_signed_by_admin(account, signed(given, client).as_bytes(), signature)
+                check(account, signed(given, client).as_bytes(), signature)
             })
-        };
+        });
         // Otherwise the call gets neither the rights of the named address nor those of the broker's.
         let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-        let peer = if acl.is_none_or(is_signed) { peer } else { nowhere };
+        let peer = if is_signed { peer } else { nowhere };
         Some(Self { ends: Ends { peer, local }, hops, is_placed })
     }
 

@@ -1,4 +1,4 @@
-//! The connections on which the calls of one client are passed on to other brokers.
+//! The connections on which the calls of one client are passed on to brokers.
 //!
 //! While the client has a telemetry stream, each connection carries a copy of it with the settings of the
 //! client. The other broker registers the client from these settings, and sends its transaction checks
@@ -10,6 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use hyper::client::conn::http2;
@@ -22,10 +23,12 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tonic::body::Body;
 use tonic::client::Grpc;
+use tonic::codec::Codec;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Streaming};
 use tonic_prost::ProstCodec;
 
+use super::undecoded::Undecoded;
 use crate::engine::protocol::grpc::definition::Settings;
 use crate::engine::protocol::grpc::service::{Command, TelemetryCommand};
 use crate::engine::remoting::http;
@@ -34,6 +37,8 @@ use crate::engine::util::generics::{boxed, spawn};
 
 /// Path of all calls, before the name of the call.
 pub const SERVICE: &str = "/apache.rocketmq.v2.MessagingService/";
+/// Header with the client id.
+pub const CLIENT_ID: &str = "x-mq-client-id";
 /// Longest request, and longest part of an answer, in bytes (Apache's limit).
 pub const MAX_LEN: usize = 130 << 20;
 /// A broker that does not answer a ping for this long counts as gone.
@@ -54,6 +59,8 @@ pub struct Mirrored {
     /// The headers with which the stream is opened on other brokers.
     pub headers: HeaderMap,
     pub commands: Telemetry,
+    /// Whether the client has got the answer to its settings. Otherwise it gets those of the brokers.
+    pub is_answered: bool,
 }
 
 /// A connection to another broker. It stays open while a clone exists or a call runs.
@@ -78,7 +85,17 @@ pub struct Links {
     mirrored: watch::Sender<Option<Arc<Mirrored>>>,
 }
 
+fn usable(kept: &HashMap<String, Kept>, broker: &str, address: &str) -> Option<Link> {
+    let link = &kept.get(broker)?.link;
+    (*link.address == *address && !link.sender.is_closed()).then(|| link.clone())
+}
+
 impl Links {
+    /// The link to `broker` at `address`, if it is open.
+    pub fn open_to(&self, broker: &str, address: &str) -> Option<Link> {
+        usable(&self.kept.lock(), broker, address)
+    }
+
     /// The link to `broker` at `address`. Opens it if necessary, in place of one to another address.
     pub async fn to(
         &self,
@@ -86,16 +103,12 @@ impl Links {
         address: &str,
         tls: Option<Arc<ClientTls>>,
     ) -> io::Result<Link> {
-        let usable = |kept: &HashMap<String, Kept>| {
-            let link = &kept.get(broker)?.link;
-            (*link.address == *address && !link.sender.is_closed()).then(|| link.clone())
-        };
-        if let Some(link) = usable(&self.kept.lock()) {
+        if let Some(link) = self.open_to(broker, address) {
             return Ok(link);
         }
         let link = Link::open(address, tls).await?;
         let mut kept = self.kept.lock();
-        if let Some(link) = usable(&kept) {
+        if let Some(link) = usable(&kept, broker, address) {
             return Ok(link);
         }
         let mut mirror = JoinSet::new();
@@ -119,6 +132,12 @@ impl Links {
     /// Replaces the telemetry stream of the client; `None` if it has ended.
     pub fn mirror(&self, stream: Option<Mirrored>) {
         self.mirrored.send_replace(stream.map(Arc::new));
+    }
+
+    /// Ends the telemetry stream `commands`, unless another one has replaced it.
+    pub fn end_mirror(&self, commands: &Telemetry) {
+        let is_it = |stream: &mut Arc<Mirrored>| stream.commands.same_channel(commands);
+        self.mirrored.send_if_modified(|stream| stream.take_if(is_it).is_some());
     }
 
     /// Passes an answer of the client on if another broker has asked. Otherwise returns it.
@@ -154,7 +173,20 @@ impl Link {
         headers: HeaderMap,
         request: Q,
     ) -> Result<Vec<A>, tonic::Status> {
-        let mut parts = self.begin(name, headers, stream::iter([request]).boxed()).await?;
+        let parts = self.pass(name, headers, request.encode_to_vec().into()).await?;
+        let decoded = parts.into_iter().map(A::decode).collect::<Result<_, _>>();
+        decoded.map_err(|error| tonic::Status::internal(error.to_string()))
+    }
+
+    /// Like [`Link::call`], with encoded messages.
+    pub async fn pass(
+        &self,
+        name: &str,
+        headers: HeaderMap,
+        request: Bytes,
+    ) -> Result<Vec<Bytes>, tonic::Status> {
+        let mut parts =
+            self.begin(name, headers, stream::iter([request]).boxed(), Undecoded).await?;
         let mut all = Vec::new();
         while let Some(part) = parts.message().await? {
             all.push(part);
@@ -162,12 +194,13 @@ impl Link {
         Ok(all)
     }
 
-    async fn begin<Q: Message + 'static, A: Message + Default + 'static>(
+    async fn begin<C: Codec<Encode: Sync, Decode: Sync>>(
         &self,
         name: &str,
         mut headers: HeaderMap,
-        requests: BoxStream<'static, Q>,
-    ) -> Result<Streaming<A>, tonic::Status> {
+        requests: BoxStream<'static, C::Encode>,
+        codec: C,
+    ) -> Result<Streaming<C::Decode>, tonic::Status> {
         // These describe the body that the client has sent.
         for name in ["content-length", "grpc-encoding", "grpc-accept-encoding"] {
             headers.remove(name);
@@ -180,7 +213,7 @@ impl Link {
         let service = tower::service_fn(move |request| sender.send_request(request));
         let client = Grpc::with_origin(service, Uri::from_static("http://broker"));
         let mut client = client.max_decoding_message_size(MAX_LEN);
-        Ok(client.streaming(request, path, ProstCodec::default()).await?.into_inner())
+        Ok(client.streaming(request, path, codec).await?.into_inner())
     }
 
     /// Keeps a telemetry stream open while the client has one.
@@ -195,6 +228,9 @@ impl Link {
                 let Some(stream) = stream else { return pending().await };
                 if let Err(error) = self.pass_questions(&broker, &stream).await {
                     tracing::debug!(broker, %error, "a telemetry stream to a broker has ended");
+                    if !stream.is_answered && error.code() == tonic::Code::InvalidArgument {
+                        drop(stream.commands.try_send(Err(error)));
+                    }
                 }
                 tokio::time::sleep(MIRROR_PAUSE).await;
             };
@@ -213,14 +249,13 @@ impl Link {
         let first = stream::iter([TelemetryCommand { status: None, command }]);
         let sent = first.chain(stream::poll_fn(move |cx| waiting.poll_recv(cx))).boxed();
         let mut questions: Streaming<TelemetryCommand> =
-            self.begin("Telemetry", client.headers.clone(), sent).await?;
+            self.begin("Telemetry", client.headers.clone(), sent, ProstCodec::default()).await?;
         while let Some(mut question) = questions.message().await? {
             if let Some(nonce) = nonce_of(&mut question) {
                 *nonce = format!("{nonce}{ASKED_BY}{broker}");
             }
-            // The client has its settings from this broker. Like a local question, one that it does
-            // not read is dropped.
-            if !matches!(question.command, Some(Command::Settings(_))) {
+            // Like a local question, one that the client does not read is dropped.
+            if !client.is_answered || !matches!(question.command, Some(Command::Settings(_))) {
                 drop(client.commands.try_send(Ok(question)));
             }
         }

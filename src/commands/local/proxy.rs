@@ -1,0 +1,68 @@
+//! `rmq proxy`: run a proxy in the foreground.
+
+use std::path::PathBuf;
+
+use super::namesrv::warn;
+use crate::commands::cli::command::Command;
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::pair;
+use crate::engine::node::proxy::{ProxyNode, ProxyOptions};
+
+/// Run a proxy: one address for clients that cannot reach the brokers
+///
+/// Brokers serve all clients themselves, so a proxy is only needed at the edge of a network. It has
+/// no store, and passes everything on to the brokers of its name servers, which check the rights.
+/// gRPC clients use port 8081; remoting clients use port 8080 in place of a name server. It runs in
+/// the foreground until Ctrl-C or SIGTERM.
+#[derive(Debug, clap::Args)]
+pub struct Proxy {
+    /// Configuration file in the format of Apache's rmq-proxy.json
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Setting that overrides the configuration file; can be repeated
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = pair)]
+    settings: Vec<(String, String)>,
+    /// Refuse to start if a key is unknown or has no effect
+    #[arg(long)]
+    strict_config: bool,
+}
+
+impl Command for Proxy {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq proxy -n localhost:9876",
+        "rmq proxy -n localhost:9876 --set remotingListenPort=18080 --set remotingAccessAddr=mq.example.com",
+    ];
+    const EXITS: &'static [Kind] = &[Kind::Failed, Kind::NotFound];
+    const IS_NODE: bool = true;
+
+    fn run(mut self, cli: &Cli) -> CommandResult {
+        self.settings
+            .extend(cli.global.namesrv.clone().map(|list| ("namesrvAddr".to_owned(), list)));
+        let (config, settings, strict) = (self.config, self.settings, self.strict_config);
+        let options = ProxyOptions { defaults: Vec::new(), config, settings, strict };
+        if options.local_mode()?.is_some() {
+            return Err(CommandError::usage(
+                "proxyMode=local asks for a broker, and this is a proxy",
+            )
+            .hint("rmq broker --set grpcServerPort=8081 --set remotingListenPort=8080"));
+        }
+        serve(cli, &options)
+    }
+}
+
+/// Runs a proxy until a signal stops it.
+pub fn serve(cli: &Cli, options: &ProxyOptions) -> CommandResult {
+    cli.serve(async {
+        let node = ProxyNode::start(options)?;
+        warn(cli, &node.warnings);
+        cli.out.text(BANNER)?;
+        node.introduction.iter().for_each(|line| cli.out.note(line));
+        let signal = node.run().await;
+        tracing::info!(signal, "stopped");
+        Ok(())
+    })
+}
+
+/// The line for which scripts wait after they have started Apache's proxy.
+pub const BANNER: &str = "rocketmq-proxy startup successfully";

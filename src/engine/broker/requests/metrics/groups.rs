@@ -1,0 +1,153 @@
+//! The figures about consumer groups and clients.
+
+use std::collections::BTreeMap;
+
+use super::of_group;
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::online::consumers::Consumers;
+use crate::engine::broker::parts::online::members::Member;
+use crate::engine::broker::parts::online::producers::Producers;
+use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
+use crate::engine::protocol::name_rules::is_system_group;
+use crate::engine::protocol::names::{
+    GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+};
+use crate::engine::protocol::version::version_name;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::monitor::{Labels, Metrics};
+
+/// How far a group is behind in a topic.
+#[derive(Default)]
+struct Behind {
+    lag: i64,
+    in_flight: i64,
+    ready: i64,
+    /// The ages in ms of the oldest message that is not consumed, and of the oldest that is not delivered.
+    /// `None` for a group without members, whose old messages would have to be read from disk.
+    ages: Option<[i64; 2]>,
+}
+
+impl Behind {
+    fn of(broker: &Broker, topic: &str, group: &str, queues: i32) -> Self {
+        let (store, cursors) = (&broker.store, broker.pops.get(topic, group));
+        let is_online = broker.consumers.is_online(group);
+        let (mut behind, mut oldest) = (Self::default(), [None::<TimestampMs>; 2]);
+        for queue in (0..queues).map(QueueId) {
+            let (first, end) = (store.min_offset(topic, queue), store.max_offset(topic, queue));
+            let committed = broker.offsets.get(group, topic, queue).unwrap_or(first).min(end);
+            let open = cursors.as_ref().and_then(|cursors| cursors.position_in(queue));
+            let pulled = broker.stats.by_topic.pulled_to(group, topic, queue).filter(|_| is_online);
+            let next =
+                open.map(|(next, _)| next).max(pulled).unwrap_or(committed).clamp(committed, end);
+            behind.lag += end.0.saturating_sub(committed.0);
+            behind.ready += end.0.saturating_sub(next.0);
+            behind.in_flight +=
+                open.map_or(next.0.saturating_sub(committed.0), |(_, count)| count as i64);
+            for (oldest, offset) in oldest.iter_mut().zip([committed, next]) {
+                let time =
+                    || store.store_time_at(topic, queue, offset.max(first).max(QueueOffset(0)));
+                *oldest = (is_online && offset < end)
+                    .then(time)
+                    .flatten()
+                    .into_iter()
+                    .chain(*oldest)
+                    .min();
+            }
+        }
+        let age = |time: Option<TimestampMs>| time.map_or(0, |time| store.now().since(time).max(0));
+        Self { ages: is_online.then(|| oldest.map(age)), ..behind }
+    }
+}
+
+/// How far the consumer groups are behind. Only masters report it, so that a sum counts each message once.
+/// Unlike Apache's broker, this one also shows groups without members, so that somebody notices them and
+/// an autoscaler can start a first member.
+pub fn progress(broker: &Broker, metrics: &mut Metrics) {
+    let pairs = if broker.config().is_slave() { Vec::new() } else { consumed_topics(broker) };
+    let all = pairs.iter().filter_map(|(topic, group)| {
+        let behind = Behind::of(broker, topic, group, broker.topics.get(topic)?.read_queue_nums);
+        let mut labels = of_group(topic, group);
+        labels.push(("is_retry", topic.starts_with(RETRY_TOPIC_PREFIX).to_string()));
+        Some((labels, behind))
+    });
+    let all: Vec<(Labels, Behind)> = all.collect();
+    let mut gauges = |name: &str, help, value: fn(&Behind) -> Option<i64>| {
+        let values =
+            all.iter().filter_map(|(labels, behind)| Some((labels.clone(), value(behind)? as f64)));
+        metrics.gauges(&format!("rocketmq_consumer_{name}"), help, values);
+    };
+    gauges("lag_messages", "Messages that a consumer group has not consumed yet", |all| {
+        Some(all.lag)
+    });
+    let help = "Messages that a consumer group has received and not acknowledged yet";
+    gauges("inflight_messages", help, |all| Some(all.in_flight));
+    gauges("ready_messages", "Messages that a consumer group has not received yet", |all| {
+        Some(all.ready)
+    });
+    let help = "Age in ms of the oldest message that a consumer group has not consumed yet";
+    for name in ["lag_latency", "lag_latency_milliseconds"] {
+        gauges(name, help, |all| Some(all.ages?[0]));
+    }
+    let help = "Age in ms of the oldest message that a consumer group has not received yet";
+    for name in ["queueing_latency", "queueing_latency_milliseconds"] {
+        gauges(name, help, |all| Some(all.ages?[1]));
+    }
+}
+
+/// The topics and groups that have a lag: those with offsets or, while a group is online, those that
+/// its members subscribe to and share.
+fn consumed_topics(broker: &Broker) -> Vec<(TopicName, GroupName)> {
+    let mut pairs = broker.offsets.pairs();
+    pairs.retain(|(topic, group)| {
+        broker.consumers.topics_of(group).is_none_or(|own| own.is_empty() || own.contains(topic))
+    });
+    for group in broker.consumers.online_groups() {
+        let online = broker.consumers.connections(&group);
+        let topics = online.iter().flat_map(|online| online.shared_topics());
+        pairs.extend(topics.map(|topic| (topic.clone(), group.clone())));
+    }
+    pairs.order();
+    pairs.dedup();
+    pairs
+}
+
+pub fn clients(online: &Consumers, producing: &Producers, metrics: &mut Metrics) {
+    let consumers = online.online_groups().into_iter().flat_map(|group| {
+        let mode = match online.connections(&group).map(|all| all.consume_type) {
+            Some(ConsumeType::Actively) => "pull",
+            Some(ConsumeType::Passively) | None => "push",
+        };
+        let own = [
+            ("consumer_group", group.to_string()),
+            ("consume_mode", mode.to_owned()),
+            ("is_system", is_system_group(&group).to_string()),
+        ];
+        online
+            .members(&group)
+            .into_iter()
+            .map(move |member| [of_client(&member), own.to_vec()].concat())
+    });
+    metrics.gauges("rocketmq_consumer_connections", "Connected consumers", counted(consumers));
+    let producers = producing.members();
+    metrics.gauges(
+        "rocketmq_producer_connections",
+        "Connected producers",
+        counted(producers.iter().map(of_client)),
+    );
+}
+
+fn counted(clients: impl Iterator<Item = Labels>) -> BTreeMap<Labels, f64> {
+    let mut counts = BTreeMap::new();
+    clients.for_each(|labels| *counts.entry(labels).or_default() += 1.0);
+    counts
+}
+
+fn of_client(member: &Member) -> Labels {
+    let protocol = if member.connection.is_in_process() { "grpc" } else { "remoting" };
+    vec![
+        ("language", member.language.name().to_lowercase()),
+        ("version", version_name(member.version).to_lowercase()),
+        ("protocol_type", protocol.to_owned()),
+    ]
+}

@@ -1,0 +1,29 @@
+//! Lets a proxy name the client for which it has opened a connection.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use crate::engine::broker::acl::Acl;
+use crate::engine::protocol::request::signature::ACCESS_KEY;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::remoting::passing::upstream::{BEGIN_PROXY, PROXIED_CLIENT};
+
+/// Handles `request` if it is [`BEGIN_PROXY`], and returns whether it is.
+///
+/// Addresses give rights, so only an administrator can vouch for one. Otherwise the connection gets
+/// neither the rights of the named address nor those of the proxy's. Without access control, nobody can
+/// vouch, and the proxy stays the peer.
+pub fn begin(acl: Option<&Acl>, connection: &Connection, request: &Frame) -> bool {
+    if request.code != BEGIN_PROXY {
+        return false;
+    }
+    if let Some(acl) = acl {
+        let field = |name| request.fields().get(name).ok().flatten().unwrap_or_default();
+        let is_vouched = acl.check(request, connection.peer().ip()).is_ok()
+            && acl.may_act_as_broker(&field(ACCESS_KEY));
+        let client = field(PROXIED_CLIENT).parse().ok().filter(|_| is_vouched);
+        connection.relay_for(client.unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))));
+    }
+    connection.reply(request, &Reply::success());
+    true
+}

@@ -1,0 +1,247 @@
+//! Runs a proxy in this process, alone or beside a broker, and reads Apache's `rmq-proxy.json`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use serde_json::{Map, Value};
+
+use super::host::signals::StopSignals;
+use super::run_dir::{self, Announcement, Registration};
+use super::settings::java_properties::Pairs;
+use super::settings::{self, Given, Origin, Warning};
+use super::{BrokerOptions, Role, StartError};
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::protocol::request::signature::Credentials;
+use crate::engine::proxy::config::ProxyConfig;
+use crate::engine::proxy::{self, Proxy};
+use crate::engine::util::config_keys::protection;
+use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
+
+/// Keys of the file that have another name in rmq.
+const RENAMED: [(&str, &str); 4] = [
+    ("tlsTestModeEnable", "tls.test.mode.enable"),
+    ("tlsKeyPath", "tls.server.keyPath"),
+    ("tlsKeyPassword", "tls.server.keyPassword"),
+    ("tlsCertPath", "tls.server.certPath"),
+];
+/// Keys of the file that choose what is started.
+const MODE: &str = "proxyMode";
+const BROKER_FILE: &str = "brokerConfigPath";
+const ACCOUNT: &str = "innerClientAuthenticationCredentials";
+
+/// Options of `rmq proxy` and `mqproxy`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ProxyOptions {
+    /// Java's system properties. File and options override them.
+    pub defaults: Pairs,
+    /// The JSON file.
+    pub config: Option<PathBuf>,
+    /// Override the file.
+    pub settings: Pairs,
+    /// Whether warnings are errors.
+    pub strict: bool,
+}
+
+impl ProxyOptions {
+    /// The settings in the order in which they apply.
+    fn given(&self) -> Result<Vec<Given>, StartError> {
+        let mut given = settings::gather(&self.defaults, None, &[])?;
+        given.extend(self.config.as_deref().map(read).transpose()?.into_iter().flatten());
+        given.extend(settings::gather(&[], None, &self.settings)?);
+        Ok(given)
+    }
+
+    /// Whether the proxy has a broker inside, and the configuration file of that broker.
+    pub fn local_mode(&self) -> Result<Option<Option<PathBuf>>, StartError> {
+        let given = self.given()?;
+        let last = |key: &str| given.iter().rfind(|given| given.key == key);
+        match last(MODE) {
+            Some(mode) if mode.value.eq_ignore_ascii_case("local") => {
+                Ok(Some(last(BROKER_FILE).map(|file| PathBuf::from(&file.value))))
+            }
+            Some(Given { value, origin, .. }) if !value.eq_ignore_ascii_case("cluster") => {
+                let (key, expected) = (MODE.to_owned(), "local or cluster".to_owned());
+                Err(StartError::Setting {
+                    origin: origin.to_string(),
+                    key,
+                    expected,
+                    found: value.clone(),
+                })
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// For local mode: gives the ports and the settings of the proxy to `broker`. Its own file overrides
+    /// them, except where they switch protection on.
+    pub fn apply_to(&self, broker: &mut BrokerOptions) -> Result<Vec<Warning>, StartError> {
+        let (mut given, warnings) = (self.given()?, self.load(true)?.1);
+        given
+            .iter_mut()
+            .filter(|given| given.key == "enableACL")
+            .for_each(|given| given.key = "aclEnable".into());
+        let ports = ProxyConfig::default();
+        let ports = [
+            ("grpcServerPort", ports.grpc_server_port),
+            ("remotingListenPort", ports.remoting_listen_port),
+        ];
+        broker.defaults.extend(ports.map(|(key, port)| (key.to_owned(), port.to_string())));
+        for Given { key, value, .. } in given.into_iter().filter(|given| is_of_brokers(&given.key))
+        {
+            let protects = protection::protects(&key) && protection::asks(&value);
+            if protects { &mut broker.settings } else { &mut broker.defaults }.push((key, value));
+        }
+        Ok(warnings)
+    }
+
+    fn load(&self, has_broker: bool) -> Result<(ProxyConfig, Vec<Warning>), StartError> {
+        let known: Vec<_> = ProxyConfig::key_names().collect();
+        let mut given = self.given()?;
+        given.retain(|given| given.key != MODE && given.key != BROKER_FILE);
+        let is_elsewhere =
+            |given: &mut Given| !known.contains(&&*given.key) && is_of_brokers(&given.key);
+        let elsewhere: Vec<Given> = given.extract_if(.., is_elsewhere).collect();
+        let mut config = ProxyConfig::default();
+        let (_, mut warnings) =
+            settings::apply(given, &known, |key, value| config.set(key, value))?;
+        for Given { key, value, origin } in elsewhere.into_iter().filter(|_| !has_broker) {
+            let problem =
+                format!("`{key}` ({origin}) takes effect only in the configuration of a broker");
+            if protection::protects(&key) && protection::asks(&value) {
+                return Err(StartError::UnknownKeys(problem));
+            }
+            warnings.push(Warning::Other(problem));
+        }
+        settings::refuse_warnings(self.strict, &warnings)?;
+        Ok((config, warnings))
+    }
+}
+
+fn is_of_brokers(key: &str) -> bool {
+    BrokerConfig::key_names().any(|known| known == key)
+}
+
+/// Reads a JSON object with settings. Like Apache, skips the lines that begin with `//`.
+fn read(path: &Path) -> Result<Vec<Given>, StartError> {
+    let unreadable = |source| StartError::ConfigFile { path: path.to_owned(), source };
+    let text = read_text(path, MAX_FILE_LEN).map_err(unreadable)?;
+    let lines: Vec<_> = text
+        .lines()
+        .map(|line| if line.trim_start().starts_with("//") { "" } else { line })
+        .collect();
+    let object: Map<String, Value> = serde_json::from_str(&lines.join("\n")).map_err(|error| {
+        // The text of the error could quote a password.
+        let problem = format!("no JSON object at line {} column {}", error.line(), error.column());
+        unreadable(std::io::Error::other(problem))
+    })?;
+    let settings = object.into_iter().filter_map(|(key, value)| {
+        let value = match value {
+            Value::Null => return None,
+            Value::String(text) => Some(text).filter(|text| !text.trim().is_empty())?,
+            other => other.to_string(),
+        };
+        let line =
+            lines.iter().position(|line| line.contains(&format!("\"{key}\""))).unwrap_or(0) + 1;
+        let key =
+            RENAMED.iter().find(|(old, _)| *old == key).map_or(key, |(_, new)| (*new).to_owned());
+        Some(Given { key, value, origin: Origin::File { path: path.to_owned(), line } })
+    });
+    Ok(settings.collect())
+}
+
+/// A running proxy without a broker.
+pub(crate) struct ProxyNode {
+    proxy: Proxy,
+    signals: StopSignals,
+    /// Its ports, for stderr.
+    pub introduction: Vec<String>,
+    pub warnings: Vec<Warning>,
+    _record: Option<Registration>,
+}
+
+impl ProxyNode {
+    /// Starts the proxy and registers it in the run directory. Call it on a runtime.
+    pub fn start(options: &ProxyOptions) -> Result<Self, StartError> {
+        let (config, warnings) = options.load(false)?;
+        let account = config.inner_client_authentication_credentials.as_ref().map(|json| {
+            Credentials::from_json(&json.0).map_err(|problem| format!("{ACCOUNT} {problem}"))
+        });
+        let account = account.transpose().map_err(StartError::UnknownKeys)?;
+        let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
+        let proxy = Proxy::start(&config, Box::new(move || account.clone())).map_err(explain)?;
+        let addresses = proxy.addresses();
+        let none = || StartError::UnknownKeys("both ports of the proxy are 0".to_owned());
+        let record = run_dir::announce(Announcement {
+            role: Role::Proxy,
+            name: "proxy".to_owned(),
+            broker_id: None,
+            address: run_dir::reachable(*addresses.first().ok_or_else(none)?).to_string(),
+            listens: addresses.iter().map(ToString::to_string).collect(),
+            store: None,
+            config: options.config.as_deref(),
+            console: None,
+        });
+        let introduction = port_lines(config.grpc_server_port, config.remoting_listen_port);
+        Ok(Self { proxy, signals, introduction, warnings, _record: record })
+    }
+
+    /// Serves until SIGTERM or SIGINT, then stops. Returns the name of the signal.
+    pub async fn run(mut self) -> &'static str {
+        let signal = self.signals.next().await;
+        self.proxy.stop().await;
+        signal
+    }
+}
+
+/// Describes the two ports, as far as they are open.
+pub(super) fn port_lines(grpc: u16, remoting: u16) -> Vec<String> {
+    let ports = [
+        (grpc, "gRPC clients: grpcServerPort"),
+        (remoting, "clients of a proxy: remotingListenPort"),
+    ];
+    let open = ports.into_iter().filter(|(port, _)| *port != 0);
+    open.map(|(port, what)| format!("port {port} for {what}")).collect()
+}
+
+/// Starts the proxy for the `remotingListenPort` of `broker`, if that is set. Stops the broker if the
+/// proxy cannot start.
+pub(super) async fn beside(broker: &Arc<Broker>) -> Result<Option<Proxy>, StartError> {
+    let own = BrokerConfig::clone(&broker.config());
+    if own.remoting_listen_port == 0 {
+        return Ok(None);
+    }
+    let config = ProxyConfig {
+        namesrv_addr: own.namesrv_addr,
+        namesrv_domain: own.rmq_address_server_domain,
+        namesrv_domain_subgroup: own
+            .rmq_address_server_sub_group
+            .unwrap_or_else(|| "nsaddr".into()),
+        rocketmq_cluster_name: own.broker_cluster_name,
+        bind_address: own.bind_address,
+        // The broker serves this port itself.
+        grpc_server_port: 0,
+        remoting_listen_port: own.remoting_listen_port,
+        remoting_access_addr: own.remoting_access_addr,
+        authentication_enabled: own.authentication_enabled,
+        authorization_enabled: own.authorization_enabled,
+        enable_acl: own.acl_enable,
+        tls: own.tls,
+        ..ProxyConfig::default()
+    };
+    let acl = broker.acl.clone();
+    let started = Proxy::start(&config, Box::new(move || acl.as_ref()?.own_credentials()));
+    if started.is_err() {
+        broker.stop().await;
+    }
+    started.map(Some).map_err(explain)
+}
+
+fn explain(error: proxy::StartError) -> StartError {
+    match error {
+        proxy::StartError::Bind { key, address, source } => {
+            StartError::listen(key, address, source)
+        }
+        other => StartError::Role(other.into()),
+    }
+}

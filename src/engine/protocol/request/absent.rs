@@ -1,0 +1,20 @@
+//! The requests of RocketMQ 5 for features that rmq does not have, each with the way out.
+
+/// Why the request `code` is not served; `None` if rmq knows nothing about it.
+pub(crate) fn way_out(code: i32) -> Option<&'static str> {
+    Some(match code {
+        354 | 355 | 5001 | 200_056 => "rmq keeps nothing in RocksDB",
+        513 => "rmq has no static topics; use an ordinary topic",
+        902 | 903 => "rmq has no broker containers; start a process for each broker",
+        905 | 906 | 908 | 1001..=1013 => {
+            "rmq has no controller mode; enableDLegerCommitLog=true gives automatic failover"
+        }
+        2001..=2003 => {
+            "rmq does not limit readers of old messages by group; maxTransferBytesOnMessageInDisk and \
+             maxTransferCountOnMessageInDisk limit each of their pulls"
+        }
+        2004 => "rmq chooses itself when it reads ahead",
+        200_070..=200_079 => "rmq has no lite topics; use an ordinary topic with tags",
+        _ => return None,
+    })
+}

@@ -1,0 +1,112 @@
+//! Reads from a gRPC request which broker it is for.
+//!
+//! A wrong guess costs only a hop, because each broker passes a call on to the right one.
+
+use bytes::Bytes;
+use prost::{DecodeError, Message};
+
+use super::directory::{Directory, Place};
+use crate::engine::protocol::grpc::definition::{Endpoints, Resource};
+use crate::engine::protocol::grpc::service::{
+    AckMessageRequest, ChangeInvisibleDurationRequest, EndTransactionRequest,
+    ForwardMessageToDeadLetterQueueRequest, QueryAssignmentRequest, QueryRouteRequest,
+    RecallMessageRequest, ReceiveMessageRequest, SendMessageRequest,
+};
+use crate::engine::protocol::message::recall_handle::RecallHandle;
+use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
+
+#[derive(Default)]
+pub struct Aim {
+    topic: Option<Resource>,
+    broker: Option<String>,
+    /// All messages of a message group go to one broker.
+    message_group: Option<String>,
+    /// In a query for routes: the address that the client has used.
+    pub endpoints: Option<Endpoints>,
+}
+
+impl Aim {
+    /// The aim of the call `name`.
+    pub fn of(name: &str, request: Bytes) -> Result<Self, DecodeError> {
+        let at = |topic, broker| Self { topic, broker, ..Self::default() };
+        let by_handle = |topic, handle: &str| {
+            at(topic, ReceiptHandle::parse(handle).map(|handle| handle.broker_name.to_string()))
+        };
+        Ok(match name {
+            "QueryRoute" => {
+                let QueryRouteRequest { topic, endpoints } = Message::decode(request)?;
+                Self { endpoints, ..at(topic, None) }
+            }
+            "QueryAssignment" => {
+                let QueryAssignmentRequest { topic, endpoints, .. } = Message::decode(request)?;
+                Self { endpoints, ..at(topic, None) }
+            }
+            "SendMessage" => {
+                let first = SendMessageRequest::decode(request)?.messages.into_iter().next();
+                let first = first.unwrap_or_default();
+                let group = first.system_properties.and_then(|system| system.message_group);
+                Self {
+                    message_group: group.filter(|group| !group.is_empty()),
+                    ..at(first.topic, None)
+                }
+            }
+            "ReceiveMessage" => {
+                let queue =
+                    ReceiveMessageRequest::decode(request)?.message_queue.unwrap_or_default();
+                at(queue.topic, queue.broker.map(|broker| broker.name))
+            }
+            "AckMessage" => {
+                let AckMessageRequest { topic, entries, .. } = Message::decode(request)?;
+                by_handle(topic, entries.first().map_or("", |entry| &entry.receipt_handle))
+            }
+            "ChangeInvisibleDuration" => {
+                let request = ChangeInvisibleDurationRequest::decode(request)?;
+                by_handle(request.topic, &request.receipt_handle)
+            }
+            "ForwardMessageToDeadLetterQueue" => {
+                let request = ForwardMessageToDeadLetterQueueRequest::decode(request)?;
+                by_handle(request.topic, &request.receipt_handle)
+            }
+            "RecallMessage" => {
+                let request = RecallMessageRequest::decode(request)?;
+                let handle = RecallHandle::parse(&request.recall_handle);
+                at(request.topic, handle.map(|handle| handle.broker_name.to_string()))
+            }
+            "EndTransaction" => {
+                let request = EndTransactionRequest::decode(request)?;
+                at(request.topic.clone(), request.id_and_broker().1.map(str::to_owned))
+            }
+            _ => Self::default(),
+        })
+    }
+
+    /// The broker for the attempt with this number; `None` if the name servers know no broker at all.
+    pub async fn place(&self, directory: &Directory, attempt: usize) -> Option<Place> {
+        if let Some(name) = &self.broker
+            && let Some(place) = directory.named(name, attempt).await
+        {
+            return Some(place);
+        }
+        if let Some(topic) = topic_name(directory, self.topic.as_ref()).await
+            && let Some(route) = directory.route(&topic, attempt > 0).await
+        {
+            let key =
+                self.message_group.clone().unwrap_or_else(|| rand::random::<u64>().to_string());
+            let first = route.broker_datas.first().map(|broker| &broker.broker_name);
+            if let Some(name) = route.writable_broker_for(&key).or(first)
+                && let Some(place) = directory.named(name, attempt).await
+            {
+                return Some(place);
+            }
+        }
+        directory.of_cluster(attempt).await.into_iter().cycle().nth(attempt)
+    }
+}
+
+/// The name of `topic` on the brokers: with its namespace, unless only the plain topic exists.
+pub async fn topic_name(directory: &Directory, topic: Option<&Resource>) -> Option<String> {
+    let Resource { resource_namespace, name } = topic?;
+    let full = format!("{resource_namespace}%{name}");
+    let is_full = !resource_namespace.is_empty() && directory.route(&full, false).await.is_some();
+    Some(if is_full { full } else { name.clone() })
+}

@@ -1,0 +1,325 @@
+//! Passes the calls of gRPC clients on to brokers, and gives the clients routes that lead to this proxy.
+//!
+//! Each client has a connection of its own to each broker that it uses, with a copy of its telemetry
+//! stream. If a connection breaks, the call is repeated, so a message can be stored twice.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use hyper::body::Incoming;
+use hyper::{HeaderMap, Request, Response};
+use parking_lot::Mutex;
+use prost::Message;
+use tokio::sync::mpsc;
+use tonic::body::Body;
+use tonic::server::Grpc;
+use tonic_prost::ProstCodec;
+
+use super::aim::{Aim, topic_name};
+use super::brokers::{Brokers, PATIENCE};
+use super::directory::Place;
+use crate::engine::protocol::grpc::definition::{
+    Code, Endpoints, MessageQueue, Resource, Role, Settings, Status,
+};
+use crate::engine::protocol::grpc::service::{
+    Command, QueryAssignmentResponse, QueryRouteResponse, StatusResponse, TelemetryCommand,
+};
+use crate::engine::remoting::passing::link::{
+    CLIENT_ID, Link, Links, MAX_LEN, Mirrored, SERVICE, Telemetry,
+};
+use crate::engine::remoting::passing::origin::Origin;
+use crate::engine::remoting::passing::undecoded::Undecoded;
+use crate::engine::util::addresses::Ends;
+use crate::engine::util::generics::spawn;
+
+/// A client that makes no call for this long is forgotten. Clients make one every 10 s.
+const SILENCE: Duration = Duration::from_secs(120);
+/// Most clients that are remembered.
+const MAX_CLIENTS: usize = 100_000;
+/// Most topics in the settings of a client whose brokers learn of it before its first call for them.
+const MAX_TOPICS: usize = 1000;
+/// Most commands that wait for a client to read them.
+const MAX_COMMANDS: usize = 64;
+/// Pause after the first failed attempt. It grows with each further one.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// What the proxy remembers about a client.
+struct Session {
+    links: Links,
+    /// The topics in its settings.
+    topics: Mutex<Vec<Resource>>,
+    seen: Mutex<Instant>,
+}
+
+/// The gRPC clients of a proxy, by their ids and addresses.
+pub struct Calls {
+    brokers: Arc<Brokers>,
+    sessions: Mutex<HashMap<(String, IpAddr), Arc<Session>>>,
+}
+
+/// A call with the client that makes it.
+#[derive(Clone)]
+struct Call {
+    brokers: Arc<Brokers>,
+    session: Arc<Session>,
+    ends: Ends,
+    /// The headers for the broker.
+    headers: HeaderMap,
+}
+
+impl Calls {
+    pub fn new(brokers: Arc<Brokers>) -> Self {
+        Self { brokers, sessions: Mutex::default() }
+    }
+
+    pub fn clients(&self) -> usize {
+        self.sessions.lock().len()
+    }
+
+    /// Forgets the clients that are gone, which closes their connections to the brokers.
+    pub fn expire(&self) {
+        self.sessions.lock().retain(|_, session| session.seen.lock().elapsed() < SILENCE);
+    }
+
+    /// Answers one call that arrived on a connection with these `ends`.
+    pub async fn answer(&self, request: Request<Incoming>, ends: Ends) -> Response<Body> {
+        let name = request.uri().path().strip_prefix(SERVICE).unwrap_or_default().to_owned();
+        if name.is_empty() {
+            return tonic::Status::unimplemented("there is no such service").into_http();
+        }
+        let call = self.call(request.headers().clone(), ends, name == "NotifyClientTermination");
+        if name == "Telemetry" {
+            return match call {
+                Ok(call) => call.exchange_commands(request).await,
+                Err(refusal) => tonic::Status::invalid_argument(refusal.message).into_http(),
+            };
+        }
+        let service = tower::service_fn(move |request: tonic::Request<Bytes>| {
+            let (call, name, request) = (call.clone(), name.clone(), request.into_inner());
+            async move {
+                let parts = match call {
+                    Ok(call) => call.pass(&name, request).await?,
+                    Err(refusal) => refusing(refusal),
+                };
+                Ok::<_, tonic::Status>(tonic::Response::new(stream::iter(
+                    parts.into_iter().map(Ok),
+                )))
+            }
+        });
+        Grpc::new(Undecoded)
+            .max_decoding_message_size(MAX_LEN)
+            .server_streaming(service, request)
+            .await
+    }
+
+    /// Finds the session of the client. After its `is_last` call, the session is forgotten.
+    fn call(&self, mut headers: HeaderMap, ends: Ends, is_last: bool) -> Result<Call, Status> {
+        let client = headers.get(CLIENT_ID).and_then(|id| id.to_str().ok());
+        let client = client.filter(|id| !id.is_empty() && id.len() <= 1024).map(str::to_owned);
+        let missing = || status(Code::ClientIdRequired, "the header x-mq-client-id is missing");
+        let identity = (client.ok_or_else(missing)?, ends.peer.ip());
+        let origin = Origin { ends, hops: 1, is_placed: false };
+        origin.write(&mut headers, &identity.0, (self.brokers.account)());
+        let mut sessions = self.sessions.lock();
+        if sessions.len() >= MAX_CLIENTS && !sessions.contains_key(&identity) {
+            return Err(status(Code::TooManyRequests, "too many clients are connected"));
+        }
+        let (links, topics, seen) =
+            (Links::default(), Mutex::default(), Mutex::new(Instant::now()));
+        let entry = sessions.entry(identity.clone());
+        let session = entry.or_insert_with(|| Arc::new(Session { links, topics, seen })).clone();
+        *session.seen.lock() = Instant::now();
+        if is_last {
+            sessions.remove(&identity);
+        }
+        Ok(Call { brokers: self.brokers.clone(), session, ends, headers })
+    }
+}
+
+fn status(code: Code, message: impl Into<String>) -> Status {
+    Status { code: code.into(), message: message.into() }
+}
+
+/// The answer that consists of `status`, which is the first field of every answer.
+fn refusing(status: Status) -> Vec<Bytes> {
+    vec![StatusResponse { status: Some(status) }.encode_to_vec().into()]
+}
+
+fn unreachable(problem: &str) -> Vec<Bytes> {
+    refusing(status(Code::ProxyTimeout, format!("the proxy reaches no broker: {problem}")))
+}
+
+impl Call {
+    async fn link(&self, Place { broker, address }: &Place) -> Result<Link, String> {
+        let opening = async {
+            if let Some(link) = self.session.links.open_to(broker, address) {
+                return Ok(link);
+            }
+            self.brokers.check(address).await?;
+            let link = self.session.links.to(broker, address, self.brokers.tls.clone()).await;
+            link.map_err(|error| error.to_string())
+        };
+        let opened = tokio::time::timeout(PATIENCE, opening).await;
+        let opened = opened.unwrap_or_else(|_| Err("no answer".to_owned()));
+        opened.map_err(|problem| format!("{broker} at {address}: {problem}"))
+    }
+
+    /// Returns the parts of the answer to the call `name`.
+    async fn pass(&self, name: &str, request: Bytes) -> Result<Vec<Bytes>, tonic::Status> {
+        if matches!(name, "Heartbeat" | "NotifyClientTermination") {
+            return Ok(self.pass_to_all(name, request).await);
+        }
+        let invalid =
+            |error: prost::DecodeError| tonic::Status::invalid_argument(error.to_string());
+        let aim = Aim::of(name, request.clone()).map_err(invalid)?;
+        let (mut attempt, mut failing_since) = (0, None);
+        loop {
+            let link = match aim.place(&self.brokers.directory, attempt).await {
+                Some(place) => self.link(&place).await,
+                None => Err("the name servers know none".to_owned()),
+            };
+            let problem = match link {
+                Ok(link) => match link.pass(name, self.headers.clone(), request.clone()).await {
+                    Ok(parts) => return Ok(self.leading_here(name, parts, aim.endpoints)),
+                    Err(error) if error.code() == tonic::Code::Unimplemented => return Err(error),
+                    Err(error) => error.message().to_owned(),
+                },
+                Err(problem) => problem,
+            };
+            if failing_since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
+                return Ok(unreachable(&problem));
+            }
+            attempt += 1;
+            tokio::time::sleep(PAUSE * attempt as u32).await;
+        }
+    }
+
+    /// Passes a call to all brokers of the client. Returns the best answer.
+    async fn pass_to_all(&self, name: &str, request: Bytes) -> Vec<Bytes> {
+        let links = match self.link_all().await {
+            Ok(links) => links,
+            Err(problem) => return unreachable(&problem),
+        };
+        let calls = links.iter().map(|link| link.pass(name, self.headers.clone(), request.clone()));
+        let is_ok = |parts: &Vec<Bytes>| {
+            let answer = parts.first().and_then(|part| StatusResponse::decode(part.clone()).ok());
+            answer.and_then(|answer| answer.status).is_some_and(|s| s.code == i32::from(Code::Ok))
+        };
+        let best = join_all(calls).await.into_iter().flatten().max_by_key(is_ok);
+        best.unwrap_or_else(|| unreachable("none answers"))
+    }
+
+    /// Connects the client with the brokers of its topics, or else with any. Returns all its links.
+    async fn link_all(&self) -> Result<Vec<Link>, String> {
+        let (directory, topics) = (&self.brokers.directory, self.session.topics.lock().clone());
+        let mut places = Vec::new();
+        for topic in &topics {
+            let name = topic_name(directory, Some(topic)).await.unwrap_or_default();
+            for place in directory.of_topic(&name, 0).await {
+                if !places.contains(&place) {
+                    places.push(place);
+                }
+            }
+        }
+        if places.is_empty() && self.session.links.all().is_empty() {
+            places.extend(Aim::default().place(directory, 0).await);
+        }
+        let opened = join_all(places.iter().map(|place| self.link(place))).await;
+        let problem = opened.into_iter().find_map(Result::err);
+        let links = Some(self.session.links.all()).filter(|links| !links.is_empty());
+        links.ok_or_else(|| problem.unwrap_or_else(|| "the name servers know none".to_owned()))
+    }
+
+    /// In a route or an assignment, replaces the addresses of the brokers by the one that the client uses.
+    fn leading_here(&self, name: &str, parts: Vec<Bytes>, asked: Option<Endpoints>) -> Vec<Bytes> {
+        let here = asked.filter(|asked| !asked.addresses.is_empty());
+        let local =
+            || format!("{}:{}", self.ends.local.ip().to_canonical(), self.ends.local.port());
+        let redirect = |queue: &mut MessageQueue| {
+            let endpoints = here.clone().or_else(|| Endpoints::parse(&local()));
+            queue.broker.get_or_insert_default().endpoints = endpoints;
+        };
+        let changed = |part: &Bytes| match name {
+            "QueryRoute" => {
+                let mut route = QueryRouteResponse::decode(part.clone()).ok()?;
+                route.message_queues.iter_mut().for_each(redirect);
+                Some(route.encode_to_vec())
+            }
+            "QueryAssignment" => {
+                let mut answer = QueryAssignmentResponse::decode(part.clone()).ok()?;
+                answer
+                    .assignments
+                    .iter_mut()
+                    .flat_map(|one| &mut one.message_queue)
+                    .for_each(redirect);
+                Some(answer.encode_to_vec())
+            }
+            _ => None,
+        };
+        parts.into_iter().map(|part| changed(&part).map_or(part, Bytes::from)).collect()
+    }
+
+    /// Opens the stream on which the brokers and the client send each other commands.
+    async fn exchange_commands(self, request: Request<Incoming>) -> Response<Body> {
+        let service = tower::service_fn(move |request: tonic::Request<tonic::Streaming<_>>| {
+            let (commands, mut waiting) = mpsc::channel(MAX_COMMANDS);
+            spawn(self.clone().read_commands(request.into_inner(), commands));
+            async move {
+                // Some clients send heartbeats as soon as they have the headers of the answer. So these
+                // wait until the settings are accepted.
+                let first = stream::iter(waiting.recv().await);
+                let rest = stream::poll_fn(move |cx| waiting.poll_recv(cx));
+                Ok::<_, tonic::Status>(tonic::Response::new(first.chain(rest)))
+            }
+        });
+        let codec = ProstCodec::<TelemetryCommand, TelemetryCommand>::default();
+        Grpc::new(codec).max_decoding_message_size(MAX_LEN).streaming(service, request).await
+    }
+
+    async fn read_commands(
+        self,
+        mut incoming: tonic::Streaming<TelemetryCommand>,
+        commands: Telemetry,
+    ) {
+        let (links, mut headers) = (&self.session.links, self.headers.clone());
+        headers.remove("grpc-timeout");
+        while let Ok(Some(TelemetryCommand { status, command })) = incoming.message().await {
+            let Some(Command::Settings(settings)) = command else {
+                // The proxy asks no questions of its own.
+                drop(links.pass_answer(TelemetryCommand { status, command }));
+                continue;
+            };
+            *self.session.topics.lock() = topics_in(&settings);
+            let (headers, to_client) = (headers.clone(), commands.clone());
+            links.mirror(Some(Mirrored {
+                settings,
+                headers,
+                commands: to_client,
+                is_answered: false,
+            }));
+            if let Err(problem) = self.link_all().await {
+                let reason = format!("the proxy reaches no broker: {problem}");
+                drop(commands.try_send(Err(tonic::Status::unavailable(reason))));
+            }
+        }
+        links.end_mirror(&commands);
+    }
+}
+
+fn topics_in(settings: &Settings) -> Vec<Resource> {
+    match &settings.pub_sub {
+        Some(Role::Publishing(role)) => role.topics.iter().take(MAX_TOPICS).cloned().collect(),
+        Some(Role::Subscription(role)) => role
+            .subscriptions
+            .iter()
+            .take(MAX_TOPICS)
+            .filter_map(|entry| entry.topic.clone())
+            .collect(),
+        None => Vec::new(),
+    }
+}

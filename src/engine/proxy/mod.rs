@@ -1,0 +1,189 @@
+//! The proxy: one address for the clients of a cluster whose brokers they cannot reach.
+//!
+//! It has no store and decides nothing. It passes gRPC calls (`calls.rs`) and remoting requests
+//! (`requests.rs`) on to the brokers, so any number of proxies can stand behind one load balancer.
+
+mod aim;
+mod brokers;
+mod calls;
+pub mod config;
+mod directory;
+mod pipe;
+mod requests;
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use hyper::Request;
+use hyper::body::Incoming;
+use tokio::task::JoinSet;
+
+use self::brokers::{Brokers, OwnAccount, PATIENCE};
+use self::calls::Calls;
+use self::config::ProxyConfig;
+use self::directory::Directory;
+use self::requests::Requests;
+use crate::engine::client::error::ClientError;
+use crate::engine::client::session::config::NamesrvAddrs;
+use crate::engine::client::session::namesrv::NameServers;
+use crate::engine::remoting::address_server::AddressServer;
+use crate::engine::remoting::client::Client;
+use crate::engine::remoting::connection::{NoRequests, Router};
+use crate::engine::remoting::exporter::{self, Exporter};
+use crate::engine::remoting::http::{Answering, Arrival, HttpService, boxed};
+use crate::engine::remoting::server::{Ending, OnlyHttp, Server};
+use crate::engine::remoting::tls::{ClientTls, ServerTls, TlsError};
+use crate::engine::util::addresses::Ends;
+use crate::engine::util::addresses::listening::bindable;
+use crate::engine::util::generics;
+use crate::engine::util::monitor::{Labels, Metrics, Monitor, Monitored};
+
+/// A connection without traffic for this long is closed, as by a broker.
+const IDLE: Duration = Duration::from_secs(120);
+/// Pause between two rounds of [`upkeep`].
+const UPKEEP: Duration = Duration::from_secs(1);
+
+/// Why a proxy could not start.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartError {
+    #[error("a proxy needs name servers: use -n, NAMESRV_ADDR or the key namesrvAddr")]
+    NoNameServer,
+    #[error(transparent)]
+    NameServers(#[from] ClientError),
+    #[error("bindAddress must be an IP address, found `{0}`")]
+    BindAddress(String),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error("cannot listen on {address} ({key}): {source}")]
+    Bind { key: &'static str, address: SocketAddr, source: io::Error },
+}
+
+/// What the pages for monitoring show.
+struct State {
+    cluster: String,
+    calls: Calls,
+    knows_brokers: AtomicBool,
+}
+
+/// A running proxy.
+pub(crate) struct Proxy {
+    servers: Vec<Server>,
+    _upkeep: JoinSet<()>,
+}
+
+impl Proxy {
+    /// Opens the ports. Call it on a runtime.
+    pub fn start(config: &ProxyConfig, account: OwnAccount) -> Result<Self, StartError> {
+        let tls = config.tls.clone().with_file()?;
+        let outgoing = tls.is_client().then(|| ClientTls::open(&tls)).transpose()?;
+        let client = Client::secured(Arc::new(NoRequests), None, outgoing.clone());
+        let name_servers = NameServers::new(name_servers(config)?, client, PATIENCE);
+        let cluster = config.rocketmq_cluster_name.clone();
+        let directory = Directory::new(name_servers, cluster.clone());
+        let brokers = Arc::new(Brokers::new(config, directory, outgoing, account));
+        let calls = Calls::new(brokers.clone());
+        let state = Arc::new(State { cluster, calls, knows_brokers: AtomicBool::new(false) });
+        let http = Arc::new(Http { monitor: Arc::new(Monitor::new(&state)), state: state.clone() });
+        let requests =
+            Requests::new(brokers.clone(), http.clone(), config.remoting_access_addr.clone());
+        let ports: [(_, _, Arc<dyn Router>); 2] = [
+            ("grpcServerPort", config.grpc_server_port, Arc::new(OnlyHttp(http))),
+            ("remotingListenPort", config.remoting_listen_port, Arc::new(requests)),
+        ];
+        let ip = config.bind_address.parse::<IpAddr>();
+        let ip = bindable(ip.map_err(|_| StartError::BindAddress(config.bind_address.clone()))?);
+        let (tls, mut servers) = (ServerTls::open(tls)?, Vec::new());
+        for (key, port, router) in ports.into_iter().filter(|(_, port, _)| *port != 0) {
+            let address = SocketAddr::new(ip, port);
+            let bound = Server::bind_ending(address, router, IDLE, tls.clone(), Ending::Reset);
+            servers.push(bound.map_err(|source| StartError::Bind { key, address, source })?);
+        }
+        if config.metrics_exporter_type == Exporter::Prometheus {
+            let host = config.metrics_prom_exporter_host.unwrap_or(ip);
+            let (key, address) = (
+                "metricsPromExporterPort",
+                SocketAddr::new(host, config.metrics_prom_exporter_port),
+            );
+            servers.push(exporter::listen(&state, address).map_err(|source| StartError::Bind {
+                key,
+                address,
+                source,
+            })?);
+        }
+        let mut tasks = JoinSet::new();
+        tasks.spawn(generics::boxed(upkeep(state, brokers)));
+        Ok(Self { servers, _upkeep: tasks })
+    }
+
+    /// The addresses on which it listens.
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        self.servers.iter().map(Server::local_addr).collect()
+    }
+
+    pub async fn stop(self) {
+        join_all(self.servers.into_iter().map(Server::stop)).await;
+    }
+}
+
+fn name_servers(config: &ProxyConfig) -> Result<NamesrvAddrs, StartError> {
+    if let Some(listed) = &config.namesrv_addr {
+        return Ok(NamesrvAddrs::parse(listed)?);
+    }
+    let domain = config.namesrv_domain.as_deref();
+    let server =
+        domain.and_then(|domain| AddressServer::of_domain(domain, &config.namesrv_domain_subgroup));
+    server.map(NamesrvAddrs::FetchedFrom).ok_or(StartError::NoNameServer)
+}
+
+async fn upkeep(state: Arc<State>, brokers: Arc<Brokers>) {
+    loop {
+        let knows_brokers = !brokers.directory.of_cluster(0).await.is_empty();
+        state.knows_brokers.store(knows_brokers, Ordering::Relaxed);
+        state.calls.expire();
+        brokers.directory.expire();
+        tokio::time::sleep(UPKEEP).await;
+    }
+}
+
+impl Monitored for State {
+    fn is_monitored(&self) -> bool {
+        true
+    }
+
+    fn labels(&self) -> Labels {
+        vec![("cluster", self.cluster.clone()), ("node_type", "proxy".to_owned())]
+    }
+
+    fn collect(&self, metrics: &mut Metrics) {
+        metrics.gauge("rocketmq_proxy_up", "1 while the proxy runs", 1.0);
+        metrics.gauge("rmq_proxy_grpc_clients", "gRPC clients", self.calls.clients() as f64);
+    }
+
+    fn problem(&self) -> Option<String> {
+        let is_alone = !self.knows_brokers.load(Ordering::Relaxed);
+        is_alone.then(|| "the name servers know no broker".to_owned())
+    }
+}
+
+/// Serves the calls of gRPC clients, and the pages for monitoring.
+struct Http {
+    state: Arc<State>,
+    monitor: Arc<Monitor<State>>,
+}
+
+impl HttpService for Http {
+    fn answer(&self, mut request: Request<Incoming>, ends: Ends) -> Answering {
+        let (state, monitor) = (self.state.clone(), self.monitor.clone());
+        Box::pin(async move {
+            if let Some(page) = monitor.answer(&request).await {
+                return boxed(page);
+            }
+            Arrival::attach_to_call(&mut request);
+            boxed(state.calls.answer(request, ends).await)
+        })
+    }
+}

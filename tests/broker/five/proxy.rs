@@ -1,0 +1,226 @@
+//! Tests a proxy in front of two brokers, with clients that know only its address.
+
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt, stream};
+use rmq::engine::node::ThrowawayBroker;
+use rmq::engine::protocol::bodies::Body;
+use rmq::engine::protocol::bodies::route::TopicRouteData;
+use rmq::engine::protocol::grpc::definition::{
+    ClientType, Code, Publishing, Role, Settings, SystemProperties,
+};
+use rmq::engine::protocol::grpc::service::{
+    AckMessageEntry, AckMessageRequest, AckMessageResponse, Command, QueryAssignmentRequest,
+    QueryAssignmentResponse, ReceiveMessageRequest, ReceiveMessageResponse, Received,
+    TelemetryCommand,
+};
+use rmq::engine::protocol::request::signature::Credentials;
+use rmq::engine::remoting::frame::{Frame, Request};
+use tonic_prost::ProstCodec;
+
+use super::decisions::grpc_client;
+use super::users::{ON, add_user, as_user, root};
+use super::{json, request};
+use crate::broker::grpc_client::{code, message, path, resource};
+use crate::broker::support::{Peer, TestBroker, consumer};
+use crate::support::ports::free_port;
+use crate::support::waiting::{PATIENCE, Wait};
+
+/// `broker-a` with a name server and a proxy, and `broker-b`. Both have the topic T and the group G.
+struct Cluster {
+    first: ThrowawayBroker,
+    second: TestBroker,
+    proxy: String,
+    dir: tempfile::TempDir,
+}
+
+impl Cluster {
+    async fn start(of_first: &str, of_second: &str) -> Self {
+        let (port, dir) = (free_port().to_string(), tempfile::tempdir().unwrap());
+        let mut settings: Vec<_> =
+            of_first.lines().filter_map(|line| line.split_once('=')).collect();
+        settings.push(("remotingListenPort", &port));
+        let first = ThrowawayBroker::with_settings(&settings).await.unwrap();
+        let second = TestBroker::start(dir.path(), &Self::second(&first, of_second)).await;
+        for address in [first.address().to_string(), second.address.clone()] {
+            let topic =
+                "topic=T readQueueNums=1 writeQueueNums=1 perm=6 topicFilterType=SINGLE_TAG";
+            assert_eq!(root(&address).call(request(17, topic)).await.code, 0);
+            assert_eq!(
+                root(&address).call(request(200, "").with_body(r#"{"groupName":"G"}"#)).await.code,
+                0
+            );
+        }
+        let (names, mut wait) = (Peer::new(&first.address().to_string()), Wait::begin());
+        while TopicRouteData::decode(names.call(request(105, "topic=T")).await.body())
+            .map_or(0, |route| route.queue_datas.len())
+            < 2
+        {
+            wait.sleep("both brokers have the topic").await;
+        }
+        Self { first, second, proxy: format!("127.0.0.1:{port}"), dir }
+    }
+
+    fn second(first: &ThrowawayBroker, settings: &str) -> String {
+        format!("brokerName=broker-b\nnamesrvAddr={}\n{settings}", first.address())
+    }
+
+    async fn stop(self) {
+        self.second.broker.stop().await;
+        self.first.stop().await;
+    }
+}
+
+fn send(broker: &str) -> Request {
+    let fields = format!("topic=T producerGroup=P defaultTopic=TBW102 queueId=0 bname={broker}");
+    request(10, &fields).with_body(broker.to_owned())
+}
+
+/// The first answer that has `code`. A proxy learns of a new broker after a moment.
+async fn until_answered(peer: &Peer, request: impl Fn() -> Request, code: i32) -> Frame {
+    let mut wait = Wait::begin();
+    loop {
+        match peer.call(request()).await {
+            answer if answer.code == code => return answer,
+            answer => wait.sleep(format!("{code}, not {} {:?}", answer.code, answer.remark)).await,
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn remoting_clients_reach_each_broker_by_its_name() {
+    let mut cluster = Cluster::start("", "").await;
+    let (mut client, other) = (Peer::new(&cluster.proxy), Peer::new(&cluster.proxy));
+    let route = TopicRouteData::decode(client.call(request(105, "topic=T")).await.body()).unwrap();
+    let addresses: Vec<_> =
+        route.broker_datas.iter().filter_map(|data| data.master_addr()).collect();
+    assert_eq!(addresses, [cluster.proxy.as_str(); 2]);
+    client.heartbeat(&consumer("one", "G", &["T"])).await;
+    for broker in ["broker-a", "broker-b"] {
+        until_answered(&client, || send(broker), 0).await;
+        let pull =
+            format!("topic=T consumerGroup=G queueId=0 queueOffset=0 maxMsgNums=9 bname={broker}");
+        let pulled = until_answered(&client, || request(11, &pull), 0).await;
+        assert_eq!(pulled.body().windows(8).filter(|text| *text == broker.as_bytes()).count(), 1);
+    }
+    // The brokers tell a member about another one.
+    other.heartbeat(&consumer("two", "G", &["T"])).await;
+    assert_eq!(client.pushed().await.code, 40);
+    for (request, expected) in [
+        (send(""), 15),
+        (send("broker-c"), 14),
+        (request(25, "bname=broker-a"), 3),
+        (request(105, "topic=U"), 17),
+    ] {
+        assert_eq!(client.call(request).await.code, expected);
+    }
+
+    let settings = Cluster::second(&cluster.first, "");
+    cluster.second = cluster.second.restart(cluster.dir.path(), &settings).await;
+    until_answered(&client, || send("broker-b"), 0).await;
+    let members =
+        json(&Peer::new(&cluster.second.address).call(request(38, "consumerGroup=G")).await);
+    assert_eq!(members["consumerIdList"], serde_json::json!(["one"]));
+    client.disconnect().await;
+    until_answered(&Peer::new(&cluster.second.address), || request(203, "consumerGroup=G"), 206)
+        .await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grpc_clients_use_all_brokers_through_the_proxy() {
+    let cluster = Cluster::start("", "").await;
+    let client = grpc_client(&cluster.proxy, None).await;
+    let publishing = Publishing { topics: Vec::from_iter(resource("T")), ..Publishing::default() };
+    let (client_type, pub_sub) =
+        (Some(ClientType::Producer.into()), Some(Role::Publishing(publishing)));
+    let command = Some(Command::Settings(Settings { client_type, pub_sub, ..Settings::default() }));
+    let commands =
+        stream::iter([TelemetryCommand { status: None, command }]).chain(stream::pending());
+    let codec = ProstCodec::<TelemetryCommand, TelemetryCommand>::default();
+    let mut answers =
+        client.grpc().streaming(client.request(commands), path("Telemetry"), codec).await.unwrap();
+    let answer = answers.get_mut().message().await.unwrap().unwrap();
+    assert!(
+        matches!(answer.command, Some(Command::Settings(settings)) if settings.backoff_policy.is_some())
+    );
+
+    let (topic, group) = (resource("T"), resource("G"));
+    let asked =
+        QueryAssignmentRequest { topic: topic.clone(), group: group.clone(), endpoints: None };
+    let queues: QueryAssignmentResponse = client.ask("QueryAssignment", asked).await;
+    let mut sent = BTreeSet::new();
+    for number in 0..40 {
+        let (mut message, message_id) = (message("T"), format!("{number:02}"));
+        let message_group = Some(format!("order-{number}"));
+        sent.insert(message_id.clone());
+        message.system_properties =
+            Some(SystemProperties { message_id, message_group, ..Default::default() });
+        assert_eq!(client.send(vec![message]).await, Code::Ok);
+    }
+    let (mut received, mut brokers) = (BTreeSet::new(), BTreeSet::new());
+    let mut queues = queues.assignments.into_iter().flat_map(|one| one.message_queue).cycle();
+    while received != sent {
+        let queue = queues.next().unwrap();
+        let broker = queue.broker.clone().unwrap();
+        assert!(cluster.proxy.ends_with(&broker.endpoints.unwrap().addresses[0].port.to_string()));
+        let invisible_duration = Some(prost_types::Duration { seconds: 600, nanos: 0 });
+        let long_polling_timeout = Some(prost_types::Duration { seconds: 5, nanos: 0 });
+        let (group, message_queue) = (group.clone(), Some(queue));
+        let asked = ReceiveMessageRequest {
+            group: group.clone(),
+            message_queue,
+            batch_size: 32,
+            invisible_duration,
+            long_polling_timeout,
+            ..Default::default()
+        };
+        let parts: Vec<ReceiveMessageResponse> =
+            client.call("ReceiveMessage", asked, Some(PATIENCE)).await.unwrap();
+        for part in parts {
+            let Some(Received::Message(message)) = part.content else { continue };
+            let SystemProperties { message_id, receipt_handle, .. } =
+                message.system_properties.unwrap();
+            assert!(received.insert(message_id.clone()));
+            brokers.insert(broker.name.clone());
+            let entries =
+                vec![AckMessageEntry { message_id, receipt_handle: receipt_handle.unwrap() }];
+            let asked = AckMessageRequest { group: group.clone(), topic: topic.clone(), entries };
+            assert_eq!(
+                code(client.ask::<_, AckMessageResponse>("AckMessage", asked).await.status),
+                Code::Ok
+            );
+        }
+    }
+    assert_eq!(brokers.len(), 2);
+    drop(answers);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_check_the_client_and_its_address_and_an_open_broker_is_not_used() {
+    let cluster = Cluster::start(ON, "").await;
+    let first = cluster.first.address().to_string();
+    add_user(&first, "app", "+Topic:T=Pub@127.0.0.1").await;
+    add_user(&first, "other", "+Topic:U=Pub").await;
+    until_answered(&as_user(&cluster.proxy, "app"), || send("broker-a"), 0).await;
+    let wrong = Peer::signing(&cluster.proxy, Some(Credentials::new("app", "wrong")));
+    for stranger in [Peer::new(&cluster.proxy), wrong, as_user(&cluster.proxy, "other")] {
+        assert_eq!(stranger.call(send("broker-a")).await.code, 16);
+    }
+    let (stranger, mut wait) = (Peer::new(&cluster.proxy), Wait::begin());
+    loop {
+        let answer = stranger.call(send("broker-b")).await;
+        assert_eq!(answer.code, 14);
+        if answer.remark.unwrap().contains("needs authenticationEnabled=true") {
+            break;
+        }
+        wait.sleep("the proxy knows the second broker").await;
+    }
+    let through =
+        async |user| grpc_client(&cluster.proxy, user).await.send(vec![message("T")]).await;
+    assert_eq!(through(Some(("app", "secret"))).await, Code::Ok);
+    assert_eq!(through(None).await, Code::Unauthorized);
+    assert!(cluster.second.stored("T", 0).is_empty());
+    cluster.stop().await;
+}
