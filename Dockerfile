@@ -8,7 +8,7 @@ COPY target/image/${TARGETARCH}/rmq /bin/rmq
 ENV PATH=/bin:/home/rocketmq/rocketmq/bin ROCKETMQ_HOME=/home/rocketmq/rocketmq
 USER 3000:3000
 WORKDIR /home/rocketmq/rocketmq/bin
-EXPOSE 9876 10909 10911 10912
+EXPOSE 8080 8081 9876 10909 10911 10912
 HEALTHCHECK --interval=5s --timeout=4s --start-period=10s CMD ["/bin/rmq", "ready", "--quiet"]
 ENTRYPOINT ["/bin/rmq"]
 CMD ["standalone"]

@@ -36,6 +36,7 @@ const WITHOUT: &[(&str, Ending, &str)] = &[
     ("doctor route", Refused, "what a broker refuses is a finding: exit code 1"),
     ("console", Success, "it runs until it is stopped: console.rs"),
     ("standalone", Success, "it runs until it is stopped: standalone.rs"),
+    ("proxy", Success, "it runs until it is stopped: shims.rs"),
     ("bench produce", Success, "every run has other figures: bench.rs"),
     ("bench consume", Success, "every run has other figures: bench.rs"),
     ("bench latency", Success, "every run has other figures: bench.rs"),

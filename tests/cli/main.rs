@@ -7,6 +7,7 @@
 //! - a cluster that the test starts on free ports: `cluster/`, `doctor/`
 //! - a cluster with access control, called with an account (`accounts/`) and without one
 //!   (`refused/`)
+//! - a cluster with ACL 2.0: `users/`
 //! - a name server without brokers: `empty/`
 //! - a cluster that the snapshot itself starts and stops: `life/`
 //!
@@ -88,6 +89,24 @@ fn ill_and_well() {
 fn accounts() {
     let world = World::with_accounts();
     cases(&world).case("tests/cli/accounts/*.trycmd").run();
+}
+
+#[test]
+fn users() {
+    let (world, source) = (World::with_users(), World::with_users());
+    source
+        .ok("acl set billing --secret billing-secret --topic Bills=SUB --allow Group:billing=Sub");
+    let add = format!("context add -n {}", source.namesrv());
+    world.ok(&format!("{add} source --access-key snap-admin --secret-key snap-admin-secret"));
+    world.ok(&format!("{add} stranger --access-key snap-admin --secret-key wrong"));
+    let cases = cases(&world);
+    cases.insert_var("[SOURCE]", source.broker()).unwrap();
+    cases.case("tests/cli/users/*.trycmd").run();
+    let show = |world: &World| world.ok("acl show billing --columns RESOURCE,NAME,PERMISSION");
+    assert_eq!(show(&world), show(&source));
+    let file = world.path().join("users.json");
+    world.ok(&format!("acl copy --from source --to-file {}", file.display()));
+    assert!(std::fs::read_to_string(file).unwrap().contains("billing-secret"));
 }
 
 #[test]

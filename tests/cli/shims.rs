@@ -6,7 +6,11 @@ use std::process::{Child, Command, Output, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::Request;
 
+use crate::support::connection::Peer;
+use crate::support::ports::free_ports;
 use crate::support::waiting::until_ok;
 use crate::world::{RMQ, World};
 
@@ -226,4 +230,48 @@ fn the_shell_of_the_image_writes_a_configuration_file() {
     assert_eq!(output.stdout, b"done\n", "{output:?}");
     let written = std::fs::read_to_string(world.path().join("a/conf/b.conf")).unwrap();
     assert_eq!(written, "brokerName=x\nbrokerId=0\nnote = a > b\n");
+}
+
+#[test]
+fn the_start_commands_of_rocketmq_5_open_the_ports_of_a_proxy() {
+    let world = world_with_shims();
+    write_files(&world);
+    let namesrv = line(&world, "sh bin/mqnamesrv -c conf/namesrv.properties");
+    let namesrv = start(namesrv, "boot success");
+    let ports = free_ports::<4>();
+    let write = |name: &str, [grpc, remoting]: [u16; 2], more: &str| {
+        let text = format!(
+            "{{\n// ports\n\"grpcServerPort\": {grpc}, \"remotingListenPort\": \"{remoting}\",\n\
+             \"bindAddress\": \"127.0.0.1\"{more}}}"
+        );
+        std::fs::write(world.path().join("home").join(name), text).expect("a file");
+    };
+    write("conf/rmq-proxy.json", [ports[0], ports[1]], r#", "maxMessageSize": 5000"#);
+    write("other.json", [ports[2], ports[3]], "");
+    let banner = "rocketmq-proxy startup successfully";
+    let broker = start(line(&world, "sh bin/mqbroker --enable-proxy -c conf/broker.conf"), banner);
+    let proxy = start(line(&world, "sh bin/mqproxy -pm cluster -pc other.json"), banner);
+    until_ok(|| world.tried("ready"));
+    assert!(world.ok("broker config get maxMessageSize").contains("5000"));
+    world.ok("topic create T");
+    for port in [ports[1], ports[3]] {
+        until_ok(|| world.tried(&format!("produce T through-{port} -n 127.0.0.1:{port}")));
+    }
+    let read = world.ok("consume T --from first --exit-at-end");
+    assert!(
+        [ports[1], ports[3]].iter().all(|port| read.contains(&format!("through-{port}"))),
+        "{read}"
+    );
+    // The gRPC ports serve no other requests.
+    for port in [ports[0], ports[2]] {
+        assert_eq!(Peer::local(port).ask(&Request::bare(RequestCode::GetBrokerConfig)).code, 3);
+    }
+    assert!(text(&run(&world, "sh bin/mqshutdown proxy").stdout).contains(&proxy.id().to_string()));
+    write("other.json", [ports[2], ports[3]], r#", "aclEnable": true"#);
+    let refused = run(&world, "sh bin/mqproxy -pc other.json");
+    assert!(text(&refused.stderr).contains("only in the configuration of a broker"), "{refused:?}");
+    world.ok("shutdown all");
+    for mut node in [proxy, broker, namesrv] {
+        assert!(node.wait().expect("it ends").success());
+    }
 }

@@ -77,6 +77,22 @@ impl World {
         world
     }
 
+    /// Creates a world with a cluster that has ACL 2.0. Commands sign with the account of a super user.
+    pub fn with_users() -> Self {
+        let mut world = Self::without_cluster();
+        let user = format!(
+            r#"initAuthenticationUser={{"username":"{}","password":"{}"}}"#,
+            ADMIN.0, ADMIN.1
+        );
+        let switches =
+            ["--set", "authenticationEnabled=true", "--set", "authorizationEnabled=true"];
+        let up =
+            world.rmq(&[&["up", "--set", &user], &switches[..], &node_process::PATIENT].concat());
+        assert!(up.status.success(), "{}", String::from_utf8_lossy(&up.stderr));
+        world.account = Some(ADMIN);
+        world
+    }
+
     /// Removes the account, so that commands do not sign their requests.
     pub fn unsigned(mut self) -> Self {
         self.account = None;

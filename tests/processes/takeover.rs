@@ -226,6 +226,39 @@ fn a_new_secret_reaches_a_member_that_was_down() {
     new.confirmed(&message(0, "y"));
 }
 
+fn with_users(_: &Path, _: u16) -> Vec<String> {
+    let user = r#"initAuthenticationUser={"username":"administrator","password":"first-secret"}"#;
+    ["authenticationEnabled=true", "authorizationEnabled=true", user].map(str::to_owned).into()
+}
+
+#[test]
+fn users_reach_a_member_that_was_down_and_outlive_the_leader() {
+    let mut group = Group::start_with(with_users);
+    let admin = Caller::of(&group, Some("first-secret"));
+    let change = |code, field: &'static str, value: &str, body: &'static str| {
+        let mut request = Request::bare(code).with_body(body);
+        request.fields.set(field, value.to_owned());
+        request
+    };
+    admin.confirmed(&change(RequestCode::CreateUser, "username", "former", r#"{"password":"p"}"#));
+    let down = admin.follower();
+    let member = group.kill(down);
+    // Tools send each change to all members.
+    for port in group.ports.iter().filter(|port| **port != down) {
+        let creation = change(RequestCode::CreateUser, "username", "shop", r#"{"password":"p"}"#);
+        until("the member accepts the user", || {
+            admin.call(*port, &creation).is_some_and(|a| a.code == 0)
+        });
+    }
+    let policy = r#"{"policies":[{"entries":[{"resource":"Topic:Orders","actions":["Pub"],"decision":"Allow"}]}]}"#;
+    admin.confirmed(&change(RequestCode::CreateAcl, "subject", "User:shop", policy));
+    admin.confirmed(&change(RequestCode::DeleteUser, "username", "former", ""));
+    group.run(member);
+    admin.transfer_to(down);
+    assert!(admin.has_text(down, RequestCode::ListAcls, "Topic:Orders"));
+    assert!(!admin.has_text(down, RequestCode::ListUsers, "former"));
+}
+
 /// Every member names its own port as the address of the group: the test has no load balancer.
 fn with_stable_port(_: &Path, port: u16) -> Vec<String> {
     vec![format!("groupAddress=127.0.0.1:{}", port - 1), format!("groupListenPort={}", port - 1)]

@@ -2,12 +2,13 @@
 
 use rmq::engine::broker::config::BrokerConfig;
 use rmq::engine::namesrv::config::NamesrvConfig;
+use rmq::engine::proxy::config::ProxyConfig;
 use rmq::engine::util::config_keys::{Key, Unit, When};
 
 const INTRODUCTION: &str = "\
 # Configuration keys
 
-Brokers and name servers read Apache's `.properties` files (`-c FILE`), and single keys from \
+Brokers and name servers read Apache's `.properties` files (`-c FILE`), proxies its `rmq-proxy.json`, and all single keys from \
 `--set KEY=VALUE`. `rmq doctor config FILE` checks a file, and `rmq broker config set` changes a \
 running broker. A key that is marked *live* takes effect at once, all others at the next start.
 
@@ -33,7 +34,9 @@ pub fn text() -> String {
     let (broker, namesrv) = (BrokerConfig::default(), NamesrvConfig::default());
     let broker = server("Broker", BrokerConfig::KEYS, &|key| broker.value_of(key));
     let namesrv = server("Name server", NamesrvConfig::KEYS, &|key| namesrv.value_of(key));
-    [INTRODUCTION, &broker, &namesrv].concat()
+    let proxy = ProxyConfig::default();
+    let proxy = server("Proxy", ProxyConfig::KEYS, &|key| proxy.value_of(key));
+    [INTRODUCTION, &broker, &namesrv, &proxy].concat()
 }
 
 fn server(title: &str, keys: &[Key], default: &dyn Fn(&str) -> Option<String>) -> String {

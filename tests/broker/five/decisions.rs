@@ -112,7 +112,7 @@ const FIELDS: &str = "topic=T b=T a=P producerGroup=P consumerGroup=G group=G gr
     queueOffset=0 offset=0 maxMsgNums=1 sysFlag=0 commitOffset=0 suspendTimeoutMillis=0 subVersion=0 key=k \
     maxNum=1 beginTimestamp=0 endTimestamp=1 timestamp=0 defaultTopic=TBW102 readQueueNums=1 \
     writeQueueNums=1 perm=6 topicFilterType=SINGLE_TAG order=false clientID=c clientId=c delayLevel=0 \
-    tranStateTableOffset=0 commitLogOffset=0 commitOrRollback=0 msgId=x isForce=false jstackEnable=false \
+    tranStateTableOffset=0 commitLogOffset=0 commitOrRollback=12 msgId=x isForce=false jstackEnable=false \
     srcGroup=S destGroup=G compareGroup=G statsName=a statsKey=b isOrder=false index=0 count=1 \
     invisibleTime=10000 pollTime=0 bornTime=0 initMode=0 extraInfo=x recallHandle=x username=nobody \
     subject=User:nobody defaultTopicQueueNums=1 bornTimestamp=0 flag=0";
