@@ -116,6 +116,8 @@ impl Group {
             format!("dLegerPeers={}", self.peers),
             format!("dLegerSelfId=n{member}"),
             "mappedFileSizeCommitLog=1048576".to_owned(),
+            // A machine that stalls for a second must not cause an election that no test expects.
+            "groupHeartbeatMillis=250".to_owned(),
         ];
         let settings = [&settings[..], &(self.more)(&home, self.ports[member])].concat();
         let store = home.join("store");
@@ -203,7 +205,7 @@ async fn produce(sent: Arc<Sent>, client: Arc<Client>, namesrv: String, queue: i
 fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
     let rounds = std::env::var("RMQ_FAILOVERS").ok().and_then(|n| n.parse().ok()).unwrap_or(3);
     let runtime = Runtime::new().unwrap();
-    let mut group = Group::start();
+    let mut group = Group::start_with(|_, _| vec!["groupHeartbeatMillis=70".to_owned()]);
     let client = Client::new(Arc::new(NoRequests));
     let sent = Arc::<Sent>::default();
     let namesrv = group.namesrv.clone();
@@ -262,11 +264,12 @@ fn a_leader_that_stops_passes_messages_on_until_producers_know_the_next() {
     let drain = Request::bare(RequestCode::UpdateBrokerConfig).with_body("drainSeconds=3600");
     assert_eq!(Peer::local(port_of(&old)).ask(&drain).code, 0);
     eventually("a message is accepted", || runtime.block_on(send(&client, &old, 0, "first")));
+    let mut producer = Peer::local(port_of(&old));
     group.signal(port_of(&old), Signal::SIGTERM);
     group.leader_after(Some(&old));
     for number in 0..100 {
-        let sent = runtime.block_on(send(&client, &old, 0, &number.to_string()));
-        assert!(sent.is_some(), "message {number} was refused");
+        let answer = producer.ask(&message(0, &number.to_string()));
+        assert_eq!(answer.code, 0, "message {number}: {:?}", answer.remark);
     }
 }
 
@@ -337,8 +340,8 @@ fn nobody_consumes_what_a_leader_without_a_majority_has_written() {
     let mut group = Group::start();
     let send = |to: &str, body: &str| Peer::local(port_of(to)).ask(&message(0, body)).code;
     let old = group.leader_after(None);
-    assert_eq!(send(&old, "committed"), 0);
     group.until_all_vote();
+    assert_eq!(send(&old, "committed"), 0);
     let others = group.ports.clone().into_iter().filter(|port| *port != port_of(&old));
     let others: Vec<usize> = others.map(|port| group.kill(port)).collect();
     assert_eq!(send(&old, "written, but not committed"), SERVICE_NOT_AVAILABLE);

@@ -47,7 +47,13 @@ pub struct Timing {
 
 impl Default for Timing {
     fn default() -> Self {
-        Self { heartbeat: Duration::from_millis(70), patience: Duration::from_millis(220) }
+        Self::of_heartbeat(Duration::from_millis(70))
+    }
+}
+
+impl Timing {
+    pub(crate) fn of_heartbeat(heartbeat: Duration) -> Self {
+        Self { heartbeat, patience: heartbeat * 22 / 7 }
     }
 }
 

@@ -161,7 +161,7 @@ impl Joining {
             Arc::new(MemberKeys::open(acl, broker.registration.tls(), &dir).map_err(failed)?);
         settings.keys.get_or_init(|| keys.clone()).refresh();
         let dial = SigningDial(keys.clone());
-        let member = Member::start(storage, dial.clone(), Timing::default());
+        let member = Member::start(storage, dial.clone(), timing(&config));
         let member = Arc::new(member.await.map_err(failed)?);
         let address = &group.members[&group.id];
         let port = address.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or(0);
@@ -200,6 +200,11 @@ impl Joining {
         };
         Ok((place, server, tasks))
     }
+}
+
+fn timing(config: &BrokerConfig) -> Timing {
+    let ms = config.group_heartbeat_millis.clamp(10, 5000).unsigned_abs();
+    Timing::of_heartbeat(Duration::from_millis(ms.into()))
 }
 
 /// Opens the journal in the folder of the store. Only the owner can read it, since it contains the
