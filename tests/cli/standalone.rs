@@ -63,6 +63,7 @@ fn page(world: &World, path: &str) -> String {
 fn one_port_serves_everything_and_keeps_the_messages() {
     let world = World::without_cluster();
     let mut server = Server::start(&world, &[]);
+    printed(&world, &["topic", "create", "TopicTest"]);
     printed(&world, &["produce", "TopicTest", "first"]);
     assert_eq!(address(&world), world.namesrv());
     assert_eq!(printed(&world, &["ready"]), "ready\n");

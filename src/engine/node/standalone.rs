@@ -7,6 +7,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hyper::Request;
 use hyper::body::Incoming;
@@ -38,6 +39,9 @@ const BROKER: &str = "broker-a";
 const NAMESRV_DIR: &str = "namesrv";
 /// Network from which Docker Desktop connects to published ports.
 const DOCKER_DESKTOP: &str = "192.168.65.0/24";
+
+/// Longest time for which the start waits until the name server knows the broker.
+const REGISTRATION: Duration = Duration::from_secs(10);
 
 /// Options of `rmq standalone`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -150,6 +154,9 @@ impl Prepared {
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         let has_console = console.is_some();
         let (broker, expiry) = self.serve(console).await?;
+        if !is_registered_within(&broker, REGISTRATION).await {
+            tracing::warn!("the broker has not reached its own name server yet");
+        }
         let config = broker.config();
         let record = run_dir::announce(Announcement {
             role: Role::Broker,
@@ -183,6 +190,16 @@ impl Prepared {
         let broker = Broker::start_on_one_port(self.broker.clone(), self.file.clone(), &share);
         Ok((broker.await.map_err(explain)?, name_server.expire()))
     }
+}
+
+/// Waits until a name server knows `broker`, so that clients find its topics.
+pub(super) async fn is_registered_within(broker: &Broker, patience: Duration) -> bool {
+    let registered = async {
+        while !broker.registration.status().values().any(|is_known| *is_known) {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::time::timeout(patience, registered).await.is_ok()
 }
 
 /// A running server.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
+use super::standalone::is_registered_within;
 use super::{StandaloneOptions, StartError};
 use crate::engine::broker::Broker;
 use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
@@ -63,19 +64,13 @@ impl ThrowawayBroker {
         let namesrv = NamesrvAddrs::parse(&address.to_string());
         let client = ClientConfig::new(namesrv.map_err(|error| StartError::Role(error.into()))?);
         let started = Self { broker, expiry, address, client, _directory: directory };
-        if tokio::time::timeout(REGISTRATION_TIMEOUT, started.registered()).await.is_err() {
+        if !is_registered_within(&started.broker, REGISTRATION_TIMEOUT).await {
             started.stop().await;
             return Err(StartError::Role(
                 "the broker did not register with its name server".into(),
             ));
         }
         Ok(started)
-    }
-
-    async fn registered(&self) {
-        while !self.broker.registration.status().values().any(|is_known| *is_known) {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
     }
 
     /// The address of the name server, which is also the endpoint for gRPC clients.
