@@ -2,7 +2,11 @@
 
 use std::fmt;
 
+use serde::Serialize;
+
 use crate::commands::cli::values;
+use crate::engine::protocol::bodies::json::fastjson::{Form, write};
+use crate::engine::protocol::bodies::json::text::push_double;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::QueueOffset;
 use crate::engine::util::clock::TimestampMs;
@@ -38,6 +42,65 @@ pub fn object(name: &str, fields: &[(&str, &dyn fmt::Display)]) -> String {
     format!("{name} [{}]", fields.join(", "))
 }
 
+/// Formats an object as `Name{key=value, key=value}`, which the classes of RocketMQ 5 prefer.
+pub fn object_5(name: &str, fields: &[(&str, &dyn fmt::Display)]) -> String {
+    let fields: Vec<String> = fields.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    format!("{name}{{{}}}", fields.join(", "))
+}
+
+/// Formats a list as `[a, b]`.
+pub fn list(items: impl IntoIterator<Item: fmt::Display>) -> String {
+    format!("[{}]", Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(", "))
+}
+
+/// Formats entries like Java's `HashMap.toString`.
+pub fn map<'m>(entries: impl IntoIterator<Item = (&'m str, &'m str)>) -> String {
+    let entries = hash_map_order(Vec::from_iter(entries), |(name, _)| name);
+    let texts: Vec<String> =
+        entries.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    format!("{{{}}}", texts.join(", "))
+}
+
+/// Formats a value, or its absence as `null`.
+pub fn or_null(value: Option<impl fmt::Display>) -> String {
+    value.map_or_else(|| "null".to_owned(), |value| value.to_string())
+}
+
+/// Formats a number like Java's `Double.toString`.
+pub fn double(value: f64) -> String {
+    let mut text = Vec::new();
+    push_double(&mut text, value);
+    String::from_utf8_lossy(&text).into_owned()
+}
+
+/// Formats JSON like fastjson 2, which RocketMQ 5 uses: every element has a line of its own.
+pub fn pretty_json_5(value: &impl Serialize) -> String {
+    let compact = write(value, Form::Compact).unwrap_or_default();
+    let compact = String::from_utf8_lossy(&compact);
+    let (mut text, mut depth, mut in_string) = (String::new(), 0_usize, false);
+    let mut chars = compact.chars().peekable();
+    let line_break = |depth| format!("\n{}", "\t".repeat(depth));
+    while let Some(c) = chars.next() {
+        if !in_string && matches!(c, '}' | ']') {
+            depth = depth.saturating_sub(1);
+            text.push_str(&line_break(depth));
+        }
+        text.push(c);
+        match c {
+            '"' => in_string = !in_string,
+            '\\' => text.extend(chars.next()),
+            _ if in_string => {}
+            '{' | '[' if matches!(chars.peek(), Some('}' | ']')) => text.extend(chars.next()),
+            '{' | '[' | ',' => {
+                depth += usize::from(c != ',');
+                text.push_str(&line_break(depth));
+            }
+            _ => {}
+        }
+    }
+    text
+}
+
 /// Converts `id` to a file name. Replaces path separators, because the id comes from the network
 /// and must not lead to another directory.
 pub fn file_name(id: &str) -> String {
@@ -70,10 +133,7 @@ pub fn ends_of_queue(min: QueueOffset, max: QueueOffset) -> [AddedProperty; 2] {
 pub fn properties(message: &ReceivedMessage, added: &[AddedProperty]) -> String {
     let mut entries: Vec<(&str, &str)> = message.properties().collect();
     entries.extend(added.iter().map(|(name, value)| (*name, value.as_str())));
-    let entries = hash_map_order(entries, |(name, _)| name);
-    let texts: Vec<String> =
-        entries.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    format!("{{{}}}", texts.join(", "))
+    map(entries)
 }
 
 /// Formats a pulled message like Java's `MessageExt.toString`.
@@ -107,4 +167,26 @@ pub fn message_ext(message: &ReceivedMessage, broker: &str, added: &[AddedProper
             ("toString()", &inner),
         ],
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    /// The layout is that of the files of mqadmin 5.5.0.
+    #[test]
+    fn json_has_a_line_for_each_element() {
+        let text = super::pretty_json_5(&json!({"a": [1, "x\",{"], "b": {}, "c": []}));
+        let lines = [
+            "{",
+            "\t\"a\":[",
+            "\t\t1,",
+            "\t\t\"x\\\",{\"",
+            "\t],",
+            "\t\"b\":{},",
+            "\t\"c\":[]",
+            "}",
+        ];
+        assert_eq!(text, lines.join("\n"));
+    }
 }

@@ -14,8 +14,10 @@ use crate::engine::util::generics::SortIndirect;
 /// An option of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Opt {
-    /// The letter of the option.
+    /// The letter of the option, by which commands ask for its value.
     pub short: char,
+    /// What users write instead of the letter: several letters, or nothing if there is only a long name.
+    spelling: Option<&'static str>,
     /// The long name. Some of Apache's long names end with a blank.
     pub long: &'static str,
     /// Whether the option has a value.
@@ -33,18 +35,18 @@ pub enum Need {
     Optional,
     /// The option is required.
     Required,
-    /// Exactly one of the command's options with this mark is required.
-    OneOf,
+    /// Exactly one of the command's options with this number is required.
+    OneOf(u8),
 }
 
 /// Creates an option with a value.
 pub const fn value(short: char, long: &'static str, about: &'static str) -> Opt {
-    Opt { short, long, takes_value: true, need: Need::Optional, about }
+    Opt { short, spelling: None, long, takes_value: true, need: Need::Optional, about }
 }
 
 /// Creates an option without a value.
 pub const fn flag(short: char, long: &'static str, about: &'static str) -> Opt {
-    Opt { short, long, takes_value: false, need: Need::Optional, about }
+    Opt { takes_value: false, ..value(short, long, about) }
 }
 
 impl Opt {
@@ -56,8 +58,36 @@ impl Opt {
 
     /// Adds the option to the group from which exactly one is required.
     pub const fn one_of(mut self) -> Self {
-        self.need = Need::OneOf;
+        self.need = Need::OneOf(0);
         self
+    }
+
+    /// Like [`Opt::one_of`], for a second group.
+    pub(crate) const fn one_of_second(mut self) -> Self {
+        self.need = Need::OneOf(1);
+        self
+    }
+
+    /// Lets users write `letters` instead of the letter. If it is empty, there is only the long name.
+    pub(crate) const fn spelled(mut self, letters: &'static str) -> Self {
+        self.spelling = Some(letters);
+        self
+    }
+
+    /// The name after one hyphen; `None` if there is only the long name.
+    pub(crate) fn letters(&self) -> Option<String> {
+        let letters = self.spelling.map_or_else(|| self.short.to_string(), str::to_owned);
+        Some(letters).filter(|letters| !letters.is_empty())
+    }
+
+    /// The name in messages, without hyphens.
+    fn name(&self) -> String {
+        self.letters().unwrap_or_else(|| self.long.to_owned())
+    }
+
+    /// The shortest form on a command line, such as `-t` or `--attributes`.
+    pub(crate) fn written(&self) -> String {
+        format!("{}{}", if self.letters().is_some() { "-" } else { "--" }, self.name())
     }
 }
 
@@ -71,14 +101,15 @@ const COMMON: [Opt; 2] = [
 pub fn with_common_options(own: &[Opt]) -> Vec<Opt> {
     let mut options: Vec<Opt> = own.to_vec();
     options.extend(COMMON.iter().filter(|common| own.iter().all(|o| o.short != common.short)));
-    options.order_by_key(|option| option.short.to_ascii_lowercase());
+    options.order_by_key(|option| option.name().to_ascii_lowercase());
     options
 }
 
 /// A parsed command line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ParsedOptions {
-    values: HashMap<char, Vec<String>>,
+    /// Each given option with its values.
+    values: HashMap<char, (Opt, Vec<String>)>,
     words: Vec<String>,
 }
 
@@ -90,7 +121,7 @@ pub enum ParseError {
     Unrecognized(String),
     /// The value of an option is missing.
     #[error("Missing argument for option: {0}")]
-    MissingValue(char),
+    MissingValue(String),
     /// Required options are missing.
     #[error("Missing required option{}: {}", if .0.len() == 1 { "" } else { "s" }, .0.join(", "))]
     MissingOptions(Vec<String>),
@@ -128,13 +159,13 @@ impl ParsedOptions {
             let option =
                 find(options, token).ok_or_else(|| ParseError::Unrecognized(token.clone()))?;
             parsed.check_one_of(options, option)?;
-            let values = parsed.values.entry(option.short).or_default();
+            let (_, values) = parsed.values.entry(option.short).or_insert((*option, Vec::new()));
             if !option.takes_value {
                 continue;
             }
             match tokens.get(at).filter(|next| !is_option(options, next)) {
                 Some(next) => values.push(unquoted(next).to_owned()),
-                None => return Err(ParseError::MissingValue(option.short)),
+                None => return Err(ParseError::MissingValue(option.name())),
             }
             at += 1;
         }
@@ -146,12 +177,14 @@ impl ParsedOptions {
         let mut missing: Vec<String> = options
             .iter()
             .filter(|option| option.need == Need::Required && !self.has(option.short))
-            .map(|option| option.short.to_string())
+            .map(Opt::name)
             .collect();
-        let group: Vec<&Opt> = options.iter().filter(|o| o.need == Need::OneOf).collect();
-        if !group.is_empty() && !group.iter().any(|option| self.has(option.short)) {
-            let letters: Vec<String> = group.iter().map(|o| format!("-{}", o.short)).collect();
-            missing.push(format!("[{}]", letters.join(" | ")));
+        for need in [0, 1].map(Need::OneOf) {
+            let group: Vec<&Opt> = options.iter().filter(|option| option.need == need).collect();
+            if !group.is_empty() && !group.iter().any(|option| self.has(option.short)) {
+                let letters: Vec<String> = group.iter().map(|option| option.written()).collect();
+                missing.push(format!("[{}]", letters.join(" | ")));
+            }
         }
         if missing.is_empty() { Ok(()) } else { Err(ParseError::MissingOptions(missing)) }
     }
@@ -170,8 +203,14 @@ impl ParsedOptions {
     /// example "a number of seconds".
     pub fn parsed<T: FromStr>(&self, short: char, expected: &str) -> CommandResult<Option<T>> {
         let Some(text) = self.get(short) else { return Ok(None) };
-        let invalid = || format!("-{short} must be {expected}, found `{text}`");
-        text.parse().map(Some).map_err(|_| CommandError::usage(invalid()))
+        text.parse().map(Some).map_err(|_| self.invalid(short, expected))
+    }
+
+    /// Creates the error for a value of the option that is not `expected`.
+    pub(crate) fn invalid(&self, short: char, expected: &str) -> CommandError {
+        let option = self.values.get(&short).map(|(option, _)| option.written());
+        let (option, text) = (option.unwrap_or_default(), self.get(short).unwrap_or_default());
+        CommandError::usage(format!("{option} must be {expected}, found `{text}`"))
     }
 
     /// Returns the value of the option as a boolean. Like Java's `Boolean.parseBoolean`, treats
@@ -182,16 +221,16 @@ impl ParsedOptions {
 
     /// Returns the first value of the option, without surrounding blanks.
     pub fn get(&self, short: char) -> Option<&str> {
-        self.values.get(&short)?.first().map(|value| value.trim())
+        self.values.get(&short)?.1.first().map(|value| value.trim())
     }
 
     fn check_one_of(&self, options: &[Opt], option: &Opt) -> Result<(), ParseError> {
-        if option.need != Need::OneOf {
+        if !matches!(option.need, Need::OneOf(_)) {
             return Ok(());
         }
         let other = options
             .iter()
-            .find(|o| o.need == Need::OneOf && o.short != option.short && self.has(o.short));
+            .find(|o| o.need == option.need && o.short != option.short && self.has(o.short));
         match other {
             Some(first) => Err(ParseError::Both { first: first.short, second: option.short }),
             None => Ok(()),
@@ -202,10 +241,8 @@ impl ParsedOptions {
 /// Finds the option that `token` names: by letter or long name, with up to two hyphens.
 fn find<'o>(options: &'o [Opt], token: &str) -> Option<&'o Opt> {
     let name = token.strip_prefix("--").or_else(|| token.strip_prefix('-')).unwrap_or(token);
-    let mut letters = name.chars();
-    let letter = letters.next().filter(|_| letters.as_str().is_empty());
     options.iter().find(|option| {
-        letter == Some(option.short) || option.long == name || option.long.trim_end() == name
+        option.name() == name || option.long == name || option.long.trim_end() == name
     })
 }
 
@@ -216,6 +253,21 @@ fn is_option(options: &[Opt], token: &str) -> bool {
 fn unquoted(text: &str) -> &str {
     let text = text.strip_prefix('"').unwrap_or(text);
     text.strip_suffix('"').unwrap_or(text)
+}
+
+/// Rewrites the two forms that only `DefaultParser` of Commons CLI 1.5 accepts: `-t=value`, and a long name
+/// that is shortened to a unique beginning.
+pub(crate) fn spelled_out(options: &[Opt], word: &str) -> String {
+    let (name, value) = word.split_at(word.find('=').unwrap_or(word.len()));
+    let option = match name.strip_prefix("--") {
+        _ if is_option(options, name) => find(options, name),
+        Some(start) if !start.is_empty() => {
+            let mut matches = options.iter().filter(|option| option.long.starts_with(start));
+            matches.next().filter(|_| matches.next().is_none())
+        }
+        _ => None,
+    };
+    option.map_or_else(|| word.to_owned(), |option| format!("--{}{value}", option.long))
 }
 
 /// Separates joined options and values, like `PosixParser.flatten`.
@@ -242,7 +294,8 @@ fn flatten(options: &[Opt], words: &[String]) -> Vec<String> {
 /// Separates `-lm` into `-l -m`, and `-tTopic` into `-t Topic`.
 fn burst(options: &[Opt], word: &str, tokens: &mut Vec<String>) {
     for (at, letter) in word.char_indices().skip(1) {
-        let Some(option) = options.iter().find(|option| option.short == letter) else {
+        let Some(option) = options.iter().find(|o| o.short == letter && o.spelling.is_none())
+        else {
             tokens.push(word.to_owned());
             return;
         };
@@ -257,7 +310,7 @@ fn burst(options: &[Opt], word: &str, tokens: &mut Vec<String>) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Opt, ParseError, ParsedOptions, flag, value, with_common_options};
+    use super::{Opt, ParseError, ParsedOptions, flag, spelled_out, value, with_common_options};
 
     fn options() -> Vec<Opt> {
         with_common_options(&[
@@ -267,6 +320,8 @@ mod tests {
             value('s', "beginTimestamp ", ""),
             flag('l', "list", ""),
             flag('m', "more", ""),
+            value('B', "brokerName", "").spelled("bn"),
+            value('A', "attributes", "").spelled(""),
         ])
     }
 
@@ -299,6 +354,28 @@ mod tests {
         let parsed = parse("-b|x|-t|T|--beginTimestamp|5")?;
         assert_eq!(parsed.get('s'), Some("5"));
         Ok(())
+    }
+
+    #[test]
+    fn an_option_may_have_several_letters_or_none() -> Result<(), ParseError> {
+        let parsed = parse("-bn|a|-bnx|-t|T|--attributes=-x")?;
+        assert_eq!(['B', 'b', 'A'].map(|key| parsed.get(key)), ["a", "nx", "-x"].map(Some));
+        assert_eq!(parse("-Ba"), Err(ParseError::Unrecognized("-Ba".to_owned())));
+        Ok(())
+    }
+
+    #[test]
+    fn the_forms_of_mqadmin_5_are_spelled_out() {
+        for (word, full) in [
+            ("-t=T", "--topic=T"),
+            ("--clu", "--clusterName"),
+            ("--brokerA=x=y", "--brokerAddr=x=y"),
+            ("--broker", "--broker"),
+            ("-tT=1", "-tT=1"),
+            ("t=1", "t=1"),
+        ] {
+            assert_eq!(spelled_out(&options(), word), full);
+        }
     }
 
     #[test]

@@ -23,14 +23,15 @@ pub fn text(program: &str, options: &[Opt]) -> String {
 
 fn usage(program: &str, options: &[Opt]) -> String {
     let mut text = format!("usage: {program}");
-    let mut group: Vec<String> =
-        options.iter().filter(|o| o.need == Need::OneOf).map(synopsis).collect();
     for option in options {
+        let group = || options.iter().filter(|other| other.need == option.need);
         match option.need {
             // A group of options is printed at the place of its first member, followed by an
-            // additional blank.
-            Need::OneOf if group.is_empty() => {}
-            Need::OneOf => text.push_str(&format!(" {} ", std::mem::take(&mut group).join(" | "))),
+            // additional blank for each further member.
+            Need::OneOf(_) if group().next() != Some(option) => text.push(' '),
+            Need::OneOf(_) => {
+                text.push_str(&format!(" {}", Vec::from_iter(group().map(synopsis)).join(" | ")));
+            }
             Need::Required => text.push_str(&format!(" {}", synopsis(option))),
             Need::Optional => text.push_str(&format!(" [{}]", synopsis(option))),
         }
@@ -40,12 +41,13 @@ fn usage(program: &str, options: &[Opt]) -> String {
 
 fn synopsis(option: &Opt) -> String {
     let value = if option.takes_value { " <arg>" } else { "" };
-    format!("-{}{value}", option.short)
+    format!("{}{value}", option.written())
 }
 
 fn head(option: &Opt) -> String {
     let value = if option.takes_value { " <arg>" } else { "" };
-    format!(" -{},--{}{value}", option.short, option.long)
+    let letters = option.letters().map_or("   ".to_owned(), |letters| format!("-{letters},"));
+    format!(" {letters}--{}{value}", option.long)
 }
 
 /// Breaks `line` at blanks. Lines after the first are indented.

@@ -70,8 +70,8 @@ fn mqadmin_words() -> Vec<String> {
     match words.as_slice() {
         [name, _, ..] if name != "help" => {
             let options = mqadmin::find(name).into_iter().flat_map(|command| command.options);
-            options.map(|option| format!("-{}", option.short)).chain(owned(&["-n", "-h"])).collect()
+            options.map(|option| option.written()).chain(owned(&["-n", "-h"])).collect()
         }
-        _ => mqadmin::COMMANDS.iter().map(|command| command.name.to_owned()).collect(),
+        _ => mqadmin::all().map(|command| command.name.to_owned()).collect(),
     }
 }

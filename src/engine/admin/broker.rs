@@ -76,10 +76,22 @@ impl Admin {
         &self,
         brokers: Vec<BrokerAt>,
     ) -> Vec<(BrokerAt, Result<BTreeMap<String, String>>)> {
+        self.figures_of_each(brokers, false).await
+    }
+
+    /// Like [`Admin::broker_figures`]. `of_5` makes rmq brokers add the figures of RocketMQ 5.
+    pub(crate) async fn figures_of_each(
+        &self,
+        brokers: Vec<BrokerAt>,
+        of_5: bool,
+    ) -> Vec<(BrokerAt, Result<BTreeMap<String, String>>)> {
         let figures = for_all(brokers, |broker| {
             let admin = self.clone();
             async move {
-                let figures = admin.broker_runtime(&broker.address, None).await;
+                let figures = match of_5 {
+                    true => admin.figures_of_5(&broker.address).await,
+                    false => admin.broker_runtime(&broker.address, None).await,
+                };
                 (broker, figures)
             }
         });
@@ -93,9 +105,18 @@ impl Admin {
         key: &str,
         value: &str,
     ) -> Result<Vec<Outcome>> {
+        Ok(self.config_set_on(&self.masters_of(target).await?, key, value).await)
+    }
+
+    /// Sets `key` on each of `brokers`.
+    pub(crate) async fn config_set_on(
+        &self,
+        brokers: &[BrokerAt],
+        key: &str,
+        value: &str,
+    ) -> Vec<Outcome> {
         let text = properties::line(key, value);
-        let request = Request::bare(RequestCode::UpdateBrokerConfig).with_body(text);
-        Ok(self.on_each(&self.masters_of(target).await?, request).await)
+        self.on_each(brokers, Request::bare(RequestCode::UpdateBrokerConfig).with_body(text)).await
     }
 
     /// Tells each of `brokers` to delete old files or queues.

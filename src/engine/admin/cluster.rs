@@ -16,6 +16,8 @@ use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
 
 const MILLIS_PER_HOUR: f64 = 3_600_000.0;
+/// The runtime figure of delivered messages per second, as RocketMQ 4 and 5 spell it.
+pub(super) const DELIVERY_RATE: [&str; 2] = ["getTransferedTps", "getTransferredTps"];
 
 impl Admin {
     /// Returns all brokers with their load, sorted by cluster, name and id.
@@ -92,7 +94,8 @@ pub fn log_end(figures: &BTreeMap<String, String>) -> Option<i64> {
     figures.get("commitLogMaxOffset")?.trim().parse().ok()
 }
 
-fn load(table: &BTreeMap<String, String>) -> BrokerLoad {
+/// The load of a broker, from its runtime figures.
+pub(crate) fn load(table: &BTreeMap<String, String>) -> BrokerLoad {
     let text = |key: &str| table.get(key).map(String::as_str);
     let number = |key: &str| text(key).and_then(|text| text.trim().parse::<i64>().ok());
     let rate = |key: &str| -> Option<f64> { text(key)?.split(' ').next()?.parse().ok() };
@@ -103,7 +106,7 @@ fn load(table: &BTreeMap<String, String>) -> BrokerLoad {
         in_tps: rate("putTps"),
         send_queue_size: number("sendThreadPoolQueueSize"),
         send_queue_wait_ms: number("sendThreadPoolQueueHeadWaitTimeMills"),
-        out_tps: rate("getTransferedTps"),
+        out_tps: DELIVERY_RATE.into_iter().find_map(rate),
         pull_queue_size: number("pullThreadPoolQueueSize"),
         pull_queue_wait_ms: number("pullThreadPoolQueueHeadWaitTimeMills"),
         page_cache_lock_ms: number("pageCacheLockTimeMills"),

@@ -81,7 +81,7 @@ pub enum ClientError {
         known: Vec<String>,
     },
     /// A server answered with a code other than success.
-    #[error("{address} refused {}: {code}{}", request.name(), after_colon(remark))]
+    #[error("{address} refused {}: {code}{}", request_name(*request), after_colon(remark))]
     Broker {
         /// The rejected request.
         request: RequestCode,
@@ -98,7 +98,7 @@ pub enum ClientError {
     #[error(transparent)]
     Remoting(#[from] CallError),
     /// The response of a server cannot be decoded.
-    #[error("the answer of {address} to {} cannot be read: {problem}", request.name())]
+    #[error("the answer of {address} to {} cannot be read: {problem}", request_name(*request))]
     BadAnswer {
         /// The request.
         request: RequestCode,
@@ -271,6 +271,14 @@ fn list_failures(tried: &[(String, CallError)]) -> String {
 
 fn list_or_none(names: &[String]) -> String {
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+}
+
+/// Names a request; one that rmq sends but does not serve has only a number.
+fn request_name(request: RequestCode) -> String {
+    match request {
+        RequestCode::Unknown(code) => format!("request {code}"),
+        known => known.name().to_owned(),
+    }
 }
 
 fn after_colon(remark: &str) -> String {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::slave_list::SlaveList;
+use super::slave_list::{Link, SlaveList};
 use crate::engine::protocol::names::PhysicalOffset;
 
 /// Interval at which waiters are checked for timeouts.
@@ -26,6 +26,8 @@ pub type Told = Box<dyn FnOnce(bool) + Send>;
 pub struct Acknowledged {
     connected: AtomicUsize,
     pub(crate) slaves: SlaveList,
+    /// On a slave: the connection on which it acknowledges.
+    pub(crate) master: Mutex<Link>,
     /// The highest offset that any slave has acknowledged (`push2SlaveMaxOffset`).
     furthest: AtomicI64,
     /// The highest offset from which any slave has requested the log. It shows how far behind the

@@ -17,6 +17,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::slave_list::Row;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::replication::acknowledged::Acknowledged;
 use crate::engine::replication::admission::{Admission, NotAdmitted};
@@ -24,6 +25,7 @@ use crate::engine::replication::wire::TransferHead;
 use crate::engine::replication::{admission, wire};
 use crate::engine::store::Store;
 use crate::engine::util::addresses::listening::listen;
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{boxed, spawn_blocking};
 
 /// Maximum number of connections that wait to be accepted.
@@ -160,9 +162,10 @@ async fn replicate(
     timeout(patience, admitted).await.map_err(|_| Parting::Silent(patience))??;
     let (reading, writing) = stream.into_split();
     let (first, asked) = oneshot::channel();
+    let row = shared.acknowledged.slaves.row(peer);
     tokio::select! {
-        parting = read_reports(shared, reading, peer, first) => parting,
-        parting = transfer(shared, writing, peer, asked) => parting,
+        parting = read_reports(shared, reading, &row, first) => parting,
+        parting = transfer(shared, writing, (peer, &row), asked) => parting,
     }
 }
 
@@ -170,12 +173,11 @@ async fn replicate(
 async fn read_reports(
     shared: &Shared,
     mut reading: OwnedReadHalf,
-    peer: SocketAddr,
+    row: &Row<'_>,
     first: oneshot::Sender<PhysicalOffset>,
 ) -> Result<Never, Parting> {
     let mut first = Some(first);
     let mut connected = None;
-    let row = shared.acknowledged.slaves.row(peer);
     let mut received = BytesMut::with_capacity(PAGE);
     loop {
         let housekeeping = (shared.settings)().housekeeping;
@@ -189,7 +191,7 @@ async fn read_reports(
         if offset == wire::CAN_SIGN {
             continue;
         }
-        row.set(offset);
+        row.link.lock().report(offset);
         let max = shared.store.max_physical_offset();
         if let Some(first) = first.take() {
             // If the offset is out of range, `transfer` ends the connection.
@@ -211,7 +213,7 @@ async fn read_reports(
 async fn transfer(
     shared: &Shared,
     mut writing: OwnedWriteHalf,
-    peer: SocketAddr,
+    (peer, row): (SocketAddr, &Row<'_>),
     asked: oneshot::Receiver<PhysicalOffset>,
 ) -> Result<Never, Parting> {
     // Without an offset, `read_reports` has failed and ends the connection.
@@ -227,6 +229,7 @@ async fn transfer(
         writing.shutdown().await?;
         return Err(Parting::OutOfRange { asked, min, max });
     }
+    row.link.lock().next = at;
     let mut warm_to = at;
     let mut last_write = Instant::now();
     loop {
@@ -241,7 +244,9 @@ async fn transfer(
             let head = TransferHead { offset: at, len }.encode();
             let mut out = Bytes::copy_from_slice(&head).chain(bytes);
             writing.write_all_buf(&mut out).await?;
-            (at, last_write) = (end, Instant::now());
+            let mut link = row.link.lock();
+            link.transfer(end.since(at) as usize, TimestampMs::now());
+            (at, link.next, last_write) = (end, end, Instant::now());
             continue;
         }
         let min = shared.store.min_physical_offset();

@@ -15,16 +15,19 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::admission;
+use super::slave_list::Link;
 use super::wire::{self, TransferHead};
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::protocol::request::signature::Credentials;
 use crate::engine::store::{Replica, ReplicaError, Store};
+use crate::engine::util::clock::TimestampMs;
 
 /// Timeout for connecting to the master.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
@@ -87,9 +90,20 @@ pub fn follow(
     account: &OwnAccount,
     stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
+    follow_recorded(store, master, settings, (account, &Mutex::default()), stop)
+}
+
+/// Like [`follow`], and records the state of the connection in `link`.
+pub(crate) fn follow_recorded(
+    store: &Store,
+    master: watch::Receiver<Option<String>>,
+    settings: SlaveSettings,
+    (account, link): (&OwnAccount, &Mutex<Link>),
+    stop: watch::Receiver<bool>,
+) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if let Some(replica) = store.replica() {
-        runtime.block_on(follow_with(replica, master, settings, account, stop));
+        runtime.block_on(follow_with(replica, master, settings, account, link, stop));
     }
     Ok(())
 }
@@ -99,6 +113,7 @@ async fn follow_with(
     mut master: watch::Receiver<Option<String>>,
     settings: SlaveSettings,
     account: &OwnAccount,
+    link: &Mutex<Link>,
     mut stop: watch::Receiver<bool>,
 ) {
     let mut lasting = Lasting::default();
@@ -115,7 +130,7 @@ async fn follow_with(
         let before = replica.log_end();
         let mut session = Session::new(settings, account(), &mut replica);
         let ended = tokio::select! {
-            ended = session.run(&address) => ended,
+            ended = session.run(&address, link) => ended,
             changed = master.changed() => if changed.is_err() { Ended::Stop } else { Ended::OtherMaster },
             _ = stop.wait_for(|stop| *stop) => Ended::Stop,
         };
@@ -196,14 +211,18 @@ impl<'a> Session<'a> {
         Self { settings, account, replica, received, rest, to_sign: None }
     }
 
-    async fn run(&mut self, master: &str) -> Ended {
-        match self.exchange(master).await {
+    async fn run(&mut self, master: &str, link: &Mutex<Link>) -> Ended {
+        match self.exchange(master, link).await {
             Ok(never) => match never {},
             Err(ended) => ended,
         }
     }
 
-    async fn exchange(&mut self, master: &str) -> Result<std::convert::Infallible, Ended> {
+    async fn exchange(
+        &mut self,
+        master: &str,
+        link: &Mutex<Link>,
+    ) -> Result<std::convert::Infallible, Ended> {
         let connecting = timeout(CONNECT_PATIENCE, TcpStream::connect(master)).await;
         let mut stream = connecting
             .map_err(|_| Ended::Connect(io::ErrorKind::TimedOut.into()))?
@@ -217,6 +236,7 @@ impl<'a> Session<'a> {
         }
         hello.extend(wire::report(reported));
         stream.write_all(&hello).await?;
+        link.lock().report(reported);
         let (mut reported_at, mut heard_at) = (Instant::now(), Instant::now());
         let mut was_heard = false;
         loop {
@@ -228,7 +248,8 @@ impl<'a> Session<'a> {
             match read {
                 Some(0) if !was_heard => return Err(Ended::ClosedAtOnce),
                 Some(0) => return Err(Ended::Closed),
-                Some(_) => {
+                Some(bytes) => {
+                    link.lock().transfer(bytes, TimestampMs::now());
                     heard_at = Instant::now();
                     self.append()?;
                     if let (Some(number), Some(account)) = (self.to_sign.take(), &self.account) {
@@ -248,6 +269,7 @@ impl<'a> Session<'a> {
             if copied_to > reported || read.is_none() {
                 reported = copied_to;
                 stream.write_all(&wire::report(reported)).await?;
+                link.lock().report(reported);
                 reported_at = Instant::now();
             }
         }

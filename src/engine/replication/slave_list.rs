@@ -1,41 +1,94 @@
-//! Lists the slaves that are connected to a master, for operators.
+//! Records what the replication connections of a broker have transferred, for operators.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::util::clock::TimestampMs;
 
-/// The offset that each connected slave has reported last.
+/// The state of one connection between a master and a slave.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Link {
+    /// The offset in the last report of the slave; `None` before the first.
+    pub reported: Option<PhysicalOffset>,
+    pub reported_at: TimestampMs,
+    /// On a master: offset of the next byte to send.
+    pub next: PhysicalOffset,
+    /// When the last data or heartbeat of the master was sent or received.
+    pub transferred_at: TimestampMs,
+    /// Bytes in the second of `transferred_at`, and in the second before.
+    bytes: [i64; 2],
+}
+
+impl Link {
+    pub fn report(&mut self, offset: PhysicalOffset) {
+        (self.reported, self.reported_at) = (Some(offset), TimestampMs::now());
+    }
+
+    pub fn transfer(&mut self, bytes: usize, now: TimestampMs) {
+        if self.seconds_until(now) != 0 {
+            self.bytes = [0, self.bytes_per_second(now)];
+        }
+        self.bytes[0] += bytes as i64;
+        self.transferred_at = now;
+    }
+
+    /// Bytes in the last complete second.
+    pub fn bytes_per_second(&self, now: TimestampMs) -> i64 {
+        match self.seconds_until(now) {
+            0 => self.bytes[1],
+            1 => self.bytes[0],
+            _ => 0,
+        }
+    }
+
+    fn seconds_until(&self, now: TimestampMs) -> i64 {
+        now.0 / 1000 - self.transferred_at.0 / 1000
+    }
+}
+
+/// The connections of a master to its slaves.
 #[derive(Default)]
-pub struct SlaveList(Mutex<BTreeMap<SocketAddr, PhysicalOffset>>);
+pub struct SlaveList(Mutex<BTreeMap<SocketAddr, Arc<Mutex<Link>>>>);
 
 /// The row of one connection. It is removed when the value is dropped.
 pub struct Row<'l> {
     list: &'l SlaveList,
     address: SocketAddr,
+    pub link: Arc<Mutex<Link>>,
 }
 
 impl SlaveList {
-    /// Returns the row of a slave, which is listed from its first report on.
+    /// Adds the row of a slave.
     pub fn row(&self, address: SocketAddr) -> Row<'_> {
-        Row { list: self, address }
+        let link = self.0.lock().entry(address).or_default().clone();
+        Row { list: self, address, link }
     }
 
-    pub fn all(&self) -> BTreeMap<SocketAddr, PhysicalOffset> {
-        self.0.lock().clone()
-    }
-}
-
-impl Row<'_> {
-    pub fn set(&self, offset: PhysicalOffset) {
-        self.list.0.lock().insert(self.address, offset);
+    pub fn all(&self) -> Vec<(SocketAddr, Link)> {
+        self.0.lock().iter().map(|(address, link)| (*address, *link.lock())).collect()
     }
 }
 
 impl Drop for Row<'_> {
     fn drop(&mut self) {
         self.list.0.lock().remove(&self.address);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Link, TimestampMs};
+
+    #[test]
+    fn the_rate_is_that_of_the_last_complete_second() {
+        let mut link = Link::default();
+        for (bytes, at) in [(1, 5100), (2, 5900), (40, 6000)] {
+            link.transfer(bytes, TimestampMs(at));
+        }
+        assert_eq!([6999, 7000, 8000].map(|at| link.bytes_per_second(TimestampMs(at))), [3, 40, 0]);
     }
 }

@@ -80,7 +80,7 @@ impl Command for GroupCreate {
                     Some(state(&after)),
                 );
                 plan.push(row);
-                wanted.push((Target::Broker(master.address), after));
+                wanted.push(Target::Broker(master.address));
             }
             let other = plan.iter().find(|r| r.before.is_some() && r.result != UNCHANGED);
             if let (Some(row), false) = (other, self.update) {
@@ -89,8 +89,9 @@ impl Command for GroupCreate {
             let way = Way { dry_run: self.dry_run, question: None };
             carry_out(cli, plan, way, async {
                 let mut outcomes = Vec::new();
-                for (broker, config) in &wanted {
-                    outcomes.extend(admin.group_update(broker, config).await?);
+                for broker in &wanted {
+                    let changed = admin.group_change(broker, &group, |old| self.applied(old));
+                    outcomes.extend(changed.await?.0);
                 }
                 Ok(outcomes)
             })

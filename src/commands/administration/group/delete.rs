@@ -10,7 +10,7 @@ use crate::commands::cli::values::counted;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::engine::admin::servers::Target;
 use crate::engine::client::error::ClientError;
-use crate::engine::protocol::names::{GroupName, dead_letter_topic, retry_topic};
+use crate::engine::protocol::names::{GroupName, dead_letter_topic};
 
 /// Delete a consumer group
 ///
@@ -64,6 +64,9 @@ impl Command for GroupDelete {
                     "consumer group {group} has {members} online, which will create it again"
                 ));
             }
+            // Only the settings of the group show which topics have its POP retries.
+            let mut topics = if self.topics { admin.retry_topics().await? } else { Vec::new() };
+            topics.retain(|(_, owner)| *owner == group);
             let question = self.question(&plan);
             let way = Way { dry_run: self.dry_run, question: Some(&question) };
             carry_out(cli, plan.clone(), way, async {
@@ -76,7 +79,9 @@ impl Command for GroupDelete {
             })
             .await?;
             if self.topics && !self.dry_run {
-                for topic in [retry_topic(&group), dead_letter_topic(&group)] {
+                for topic in
+                    topics.into_iter().map(|(topic, _)| topic).chain([dead_letter_topic(&group)])
+                {
                     match admin.topic_route(&topic).await {
                         // The topic does not exist. For example, a group has no dead-letter topic
                         // before its first dead letter.

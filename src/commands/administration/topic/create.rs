@@ -82,7 +82,7 @@ impl Command for TopicCreate {
             if self.dry_run || rows.iter().all(|row| row.result == UNCHANGED) && !rows.is_empty() {
                 return cli.out.list(&rows);
             }
-            let created = admin.topic_create(&spec, &target).await?;
+            let created = admin.topic_change(&spec, &target).await?;
             cli.out.list(&with_outcomes(&rows, &created.brokers))?;
             conclude_outcomes(&created.brokers)?;
             if !created.in_route {

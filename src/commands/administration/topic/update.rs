@@ -103,7 +103,7 @@ pub async fn update(
         let mut outcomes = Vec::new();
         for (master, _, after) in &changed {
             let target = Target::Broker(master.address.clone());
-            outcomes.extend(admin.topic_create(after, &target).await?.brokers);
+            outcomes.extend(admin.topic_change(after, &target).await?.brokers);
         }
         Ok(outcomes)
     })

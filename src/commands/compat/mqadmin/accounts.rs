@@ -5,7 +5,7 @@ use std::fmt::Display;
 use super::call::Call;
 use super::succeeded;
 use crate::commands::cli::error::CommandResult;
-use crate::commands::compat::java_text::{object, time};
+use crate::commands::compat::java_text::{list as java_list, object, time};
 use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::servers::Target;
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
@@ -61,10 +61,6 @@ fn fields(account: &PlainAccessConfig) -> [(&'static str, String); 8] {
         ("topicPerms", list(&account.topic_perms)),
         ("groupPerms", list(&account.group_perms)),
     ]
-}
-
-fn java_list(parts: &[String]) -> String {
-    format!("[{}]", parts.join(", "))
 }
 
 /// `deleteAclConfig`: deletes an account.

@@ -1,17 +1,19 @@
 //! mqadmin's commands for brokers and clusters.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::call::Call;
 use super::succeeded;
 use crate::commands::cli::error::CommandResult;
-use crate::commands::compat::java_text::{front, time};
+use crate::commands::compat::java_text::{front, or_null, time};
 use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::broker::Cleaning;
-use crate::engine::admin::servers::Target;
+use crate::engine::admin::cluster::load;
 use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::view::BrokerRow;
-use crate::engine::protocol::bodies::route::MASTER_ID;
+use crate::engine::admin::servers::{BrokerAt, Target};
+use crate::engine::admin::view::BrokerLoad;
+use crate::engine::client::error::Result;
 use crate::engine::util::clock::TimestampMs;
 
 /// Default timeout of `brokerConsumeStats` in milliseconds, as in Apache's command.
@@ -22,23 +24,105 @@ pub fn clusters(call: &Call<'_>) -> CommandResult {
     let interval = call.parsed::<u64>('i', "a number of seconds")?;
     call.with_admin(async |admin| {
         loop {
-            let rows = admin.cluster_list().await?;
-            if call.has('m') {
-                print_totals(call, &rows)
-            } else {
-                print_loads(call, &rows)
+            let brokers = match call.get('c') {
+                Some(cluster) => admin.brokers_of(&Target::Cluster(cluster.into())).await?,
+                None => admin.all_brokers().await?,
+            };
+            let rows = admin.figures_of_each(brokers, call.is_5()).await;
+            match (call.has('m'), call.is_5()) {
+                (true, _) => print_totals(call, &rows),
+                (false, false) => print_loads(call, &rows),
+                (false, true) => print_loads_of_5(call, &rows),
             }
             call.flush()?;
             let Some(seconds) = interval else {
-                let failures = rows.iter().map(|row| (row.address.as_str(), row.error.as_ref()));
-                return conclude("brokers did not tell their state", failures);
+                return conclude_figures("brokers did not tell their state", &rows);
             };
             tokio::time::sleep(Duration::from_secs(seconds)).await;
         }
     })
 }
 
-fn print_loads(call: &Call<'_>, rows: &[BrokerRow]) {
+/// A broker with its runtime figures.
+type Figures = (BrokerAt, Result<BTreeMap<String, String>>);
+
+fn conclude_figures(what: &str, rows: &[Figures]) -> CommandResult {
+    let failures = rows.iter().map(|(_, figures)| figures.as_ref().err().map(Failure::from));
+    let failures: Vec<_> = failures.collect();
+    let addresses = rows.iter().map(|(broker, _)| broker.address.as_str());
+    conclude(what, addresses.zip(failures.iter().map(Option::as_ref)))
+}
+
+fn load_of((_, figures): &Figures) -> BrokerLoad {
+    figures.as_ref().map(load).unwrap_or_default()
+}
+
+/// Returns the cells of a broker in `clusterList` of mqadmin 4.9.
+fn load_cells(row: &Figures) -> [String; 10] {
+    let ((broker, _), load) = (row, load_of(row));
+    let number = |value: Option<i64>| value.map(|n| n.to_string()).unwrap_or_default();
+    let rate = |rate: Option<f64>, queue_size, wait_ms| {
+        format!("{:9.2}({},{}ms)", rate.unwrap_or(0.0), number(queue_size), number(wait_ms))
+    };
+    // Without messages, the time of the oldest message is -1. Apache's command then prints the hours
+    // since 1970.
+    let hours = load
+        .earliest_message_time
+        .map_or(0.0, |oldest| TimestampMs::now().since(oldest) as f64 / 3_600_000.0);
+    [
+        broker.cluster.to_string(),
+        broker.name.to_string(),
+        broker.id.to_string(),
+        broker.address.clone(),
+        load.version.unwrap_or_default(),
+        rate(load.in_tps, load.send_queue_size, load.send_queue_wait_ms),
+        rate(load.out_tps, load.pull_queue_size, load.pull_queue_wait_ms),
+        number(load.page_cache_lock_ms),
+        format!("{hours:.2}"),
+        format!("{:.4}", load.disk_ratio.unwrap_or(0.0)),
+    ]
+}
+
+fn print_loads_of_5(call: &Call<'_>, rows: &[Figures]) {
+    call.line(format_args!(
+        "{:<22}  {:<22}  #BID  {:<22} {:<16}  {:>16}  {:>30}  {:<22}  #PCWait(ms)  {:<12}  {:<8}  #ACTIVATED",
+        "#Cluster Name",
+        "#Broker Name",
+        "#Addr",
+        "#Version",
+        "#InTPS(LOAD)",
+        "#OutTPS(LOAD)",
+        "#Timer(Progress)",
+        "#Hour",
+        "#SPACE",
+    ));
+    for row in rows {
+        let [cluster, broker, id, address, version, sends, pulls, wait, hours, disk] =
+            load_cells(row);
+        let text = |key: &str| row.1.as_ref().ok()?.get(key).map(String::as_str);
+        let number = |key| text(key).and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0);
+        let pulls = format!(
+            "{}|{},{}ms)",
+            pulls.trim_end_matches(')'),
+            text("ackThreadPoolQueueSize").unwrap_or("N"),
+            text("ackThreadPoolQueueHeadWaitTimeMills").unwrap_or("N")
+        );
+        let timers = format!(
+            "{}-{}({:.1}w, {:.1}, {:.1})",
+            number("timerReadBehind"),
+            number("timerOffsetBehind"),
+            number("timerCongestNum") / 10_000.0,
+            number("timerEnqueueTps"),
+            number("timerDequeueTps")
+        );
+        let is_active = text("brokerActive") == Some("true");
+        call.line(format_args!(
+            "{cluster:<22}  {broker:<22}  {id:<4}  {address:<22} {version:<16}  {sends:>16}  {pulls:>30}  {timers:<22}  {wait:>11}  {hours:<12}  {disk:<8}  {is_active:>10}"
+        ));
+    }
+}
+
+fn print_loads(call: &Call<'_>, rows: &[Figures]) {
     let line = |cells: [&str; 10]| {
         let [cluster, broker, id, address, version, sends, pulls, wait, hours, disk] = cells;
         call.line(format_args!(
@@ -58,32 +142,11 @@ fn print_loads(call: &Call<'_>, rows: &[BrokerRow]) {
         "#SPACE",
     ]);
     for row in rows {
-        let load = row.load.clone().unwrap_or_default();
-        let number = |value: Option<i64>| value.map(|n| n.to_string()).unwrap_or_default();
-        let rate = |rate: Option<f64>, queue_size, wait_ms| {
-            format!("{:9.2}({},{}ms)", rate.unwrap_or(0.0), number(queue_size), number(wait_ms))
-        };
-        // Without messages, the time of the oldest message is -1. Apache's command then prints the
-        // hours since 1970.
-        let hours = load
-            .earliest_message_time
-            .map_or(0.0, |oldest| TimestampMs::now().since(oldest) as f64 / 3_600_000.0);
-        line([
-            &row.cluster,
-            &row.broker_name,
-            &row.broker_id.to_string(),
-            &row.address,
-            load.version.as_deref().unwrap_or_default(),
-            &rate(load.in_tps, load.send_queue_size, load.send_queue_wait_ms),
-            &rate(load.out_tps, load.pull_queue_size, load.pull_queue_wait_ms),
-            &number(load.page_cache_lock_ms),
-            &format!("{hours:.2}"),
-            &format!("{:.4}", load.disk_ratio.unwrap_or(0.0)),
-        ]);
+        line(load_cells(row).each_ref().map(String::as_str));
     }
 }
 
-fn print_totals(call: &Call<'_>, rows: &[BrokerRow]) {
+fn print_totals(call: &Call<'_>, rows: &[Figures]) {
     call.line(format_args!(
         "{:<16}  {:<32} {:>14} {:>14} {:>14} {:>14}",
         "#Cluster Name",
@@ -94,11 +157,11 @@ fn print_totals(call: &Call<'_>, rows: &[BrokerRow]) {
         "#OutTotalToday"
     ));
     for row in rows {
-        let load = row.load.clone().unwrap_or_default();
+        let ((broker, _), load) = (row, load_of(row));
         call.line(format_args!(
             "{:<16}  {:<32} {:>14} {:>14} {:>14} {:>14}",
-            row.cluster.as_str(),
-            row.broker_name.as_str(),
+            broker.cluster.as_str(),
+            broker.name.as_str(),
             load.in_total_yesterday.unwrap_or(0),
             load.out_total_yesterday.unwrap_or(0),
             load.in_total_today.unwrap_or(0),
@@ -111,9 +174,8 @@ fn print_totals(call: &Call<'_>, rows: &[BrokerRow]) {
 pub fn status(call: &Call<'_>) -> CommandResult {
     let target = call.target()?;
     call.with_admin(async |admin| {
-        let brokers = admin.brokers_of(&target).await?;
-        let mut servers = Vec::new();
-        for (broker, figures) in admin.broker_figures(brokers).await {
+        let rows = admin.figures_of_each(admin.brokers_of(&target).await?, call.is_5()).await;
+        for (broker, figures) in &rows {
             let prefix = match target {
                 Target::Broker(_) => String::new(),
                 Target::Cluster(_) => format!("{:<24} ", broker.address),
@@ -121,37 +183,45 @@ pub fn status(call: &Call<'_>) -> CommandResult {
             for (key, value) in figures.iter().flatten() {
                 call.line(format_args!("{prefix}{key:<32}: {value}"));
             }
-            servers.push((broker.address, figures.as_ref().err().map(Failure::from)));
         }
-        let failures = servers.iter().map(|(address, error)| (address.as_str(), error.as_ref()));
-        conclude("brokers did not tell their figures", failures)
+        conclude_figures("brokers did not tell their figures", &rows)
     })
 }
 
 /// `getBrokerConfig`: shows the settings of brokers.
 pub fn config(call: &Call<'_>) -> CommandResult {
     let target = call.target()?;
-    let rows = call.with_admin(async |admin| Ok(admin.broker_configs(&target).await?))?;
-    let mut master = "null";
-    for row in &rows {
-        if row.broker_id == MASTER_ID {
-            master = &row.address;
-        }
-        let heading = match (&target, row.broker_id) {
-            (Target::Broker(_), _) => row.address.clone(),
-            (_, MASTER_ID) => format!("Master: {}", row.address),
-            _ => format!("My Master: {master}=====Slave: {}", row.address),
-        };
-        print_config(call, &heading, &row.config);
+    let (brokers, rows) = call.with_admin(async |admin| {
+        let brokers = admin.brokers_of(&target).await?;
+        Ok((brokers.clone(), admin.configs_of(brokers).await))
+    })?;
+    for (broker, row) in brokers.iter().zip(&rows) {
+        print_config(call, &role(&target, &brokers, broker), &row.config);
         call.line(format_args!(""));
     }
     let failures = rows.iter().map(|row| (row.address.as_str(), row.error.as_ref()));
     conclude("brokers did not tell their settings", failures)
 }
 
-/// Prints the settings of a broker or a name server.
-pub fn print_config(call: &Call<'_>, heading: &str, config: &[(String, String)]) {
-    call.line(format_args!("============{heading}============"));
+/// Describes `broker`, one of the `brokers` of `target`, for a heading.
+pub fn role(target: &Target, brokers: &[BrokerAt], broker: &BrokerAt) -> String {
+    let master = brokers.iter().find(|other| other.name == broker.name && other.is_master());
+    let (master, address) = (or_null(master.map(|master| &master.address)), &broker.address);
+    match target {
+        Target::Broker(_) => address.clone(),
+        Target::Cluster(_) if broker.is_master() => format!("Master: {address}"),
+        Target::Cluster(_) => format!("My Master: {master}=====Slave: {address}"),
+    }
+}
+
+/// Formats the line above the output of one server.
+pub fn heading(server: &str) -> String {
+    format!("============{server}============")
+}
+
+/// Prints the settings of a server.
+pub fn print_config(call: &Call<'_>, server: &str, config: &[(String, String)]) {
+    call.line(format_args!("{}", heading(server)));
     for (key, value) in config {
         call.line(format_args!("{key:<50}=  {value}"));
     }
@@ -160,8 +230,13 @@ pub fn print_config(call: &Call<'_>, heading: &str, config: &[(String, String)])
 /// `updateBrokerConfig`: changes a setting of brokers.
 pub fn update_config(call: &Call<'_>) -> CommandResult {
     let (target, key, value) = (call.target()?, call.required('k')?, call.required('v')?);
-    let outcomes =
-        call.with_admin(async |admin| Ok(admin.broker_config_set(&target, key, value).await?))?;
+    let outcomes = call.with_admin(async |admin| {
+        let brokers = match call.has('a') {
+            true => admin.brokers_of(&target).await?,
+            false => admin.masters_of(&target).await?,
+        };
+        Ok(admin.config_set_on(&brokers, key, value).await)
+    })?;
     for address in succeeded(&outcomes) {
         call.line(format_args!("update broker config success, {address}"));
     }

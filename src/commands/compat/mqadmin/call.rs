@@ -3,27 +3,50 @@
 use std::cell::RefCell;
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
+use encoding_rs::Encoding;
+
+use super::version::Version;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::compat::java_text::parse_time;
 use crate::commands::compat::options::ParsedOptions;
-use crate::engine::admin::servers::Target;
+use crate::commands::output::changes::conclude;
+use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::admin::{ADMIN_TIMEOUT, Admin};
+use crate::engine::client::error::ClientError;
 use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
 use crate::engine::protocol::names::ClusterName;
+use crate::engine::util::clock::TimestampMs;
+
+/// Time to wait for a server that starts a broker or copies a database.
+const LONG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running mqadmin command. It collects the output until [`Call::flush`].
 pub struct Call<'c> {
     /// The global options and the output of `rmq`.
     pub cli: &'c Cli,
     options: ParsedOptions,
+    version: Version,
     printed: RefCell<String>,
 }
 
 impl<'c> Call<'c> {
     /// Creates a call with its parsed options.
-    pub fn new(cli: &'c Cli, options: ParsedOptions) -> Self {
-        Self { cli, options, printed: RefCell::default() }
+    pub fn new(cli: &'c Cli, options: ParsedOptions, version: Version) -> Self {
+        Self { cli, options, version, printed: RefCell::default() }
+    }
+
+    /// Whether the output is that of mqadmin 5.
+    pub(super) fn is_5(&self) -> bool {
+        self.version == Version::Five
+    }
+
+    /// The end of a line that only mqadmin 5 ends.
+    pub(super) fn end_of_line_in_5(&self) -> &'static str {
+        if self.is_5() { "\n" } else { "" }
     }
 
     /// Returns the value of option `short`.
@@ -45,6 +68,32 @@ impl<'c> Call<'c> {
     /// Parses the value of option `short`, see [`ParsedOptions::parsed`].
     pub fn parsed<T: FromStr>(&self, short: char, expected: &str) -> CommandResult<Option<T>> {
         self.options.parsed(short, expected)
+    }
+
+    /// Like [`Call::parsed`], for a required option.
+    pub(super) fn number<T: FromStr>(&self, short: char, expected: &str) -> CommandResult<T> {
+        self.required(short)?.parse().map_err(|_| self.options.invalid(short, expected))
+    }
+
+    /// Returns the parts of a required option. There is at least one.
+    pub(super) fn list(&self, short: char, separator: char) -> CommandResult<Vec<&str>> {
+        let parts = self.required(short)?.split(separator).map(str::trim);
+        let parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
+        if parts.is_empty() { Err(self.options.invalid(short, "a list")) } else { Ok(parts) }
+    }
+
+    /// Returns the time in option `short`: milliseconds since 1970, or `yyyy-MM-dd#HH:mm:ss:SSS`.
+    pub(super) fn time(&self, short: char) -> CommandResult<Option<TimestampMs>> {
+        let hint = "write milliseconds since 1970, or 2026-01-31#23:59:59:000";
+        let invalid = || self.options.invalid(short, "a time").hint(hint);
+        self.get(short).map(|text| parse_time(text).ok_or_else(invalid)).transpose()
+    }
+
+    /// Returns the character set that option `short` names.
+    pub(super) fn charset(&self, short: char) -> CommandResult<Option<&'static Encoding>> {
+        let invalid = || self.options.invalid(short, "a character set such as UTF-8 or GBK");
+        let named = |name: &str| Encoding::for_label_no_replacement(name.as_bytes());
+        self.get(short).map(|name| named(name).ok_or_else(invalid)).transpose()
     }
 
     /// Returns the value of option `short` as a boolean, see [`ParsedOptions::boolean`].
@@ -100,7 +149,39 @@ impl<'c> Call<'c> {
         &self,
         work: impl AsyncFnOnce(Admin) -> CommandResult<T>,
     ) -> CommandResult<T> {
-        let config = self.client_config()?;
+        self.with_timeout(ADMIN_TIMEOUT, work)
+    }
+
+    /// Like [`Call::with_admin`], for requests that take long.
+    pub(super) fn with_patient_admin<T>(
+        &self,
+        work: impl AsyncFnOnce(Admin) -> CommandResult<T>,
+    ) -> CommandResult<T> {
+        self.with_timeout(LONG_TIMEOUT, work)
+    }
+
+    /// Runs `work` for one broker after the other, also after a failure. `what` describes the failures,
+    /// see [`conclude`].
+    pub(super) async fn for_each(
+        &self,
+        brokers: &[BrokerAt],
+        what: &str,
+        work: impl AsyncFn(&BrokerAt) -> Result<(), ClientError>,
+    ) -> CommandResult {
+        let mut failures = Vec::new();
+        for broker in brokers {
+            failures.push(work(broker).await.err().as_ref().map(Failure::from));
+        }
+        let addresses = brokers.iter().map(|broker| broker.address.as_str());
+        conclude(what, addresses.zip(failures.iter().map(Option::as_ref)))
+    }
+
+    fn with_timeout<T>(
+        &self,
+        call_timeout: Duration,
+        work: impl AsyncFnOnce(Admin) -> CommandResult<T>,
+    ) -> CommandResult<T> {
+        let config = ClientConfig { call_timeout, ..self.client_config()? };
         self.cli.block_on(async {
             let admin = Admin::with_config(config);
             let result = work(admin.clone()).await;

@@ -9,11 +9,14 @@ use super::call::Call;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::compat::java_text::{file_name, object, time_digits, time_ms};
 use crate::engine::admin::Admin;
-use crate::engine::admin::groups::members::{Trouble, subscriptions_agree, troubles};
+use crate::engine::admin::groups::members::{
+    RunningReport, Trouble, subscriptions_agree, troubles,
+};
 use crate::engine::client::consume::push::{Delivery, PushConfig, PushConsumer};
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::five::reports::RunningInfo5;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::offsets::OffsetMovedEvent;
 use crate::engine::protocol::bodies::groups::running_info::{
@@ -100,8 +103,8 @@ pub fn consumer_status(call: &Call<'_>) -> CommandResult {
     call.with_admin(async |admin| {
         let online = members(call, &admin, &group).await?;
         if let Some(client) = call.get('i') {
-            let info = admin.running_info(&group, &ClientId::from(client), with_stacks).await?;
-            call.print(format_args!("{}", running_info_text(&info)));
+            let report = admin.running_report(&group, &client.into(), with_stacks).await?;
+            call.print(format_args!("{}", running_info_text(call, &report)));
             return Ok(());
         }
         let versions: BTreeMap<ClientId, i32> = online
@@ -110,7 +113,7 @@ pub fn consumer_status(call: &Call<'_>) -> CommandResult {
             .map(|member| (member.client_id, member.version))
             .collect_sorted();
         let clients = versions.keys().cloned().collect();
-        let answers = admin.running_infos(&group, clients, with_stacks).await;
+        let answers = admin.running_reports(&group, clients, with_stacks).await;
         let now = TimestampMs::now();
         let row = |[index, client, version, file]: [&str; 4]| {
             call.line(format_args!("{index:<10} {client:<40} {version:<20} {file}"));
@@ -118,18 +121,18 @@ pub fn consumer_status(call: &Call<'_>) -> CommandResult {
         row(["#Index", "#ClientId", "#Version", "#ConsumerRunningInfoFile"]);
         let (mut infos, mut failures) = (BTreeMap::new(), Vec::new());
         for (client, answer) in answers {
-            let info = match answer {
-                Ok(info) => info,
+            let report = match answer {
+                Ok(report) => report,
                 Err(error) => {
                     failures.push(format!("{client}: {error}"));
                     continue;
                 }
             };
-            let file = save_running_info(now, &client, &info)?;
+            let file = save_running_info(now, &client, &running_info_text(call, &report))?;
             let version = version_name(versions.get(&client).copied().unwrap_or_default());
             let index = (infos.len() + 1).to_string();
             row([&index, &client, &version, &file.display().to_string()]);
-            infos.insert(client, info);
+            infos.insert(client, report.info);
         }
         print_troubles(call, &infos, now);
         if failures.is_empty() {
@@ -142,15 +145,11 @@ pub fn consumer_status(call: &Call<'_>) -> CommandResult {
 
 /// Writes the running info of a member into a file. The name of the directory is `now` in
 /// milliseconds.
-fn save_running_info(
-    now: TimestampMs,
-    client: &str,
-    info: &ConsumerRunningInfo,
-) -> CommandResult<PathBuf> {
+fn save_running_info(now: TimestampMs, client: &str, text: &str) -> CommandResult<PathBuf> {
     let folder = PathBuf::from(now.to_string());
     let path = folder.join(file_name(client));
     std::fs::create_dir_all(&folder)
-        .and_then(|()| std::fs::write(&path, running_info_text(info)))
+        .and_then(|()| std::fs::write(&path, text))
         .map_err(|error| CommandError::io(format!("writing {}", path.display()), &error))?;
     Ok(path)
 }
@@ -192,14 +191,18 @@ fn trouble_lines(client: &str, info: &ConsumerRunningInfo, now: TimestampMs) -> 
 }
 
 /// Formats the running info of a consumer like Apache's `ConsumerRunningInfo.formatString`.
-fn running_info_text(info: &ConsumerRunningInfo) -> String {
+fn running_info_text(call: &Call<'_>, report: &RunningReport) -> String {
     let mut text = String::new();
     // Writing to a String cannot fail.
-    let _ = write_running_info(info, &mut text);
+    let _ = write_running_info(&report.info, call.is_5().then_some(&report.of_5), &mut text);
     text
 }
 
-fn write_running_info(info: &ConsumerRunningInfo, out: &mut String) -> std::fmt::Result {
+fn write_running_info(
+    info: &ConsumerRunningInfo,
+    of_5: Option<&RunningInfo5>,
+    out: &mut String,
+) -> std::fmt::Result {
     writeln!(out, "#Consumer Properties#")?;
     for (key, value) in &info.properties {
         writeln!(out, "{key:<40}: {value}")?;
@@ -218,6 +221,7 @@ fn write_running_info(info: &ConsumerRunningInfo, out: &mut String) -> std::fmt:
         )?;
     }
     write_queues(info, out)?;
+    of_5.into_iter().try_for_each(|of_5| write_popped_queues(of_5, out))?;
     writeln!(out, "\n\n#Consumer RT&TPS#")?;
     writeln!(
         out,
@@ -243,6 +247,12 @@ fn write_running_info(info: &ConsumerRunningInfo, out: &mut String) -> std::fmt:
             rates.consume_failed_msgs
         )?;
     }
+    if let Some(of_5) = of_5 {
+        writeln!(out, "\n\n#User Consume Info#")?;
+        for (key, value) in &of_5.user_consumer_info {
+            writeln!(out, "{key:<40}: {value}")?;
+        }
+    }
     if let Some(stacks) = &info.jstack {
         write!(out, "\n\n#Consumer jstack#\n{stacks}")?;
     }
@@ -262,6 +272,20 @@ fn write_queues(info: &ConsumerRunningInfo, out: &mut String) -> std::fmt::Resul
     for (at, state) in info.mq_table.iter() {
         let (topic, broker, queue) = (at.topic.as_str(), at.broker_name.as_str(), at.queue_id);
         writeln!(out, "{topic:<64}  {broker:<32}  {queue:<4}  {}", queue_state_text(state))?;
+    }
+    Ok(())
+}
+
+fn write_popped_queues(info: &RunningInfo5, out: &mut String) -> std::fmt::Result {
+    writeln!(out, "\n\n#Consumer Pop Detail#")?;
+    writeln!(out, "{:<32}  {:<32}  #QID  {:<20}", "#Topic", "#Broker Name", "#ProcessQueueInfo")?;
+    for (at, state) in info.mq_pop_table.iter() {
+        let (topic, broker, queue) = (at.topic.as_str(), at.broker_name.as_str(), at.queue_id);
+        writeln!(
+            out,
+            "{topic:<32}  {broker:<32}  {queue:<4}  PopProcessQueueInfo [waitAckCount:{}, droped:{}, lastPopTimestamp:{}]",
+            state.wait_ack_count, state.dropped, state.last_pop_timestamp
+        )?;
     }
     Ok(())
 }
@@ -314,7 +338,7 @@ fn report(call: &Call<'_>, text: std::fmt::Arguments<'_>) {
 async fn check_all_groups(call: &Call<'_>, admin: &Admin) -> CommandResult {
     let rule = "=".repeat(41);
     report(call, format_args!("{rule}beginRound"));
-    for group in admin.group_names().await? {
+    for group in admin.all_group_names().await? {
         if let Err(error) = check_group(call, admin, &group).await {
             tracing::debug!(%group, %error, "a group cannot be looked at");
         }

@@ -1,9 +1,12 @@
 //! mqadmin's commands that write data of a cluster into files.
 
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::call::Call;
+use super::groups::CONSUME_TIMEOUT_MINUTES;
 use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::compat::java_text::pretty_json_5;
 use crate::commands::output::changes::conclude;
 use crate::engine::admin::servers::Target;
 use crate::engine::protocol::bodies::json::fastjson::{Form, write};
@@ -60,7 +63,10 @@ pub fn configs(call: &Call<'_>) -> CommandResult {
 /// `exportMetrics`: writes load and size of a cluster into a file.
 pub fn metrics(call: &Call<'_>) -> CommandResult {
     let target = call.target()?;
-    let metrics = call.with_admin(async |admin| Ok(admin.export_metrics(&target).await?))?;
+    let mut metrics = call.with_admin(async |admin| Ok(admin.export_metrics(&target).await?))?;
+    for report in metrics.evaluate_report.values_mut().filter(|_| call.is_5()) {
+        report.runtime_version.rocketmq_version = "V5_5_0";
+    }
     export(call, "metrics.json", &metrics)
 }
 
@@ -68,11 +74,38 @@ pub fn metrics(call: &Call<'_>) -> CommandResult {
 fn export(call: &Call<'_>, name: &str, content: &impl Serialize) -> CommandResult {
     let folder = call.get('f').unwrap_or(FOLDER);
     let path = format!("{folder}/{name}");
-    let text = write(content, Form::Pretty)
-        .map_err(|error| CommandError::failed(format!("{path}: {error}")))?;
+    let text = match call.is_5() {
+        true => Ok(pretty_json_5(&with_defaults_of_5(json!(content))).into_bytes()),
+        false => write(content, Form::Pretty),
+    };
+    let text = text.map_err(|error| CommandError::failed(format!("{path}: {error}")))?;
     std::fs::create_dir_all(folder)
         .and_then(|()| std::fs::write(&path, text))
         .map_err(|error| CommandError::io(format!("writing {path}"), &error))?;
     call.print(format_args!("export {path} success"));
     Ok(())
+}
+
+/// Gives exported topics and groups the settings of RocketMQ 5 that they lack, with their defaults.
+fn with_defaults_of_5(mut content: Value) -> Value {
+    let of_group = json!({
+        "attributes": {},
+        "consumeMessageOrderly": false,
+        "consumeTimeoutMinute": CONSUME_TIMEOUT_MINUTES,
+        "groupRetryPolicy": {"type": "CUSTOMIZED"},
+        "groupSysFlag": 0,
+    });
+    let of_topic = json!({"attributes": {}});
+    for (table, defaults) in [("topicConfigTable", of_topic), ("subscriptionGroupTable", of_group)]
+    {
+        let table = content.get_mut(table).and_then(Value::as_object_mut);
+        let entries = table.into_iter().flat_map(|table| table.values_mut());
+        for entry in entries.filter_map(Value::as_object_mut) {
+            for (key, default) in defaults.as_object().into_iter().flatten() {
+                entry.entry(key).or_insert_with(|| default.clone());
+            }
+            entry.sort_keys();
+        }
+    }
+    content
 }

@@ -3,14 +3,18 @@
 use std::fmt::Display;
 use std::path::PathBuf;
 
+use encoding_rs::Encoding;
+
 use super::call::Call;
-use crate::commands::cli::error::{CommandError, CommandResult};
+use super::send_messages::result_text;
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::compat::java_text::{
     ends_of_queue, file_name, object, properties, time, time_ms,
 };
-use crate::commands::messages::send_view::SendView;
+use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::Admin;
 use crate::engine::admin::messages::message::KeyQuery;
+use crate::engine::admin::topics::search::Search;
 use crate::engine::admin::view::{TraceKind, TraceRow, TraceStatus};
 use crate::engine::client::consume::pull::{PullConsumer, PullResult};
 use crate::engine::client::consume::subscription::Filter;
@@ -28,17 +32,23 @@ use crate::engine::util::java_hash::hash_map_order;
 
 /// Directory for the bodies of printed messages, as in Apache's mqadmin.
 const BODIES: &str = "/tmp/rocketmq/msgbodys";
+/// Default number of messages with a key, and number of messages with an id, from each broker.
+const MOST_BY_KEY: u16 = 64;
+const MOST_BY_ID: i32 = 32;
+const MILLIS_PER_HOUR: i64 = 3_600_000;
 /// Group of the producer with which `queryMsgById` sends messages again.
 const RESEND_GROUP: &str = "ReSendMsgById";
 
 /// `queryMsgById`: finds messages by offset id, and shows them, sends them again or has them
 /// consumed again.
 pub fn by_offset_id(call: &Call<'_>) -> CommandResult {
-    let ids: Vec<&str> =
-        call.required('i')?.split(',').map(str::trim).filter(|id| !id.is_empty()).collect();
+    let (ids, charset) = (call.list('i', ',')?, call.charset('f')?);
     call.with_admin(async |admin| {
         for id in ids {
-            let message = message_with_offset_id(&admin, id).await?;
+            let message = match call.has('t') {
+                true => message_with_any_id(call, &admin, id).await?,
+                false => message_with_offset_id(&admin, id).await?,
+            };
             if consume_again(call, &admin, &message).await? {
                 continue;
             }
@@ -46,7 +56,7 @@ pub fn by_offset_id(call: &Call<'_>) -> CommandResult {
                 Some(true) => send_again(call, id, &message).await?,
                 Some(false) => {}
                 None => {
-                    let extras = Extras { offset_id: true, ..Extras::default() };
+                    let extras = Extras { offset_id: true, charset, ..Extras::default() };
                     print_details(call, &admin, &message, extras).await?;
                 }
             }
@@ -65,6 +75,23 @@ async fn message_with_offset_id(admin: &Admin, id: &str) -> CommandResult<Receiv
     })?;
     let found = admin.message_at(host, offset).await?;
     found.ok_or_else(|| CommandError::not_found(format!("{host} has no message at {offset}")))
+}
+
+/// Returns the message with the offset id `id`, or the first message in the topic of `-t` to which its
+/// producer gave `id`. Both kinds of id can have 32 digits, so the address in `id` is never contacted.
+async fn message_with_any_id(
+    call: &Call<'_>,
+    admin: &Admin,
+    id: &str,
+) -> CommandResult<ReceivedMessage> {
+    let brokers = admin.all_brokers().await?;
+    if let Some(message) = admin.message_by_offset_id(&brokers, id).await? {
+        return Ok(message);
+    }
+    match with_unique_id(admin, &search(call, id, true)?).await {
+        Ok(mut messages) => Ok(messages.swap_remove(0)),
+        Err(error) => admin.message_of_other_address(&brokers, id).await.ok_or(error),
+    }
 }
 
 /// Makes the client of `-g` and `-d` consume `message` again, and prints the result. Returns false
@@ -102,43 +129,53 @@ async fn send_again(call: &Call<'_>, id: &str, message: &ReceivedMessage) -> Com
     copy = copy.with_keys(message.keys());
     let result = producer.send(&copy).await;
     producer.shutdown().await;
-    call.print(format_args!("{}", SendView::from(result?).line().trim_end()));
+    call.print(format_args!("{}", result_text(call, result?)));
     Ok(())
 }
 
-/// `queryMsgByKey`: lists the messages with a key.
+/// `queryMsgByKey`: lists the messages with a key or a tag.
 pub fn by_key(call: &Call<'_>) -> CommandResult {
     let key = call.required('k')?;
-    let query = key_query(call, key, false, 64)?;
-    let messages = call.with_admin(async |admin| Ok(admin.messages_by_key(&query).await?))?;
+    let mut search = Search { last_key: call.get('l'), ..search(call, key, false)? };
+    search.query.max = call.parsed('m', "a number of messages")?.unwrap_or(MOST_BY_KEY).into();
+    (search.query.begin, search.query.end) = times(call, 'b')?;
+    search.by_tag = match call.get('p') {
+        None | Some("K") => false,
+        Some("T") => true,
+        Some(other) => {
+            return Err(CommandError::usage(format!("-p must be K or T, found `{other}`")));
+        }
+    };
+    let (messages, failures) = call.with_admin(async |admin| Ok(admin.search(&search).await?))?;
+    let (topic, kind) = (&search.query.topic, search.index_type());
     if messages.is_empty() {
-        let headline = format!("topic {} has no message with key {key}", query.topic);
+        conclude("brokers did not search", results(&failures))?;
+        let what = if search.by_tag { "tag" } else { "key" };
+        let headline = format!("topic {topic} has no message with {what} {key}");
         return Err(CommandError::not_found(headline));
     }
-    call.line(format_args!("{:<50} {:>4} {:>40}", "#Message ID", "#QID", "#Offset"));
+    let row = |id: &str, queue: &dyn Display, offset: &dyn Display, index_key: &str| {
+        let index_key = if call.is_5() { format!(" {index_key:<200}") } else { String::new() };
+        call.line(format_args!("{id:<50} {queue:>4} {offset:>40}{index_key}"));
+    };
+    row("#Message ID", &"#QID", &"#Offset", "#IndexKey");
     for message in &messages {
-        call.line(format_args!(
-            "{:<50} {:>4} {:>40}",
-            message.message_id(),
-            message.queue_id,
-            message.queue_offset
-        ));
+        let (id, offset) = (message.message_id(), message.physical_offset);
+        let hour = message.store_timestamp.0 / MILLIS_PER_HOUR * MILLIS_PER_HOUR;
+        let index_key = format!("{hour}@{topic}@{kind}@{key}@{id}@{offset}");
+        row(&id, &message.queue_id, &message.queue_offset, &index_key);
     }
-    Ok(())
+    let outcome = conclude("brokers did not search", results(&failures));
+    outcome.map_err(|error| CommandError { kind: Kind::Partial, ..error })
 }
 
 /// `queryMsgByUniqueKey`: finds a message by the id that its producer assigned.
 pub fn by_unique_key(call: &Call<'_>) -> CommandResult {
-    let id = call.required('i')?;
-    let query = key_query(call, id, true, 32)?;
+    let mut search = search(call, call.required('i')?, true)?;
+    (search.query.begin, search.query.end) = times(call, 's')?;
     call.with_admin(async |admin| {
-        let mut messages = admin.messages_by_key(&query).await?;
-        messages.order_by_key(|message| message.store_timestamp);
-        let Some(first) = messages.first() else {
-            let headline = format!("topic {} has no message {id}", query.topic);
-            return Err(CommandError::not_found(headline));
-        };
-        if consume_again(call, &admin, first).await? {
+        let mut messages = with_unique_id(&admin, &search).await?;
+        if consume_again(call, &admin, &messages[0]).await? {
             return Ok(());
         }
         if !call.has('a') {
@@ -153,17 +190,30 @@ pub fn by_unique_key(call: &Call<'_>) -> CommandResult {
     })
 }
 
-/// Creates a search for `key` in the topic of `-t`. `unique` says whether `key` is a unique message
-/// id, and `max` limits the messages from each broker.
-fn key_query(call: &Call<'_>, key: &str, unique: bool, max: i32) -> CommandResult<KeyQuery> {
-    Ok(KeyQuery {
-        topic: TopicName::from(call.required('t')?),
-        key: key.to_owned(),
-        unique,
-        max,
-        begin: TimestampMs(0),
-        end: TimestampMs(i64::MAX),
-    })
+/// Returns the messages that `search` finds, the oldest first. There is at least one.
+async fn with_unique_id(admin: &Admin, search: &Search<'_>) -> CommandResult<Vec<ReceivedMessage>> {
+    let (mut messages, failures) = admin.search(search).await?;
+    if messages.is_empty() {
+        conclude("brokers did not search", results(&failures))?;
+        let KeyQuery { topic, key, .. } = &search.query;
+        return Err(CommandError::not_found(format!("topic {topic} has no message {key}")));
+    }
+    messages.order_by_key(|message| message.store_timestamp);
+    Ok(messages)
+}
+
+/// Creates a search for `key` in the topic of `-t` and the cluster of `-c`. `unique` says whether `key`
+/// is a unique message id.
+fn search<'c>(call: &'c Call<'_>, key: &str, unique: bool) -> CommandResult<Search<'c>> {
+    let (topic, key) = (call.required('t')?.into(), key.to_owned());
+    let (begin, end) = (TimestampMs(0), TimestampMs(i64::MAX));
+    let query = KeyQuery { topic, key, unique, max: MOST_BY_ID, begin, end };
+    Ok(Search { query, by_tag: false, place: call.get('c'), last_key: None })
+}
+
+/// Returns the times of the options `begin` and `-e`, or else the earliest and the latest.
+fn times(call: &Call<'_>, begin: char) -> CommandResult<(TimestampMs, TimestampMs)> {
+    Ok((call.time(begin)?.unwrap_or_default(), call.time('e')?.unwrap_or(TimestampMs(i64::MAX))))
 }
 
 /// `queryMsgByOffset`: shows the message at an offset of a queue.
@@ -174,9 +224,13 @@ pub fn by_offset(call: &Call<'_>) -> CommandResult {
         queue_id: QueueId(call.parsed('i', "the number of a queue")?.unwrap_or_default()),
     };
     let offset = QueueOffset(call.parsed('o', "an offset")?.unwrap_or_default());
-    let config = call.client_config()?;
+    let (config, charset) = (call.client_config()?, call.charset('f')?);
     call.with_admin(async |admin| {
         let consumer = PullConsumer::start(config, TOOLS_GROUP);
+        if let Some(parent) = call.get('r') {
+            // The consumer learns the address of the broker from this route.
+            consumer.queues(&parent.into()).await?;
+        }
         let result = consumer.pull(&queue, offset, 1, &Filter::All, None).await;
         consumer.shutdown().await;
         let result = result?;
@@ -186,7 +240,8 @@ pub fn by_offset(call: &Call<'_>) -> CommandResult {
             let (min, max) = (result.min_offset, result.max_offset);
             return Err(CommandError::not_found(headline).because(format!("it has {min} to {max}")));
         };
-        let extras = Extras { offset_id: true, pulled: Some(&result), ..Extras::default() };
+        let extras =
+            Extras { offset_id: true, pulled: Some(&result), charset, ..Extras::default() };
         print_details(call, &admin, message, extras).await
     })
 }
@@ -201,6 +256,8 @@ struct Extras<'p> {
     /// The pull that returned the message. It adds the ends of the queue to the printed properties,
     /// as Java's client does.
     pulled: Option<&'p PullResult>,
+    /// The character set of the body, if the body is printed.
+    charset: Option<&'static Encoding>,
 }
 
 /// Writes the body of `message` into a file, and prints all other fields and which consumer groups
@@ -232,16 +289,20 @@ async fn print_details(
     let added = extras.pulled.map(|pulled| ends_of_queue(pulled.min_offset, pulled.max_offset));
     row("Properties:", &properties(message, added.as_ref().map_or(&[], |added| &added[..])));
     row("Message Body Path:", &body.display());
+    if let Some(charset) = extras.charset {
+        row("Message Body:", &charset.decode_without_bom_handling(&message.body).0);
+    }
     let tracks = admin.message_tracks(message).await?;
     if tracks.is_empty() {
         call.print(format_args!("\n\nWARN: No Consumer"));
         return Ok(());
     }
     call.print(format_args!("\n\n"));
+    let end = if extras.offset_id { call.end_of_line_in_5() } else { "" };
     for track in &tracks {
         let remark = track.remark.as_deref().unwrap_or("null");
         call.print(format_args!(
-            "MessageTrack [consumerGroup={}, trackType={}, exceptionDesc={remark}]",
+            "MessageTrack [consumerGroup={}, trackType={}, exceptionDesc={remark}]{end}",
             track.group,
             track.track.name()
         ));
@@ -263,10 +324,14 @@ fn save_body(message: &ReceivedMessage, suffix: &str) -> CommandResult<PathBuf> 
 pub fn trace(call: &Call<'_>) -> CommandResult {
     let id = call.required('i')?;
     let topic = TopicName::from(call.get('t').unwrap_or(TRACE_TOPIC));
+    let (begin, end) = times(call, 'b')?;
+    let most = call.parsed('c', "a number of steps")?.unwrap_or(usize::MAX);
     let mut rows = call.with_admin(async |admin| Ok(admin.message_trace(&topic, id).await?))?;
     rows.retain(|row| {
         row.msg_id == id && matches!(row.kind, TraceKind::Produced | TraceKind::Consumed)
     });
+    rows.retain(|row| (begin..=end).contains(&row.time));
+    rows.truncate(most);
     if rows.is_empty() {
         return Err(CommandError::not_found(format!("topic {topic} has no trace of {id}")));
     }

@@ -1,7 +1,7 @@
-//! `rmq mqadmin NAME ...`: the commands of Apache's mqadmin 4.9.7, with the same options and the
-//! same format on standard output (`mqadmin.md`).
+//! `rmq mqadmin NAME ...`: the commands of Apache's mqadmin 4.9.7 and 5.5.0, with the same options
+//! and the same format on standard output (`mqadmin.md`). `version.rs` decides where the two differ.
 //!
-//! `table.rs` has a row for each command, with its options and the function that runs it. The
+//! `table.rs` and `five/table.rs` have a row for each command, with its options and the function that runs it. The
 //! functions are grouped into files by subject, such as topics, consumer groups or messages. They
 //! collect the data and print it in Apache's format. Unlike Apache's mqadmin, a command that fails
 //! prints one readable error and sets the exit code.
@@ -12,19 +12,24 @@ mod call;
 mod clients;
 mod export;
 mod find_messages;
+mod five;
 mod groups;
 mod name_servers;
 mod read_messages;
 mod send_messages;
 pub mod table;
 mod topics;
+mod version;
 
 use self::call::Call;
-use self::table::{COMMANDS, SubCommand};
+use self::table::SubCommand;
+use self::version::Version;
 use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::compat::options::{ParseError, ParsedOptions, with_common_options};
+use crate::commands::compat::options::{
+    Opt, ParseError, ParsedOptions, spelled_out, with_common_options,
+};
 use crate::commands::compat::usage;
 use crate::engine::admin::servers::outcome::Outcome;
 
@@ -35,6 +40,9 @@ use crate::engine::admin::servers::outcome::Outcome;
 /// NAME` shows the options of a command. The output is the same as that of mqadmin, so that
 /// existing scripts can parse it. If a command fails, rmq prints the error to standard error, and
 /// the exit code is not 0.
+///
+/// All commands of mqadmin 4.9 and 5.5 are available. Where these versions differ in options or output,
+/// rmq follows 4.9; set RMQ_MQADMIN_VERSION=5 for 5.5.
 #[derive(Debug, clap::Args)]
 pub struct Mqadmin {
     /// Command of mqadmin with its options
@@ -58,14 +66,15 @@ impl Command for Mqadmin {
 
 /// Runs the command line `words`. The first word is the name of the command.
 pub fn run(words: &[String], cli: &Cli) -> CommandResult {
+    let version = Version::selected()?;
     match words {
-        [] => cli.out.text(&overview()),
+        [] => cli.out.text(&overview(version)),
         [help_word, name] if help_word == "help" => match table::find(name) {
-            Some(command) => cli.out.text(&help(command)),
+            Some(command) => cli.out.text(&help(command, &options_of(command, version))),
             None => unknown(cli, name),
         },
         [name, rest @ ..] => match table::find(name) {
-            Some(command) => call(command, rest, cli),
+            Some(command) => call(command, rest, version, cli),
             None => unknown(cli, name),
         },
     }
@@ -75,44 +84,59 @@ fn unknown(cli: &Cli, name: &str) -> CommandResult {
     cli.out.text(&format!("The sub command {name} not exist."))?;
     Err(CommandError::usage(format!("mqadmin has no command `{name}`"))
         .hint("rmq mqadmin lists them")
-        .did_you_mean(name, COMMANDS.iter().map(|command| command.name)))
+        .did_you_mean(name, table::all().map(|command| command.name)))
 }
 
-fn call(command: &SubCommand, words: &[String], cli: &Cli) -> CommandResult {
-    let options = with_common_options(command.options);
+/// Returns all options of `command`, as `version` declares them.
+fn options_of(command: &SubCommand, version: Version) -> Vec<Opt> {
+    let mut options = command.options.to_vec();
+    let changed = five::table::CHANGED.iter().find(|(name, _)| *name == command.name);
+    if let (Some((_, changed)), Version::Five) = (changed, version) {
+        options.retain(|old| changed.iter().all(|new| new.short != old.short));
+        options.extend_from_slice(changed);
+    }
+    with_common_options(&options)
+}
+
+fn call(command: &SubCommand, words: &[String], version: Version, cli: &Cli) -> CommandResult {
+    let options = options_of(command, version);
+    let words: Vec<String> = match version {
+        Version::Four => words.to_vec(),
+        Version::Five => words.iter().map(|word| spelled_out(&options, word)).collect(),
+    };
     let invalid = |error: ParseError| {
-        cli.out.text(&help(command))?;
+        cli.out.text(&help(command, &options))?;
         Err(CommandError::usage(error.to_string()))
     };
-    let parsed = match ParsedOptions::parse(&options, words) {
+    let parsed = match ParsedOptions::parse(&options, &words) {
         Ok(parsed) => parsed,
         Err(error) => return invalid(error),
     };
     if parsed.has('h') {
-        return cli.out.text(&help(command));
+        return cli.out.text(&help(command, &options));
     }
     if let Err(error) = parsed.check_required(&options) {
         return invalid(error);
     }
-    let call = Call::new(cli, parsed);
+    let call = Call::new(cli, parsed, version);
     let result = (command.run)(&call);
     // Output from before a failure is printed too.
     call.flush().and(result)
 }
 
 /// Returns the text that mqadmin prints without arguments.
-fn overview() -> String {
+fn overview(version: Version) -> String {
+    let width = if version == Version::Five { 35 } else { 20 };
     let mut text = "The most commonly used mqadmin commands are:\n".to_owned();
-    for command in COMMANDS {
-        text.push_str(&format!("   {:<20} {}\n", command.name, command.about));
+    for command in table::all() {
+        text.push_str(&format!("   {:<width$} {}\n", command.name, command.about));
     }
     text.push_str("\nSee 'mqadmin help <command>' for more information on a specific command.");
     text
 }
 
-fn help(command: &SubCommand) -> String {
-    let program = format!("mqadmin {}", command.name);
-    usage::text(&program, &with_common_options(command.options))
+fn help(command: &SubCommand, options: &[Opt]) -> String {
+    usage::text(&format!("mqadmin {}", command.name), options)
 }
 
 /// Returns the addresses of the servers that succeeded.

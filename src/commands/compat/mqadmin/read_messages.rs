@@ -2,9 +2,11 @@
 
 use std::collections::HashMap;
 
+use encoding_rs::{Encoding, UTF_8};
+
 use super::call::Call;
 use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::java_text::{ends_of_queue, message_ext, parse_time};
+use crate::commands::compat::java_text::{ends_of_queue, message_ext, pretty_json_5};
 use crate::engine::client::consume::pull::{PullConsumer, PullResult, PullStatus};
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::protocol::bodies::Body;
@@ -33,7 +35,7 @@ struct TimeRange {
 impl TimeRange {
     /// Reads the times in the options `begin` and `end`.
     fn parse(call: &Call<'_>, begin: char, end: char) -> CommandResult<Self> {
-        Ok(Self { begin: time_option(call, begin)?, end: time_option(call, end)? })
+        Ok(Self { begin: call.time(begin)?, end: call.time(end)? })
     }
 
     /// Returns the offsets in `queue` for the two times, or else the ends of the queue.
@@ -54,14 +56,13 @@ impl TimeRange {
     }
 }
 
-/// Returns the time in option `short`: milliseconds since 1970, or `yyyy-MM-dd#HH:mm:ss:SSS`.
-fn time_option(call: &Call<'_>, short: char) -> CommandResult<Option<TimestampMs>> {
-    let Some(text) = call.get(short) else { return Ok(None) };
-    let time = parse_time(text).ok_or_else(|| {
-        CommandError::usage(format!("-{short} must be a time, found `{text}`"))
-            .hint("write milliseconds since 1970, or 2026-01-31#23:59:59:000")
-    });
-    time.map(Some)
+/// The character set in which bodies are printed; `None` if they are not printed.
+type Bodies = Option<&'static Encoding>;
+
+/// Reads the options `-d` and `-c`. `default` says whether bodies are printed without `-d`.
+fn bodies(call: &Call<'_>, default: bool) -> CommandResult<Bodies> {
+    let charset = call.charset('c')?.unwrap_or(UTF_8);
+    Ok(call.boolean('d').unwrap_or(default).then_some(charset))
 }
 
 /// Runs `work` with a consumer that pulls as a member of `group`.
@@ -84,15 +85,16 @@ pub fn print_topic(call: &Call<'_>) -> CommandResult {
     let topic = TopicName::from(call.required('t')?);
     let filter = Filter::tags(call.get('s').unwrap_or("*"))?;
     let times = TimeRange::parse(call, 'b', 'e')?;
-    let with_body = call.boolean('d').unwrap_or(true);
+    let bodies = bodies(call, true)?;
     with_consumer(call, TOOLS_GROUP, async |consumer| {
-        for queue in consumer.queues(&topic).await? {
+        for queue in consumer.queues(&call.get('l').unwrap_or(&topic).into()).await? {
+            let queue = MessageQueue { topic: topic.clone(), ..queue };
             let (mut offset, max) = times.offsets(consumer, &queue).await?;
             call.line(format_args!("minOffset={offset}, maxOffset={max}, {queue}"));
             while offset < max {
                 let result = consumer.pull(&queue, offset, MAX_PULLED, &filter, None).await?;
                 offset = result.next_offset;
-                if !print_pull(call, &queue, &result, with_body) {
+                if !print_pull(call, &queue, &result, bodies) {
                     break;
                 }
                 call.flush()?;
@@ -112,7 +114,7 @@ pub fn print_queue(call: &Call<'_>) -> CommandResult {
     };
     let filter = Filter::tags(call.get('s').unwrap_or("*"))?;
     let times = TimeRange::parse(call, 'b', 'e')?;
-    let with_body = call.boolean('d').unwrap_or(false);
+    let bodies = bodies(call, false)?;
     let prints = call.boolean('p').unwrap_or(false);
     let counts = call.boolean('f').unwrap_or(false);
     let mut tags: HashMap<String, usize> = HashMap::new();
@@ -128,7 +130,7 @@ pub fn print_queue(call: &Call<'_>) -> CommandResult {
                 *tags.entry(tag.to_owned()).or_default() += 1;
             }
             if prints {
-                print_messages(call, &queue, &result, with_body);
+                print_messages(call, &queue, &result, bodies);
                 call.flush()?;
             }
         }
@@ -267,7 +269,7 @@ async fn consume_range(
         if result.status == PullStatus::Found {
             call.line(format_args!("Consume ok"));
         }
-        if !print_pull(call, queue, &result, true) {
+        if !print_pull(call, queue, &result, Some(UTF_8)) {
             break;
         }
         call.flush()?;
@@ -277,10 +279,10 @@ async fn consume_range(
 
 /// Prints the messages of a pull, or why it has returned none. Returns false at the end of the
 /// queue.
-fn print_pull(call: &Call<'_>, queue: &MessageQueue, result: &PullResult, with_body: bool) -> bool {
+fn print_pull(call: &Call<'_>, queue: &MessageQueue, result: &PullResult, bodies: Bodies) -> bool {
     let (status, reason) = match result.status {
         PullStatus::Found => {
-            print_messages(call, queue, result, with_body);
+            print_messages(call, queue, result, bodies);
             return true;
         }
         PullStatus::NoMatchedMessage => ("NO_MATCHED_MSG", "no matched msg"),
@@ -291,13 +293,13 @@ fn print_pull(call: &Call<'_>, queue: &MessageQueue, result: &PullResult, with_b
     result.status == PullStatus::NoMatchedMessage
 }
 
-/// Prints a line for each message of a pull. Without `with_body`, a fixed text replaces the body.
-fn print_messages(call: &Call<'_>, queue: &MessageQueue, result: &PullResult, with_body: bool) {
+/// Prints a line for each message of a pull.
+fn print_messages(call: &Call<'_>, queue: &MessageQueue, result: &PullResult, bodies: Bodies) {
     let added = ends_of_queue(result.min_offset, result.max_offset);
     for message in &result.messages {
-        let body = match with_body {
-            true => String::from_utf8_lossy(&message.body).into_owned(),
-            false => "NOT PRINT BODY".to_owned(),
+        let body = match bodies {
+            Some(charset) => charset.decode_without_bom_handling(&message.body).0,
+            None => "NOT PRINT BODY".into(),
         };
         let text = message_ext(message, &queue.broker_name, &added);
         call.line(format_args!("MSGID: {} {text} BODY: {body}", message.message_id()));
@@ -329,8 +331,11 @@ pub fn consume_queue_entries(call: &Call<'_>) -> CommandResult {
     };
     let rule = "=".repeat(38);
     if let Some(subscription) = &found.subscription_data {
-        let text = subscription.encode_as(Form::Pretty);
-        call.line(format_args!("Subscription data: \n{}\n{rule}", String::from_utf8_lossy(&text)));
+        let text = match call.is_5() {
+            true => pretty_json_5(subscription),
+            false => String::from_utf8_lossy(&subscription.encode_as(Form::Pretty)).into_owned(),
+        };
+        call.line(format_args!("Subscription data: \n{text}\n{rule}"));
     }
     if let Some(filter) = &found.filter_data {
         call.line(format_args!("Filter data: \n{filter}\n{rule}"));

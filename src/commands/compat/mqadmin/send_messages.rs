@@ -9,7 +9,8 @@ use super::call::Call;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::messages::send_view::SendView;
 use crate::engine::client::produce::outgoing::Message;
-use crate::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice};
+use crate::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice, SendResult};
+use crate::engine::protocol::name_rules::TRACE_TOPIC;
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, TopicName};
 use crate::engine::util::clock::TimestampMs;
 
@@ -21,13 +22,14 @@ const BODY_SIZE: usize = 128;
 /// not measured.
 const FIRST_BODY_SIZE: usize = 16;
 
-/// Runs `work` with a producer of `group`.
+/// Runs `work` with a producer of `group`, which traces its messages with `-m true`.
 fn with_producer(
     call: &Call<'_>,
     group: GroupName,
     work: impl AsyncFnOnce(&Producer) -> CommandResult,
 ) -> CommandResult {
-    let config = ProducerConfig::new(call.client_config()?, group);
+    let trace = call.boolean('m').unwrap_or(false).then(|| TRACE_TOPIC.into());
+    let config = ProducerConfig { trace, ..ProducerConfig::new(call.client_config()?, group) };
     call.cli.block_on(async {
         let producer = Producer::start(config);
         let result = work(&producer).await;
@@ -45,6 +47,13 @@ fn unique_group() -> GroupName {
 /// Prints a row of the table of `sendMessage` and `checkMsgSendRT`.
 fn print_row(call: &Call<'_>, [broker, queue, result, last]: [&str; 4]) {
     call.line(format_args!("{broker:<32}  {queue:<4}  {result:<20}    {last}"));
+}
+
+/// Formats the result for a message that is no timer message, like Java's `SendResult.toString`.
+pub fn result_text(call: &Call<'_>, result: SendResult) -> String {
+    let line = SendView::from(result).line();
+    let recall_handle = if call.is_5() { ", recallHandle=null" } else { "" };
+    format!("{}{recall_handle}]", line.strip_suffix("]\n").unwrap_or(&line))
 }
 
 /// `sendMessage`: sends one message.
@@ -88,8 +97,7 @@ pub fn time_broker(call: &Call<'_>) -> CommandResult {
             let began = Instant::now();
             let result = producer.send(&test_message(&topic, size)).await?;
             let took = began.elapsed().as_millis();
-            let text = SendView::from(result).line();
-            call.line(format_args!("rt={took}ms, SendResult={}", text.trim_end()));
+            call.line(format_args!("rt={took}ms, SendResult={}", result_text(call, result)));
             call.flush()?;
         }
         Ok(())

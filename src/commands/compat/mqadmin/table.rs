@@ -1,8 +1,10 @@
-//! The table of mqadmin's commands, in the order in which mqadmin lists them.
+//! The table of the commands of mqadmin 4.9, in the order in which mqadmin lists them. They also have the
+//! options that mqadmin 5 has added.
 
 use super::call::Call;
+use super::groups::{offsets, progress};
 use super::{
-    accounts, brokers, clients, export, find_messages, groups, name_servers, read_messages,
+    accounts, brokers, clients, export, find_messages, five, groups, name_servers, read_messages,
     send_messages, topics,
 };
 use crate::commands::cli::error::CommandResult;
@@ -25,7 +27,7 @@ pub struct SubCommand {
 
 type Run = fn(&Call<'_>) -> CommandResult;
 
-const fn command(
+pub(super) const fn command(
     name: &'static str,
     about: &'static str,
     run: Run,
@@ -48,18 +50,23 @@ impl SubCommand {
     }
 }
 
+/// Returns the commands of all versions.
+pub(crate) fn all() -> impl Iterator<Item = &'static SubCommand> {
+    COMMANDS.iter().chain(five::table::COMMANDS)
+}
+
 /// Finds a command by its name or alternative name.
 pub fn find(name: &str) -> Option<&'static SubCommand> {
-    COMMANDS.iter().find(|command| command.is_called(name))
+    all().find(|command| command.is_called(name))
 }
 
 // Options that several commands have.
-const TOPIC: Opt = value('t', "topic", "The topic").required();
+pub(super) const TOPIC: Opt = value('t', "topic", "The topic").required();
 const GROUP: Opt = value('g', "group", "The group").required();
 const GROUP_NAME: Opt = value('g', "groupName", "The group").required();
 const CLUSTER_NAME: Opt = value('c', "clusterName", "The cluster").required();
-const KEY: Opt = value('k', "key", "The key").required();
-const NEW_VALUE: Opt = value('v', "value", "Its new value").required();
+pub(super) const KEY: Opt = value('k', "key", "The key").required();
+pub(super) const NEW_VALUE: Opt = value('v', "value", "Its new value").required();
 const BROKER_NAME: Opt = value('b', "brokerName", "The broker's name").required();
 const NAMESPACE: Opt = value('s', "namespace", "The namespace").required();
 const EXPORT_PATH: Opt = value('f', "filePath", "The folder of the file (/tmp/rocketmq/export)");
@@ -72,11 +79,18 @@ const BEGIN: Opt =
     value('b', "beginTimestamp ", "From this time on: milliseconds, or yyyy-MM-dd#HH:mm:ss:SSS");
 const END: Opt =
     value('e', "endTimestamp ", "Up to this time: milliseconds, or yyyy-MM-dd#HH:mm:ss:SSS");
-const CHARSET: Opt =
-    value('c', "charsetName ", "Character set of the bodies; they are shown as UTF-8");
+const CHARSET: Opt = value('c', "charsetName ", "Character set of the bodies (UTF-8)");
 const TAGS: Opt = value('s', "subExpression ", "Tags, for example TagA || TagB");
+pub(super) const PLACE: Opt =
+    value('c', "cluster", "Only this cluster; for a light queue, its parent topic");
+const BODY_FORMAT: Opt =
+    value('f', "bodyFormat", "Also print the body, which has this character set");
+const SINCE: Opt =
+    value('b', "beginTimestamp", "Earliest time: milliseconds, or yyyy-MM-dd#HH:mm:ss:SSS");
+const UNTIL: Opt =
+    value('e', "endTimestamp", "Latest time: milliseconds, or yyyy-MM-dd#HH:mm:ss:SSS");
 
-/// All commands.
+/// The commands of mqadmin 4.9.
 #[rustfmt::skip]
 pub static COMMANDS: &[SubCommand] = &[
     command("updateTopic", "Make a topic, or change it", topics::update, &[
@@ -107,6 +121,9 @@ pub static COMMANDS: &[SubCommand] = &[
         value('i', "brokerId", "Id of the broker to read from (0)"),
         value('w', "whichBrokerWhenConsumeSlowly", "Id of the broker to read from when far behind (1)"),
         value('a', "notifyConsumerIdsChanged", "Whether members hear of each other: true or false"),
+        value('o', "consumeMessageOrderly", "Whether gRPC consumers get each message group in order: true or false (unchanged)"),
+        value('p', "groupRetryPolicy", r#"Pauses between retries, such as {"type":"CUSTOMIZED","customizedRetryPolicy":{"next":[1000,5000]}} (unchanged)"#),
+        value('A', "attributes", "Changes of attributes, such as +priority.factor=50").spelled(""),
     ]),
     command("deleteSubGroup", "Delete a consumer group", groups::delete, &[
         value('b', "brokerAddr", "The broker to delete it from"),
@@ -117,6 +134,7 @@ pub static COMMANDS: &[SubCommand] = &[
     command("updateBrokerConfig", "Change a setting of a broker", brokers::update_config, &[
         value('b', "brokerAddr", "The broker to change it on"),
         value('c', "clusterName", "The cluster to change it on, on each master"),
+        value('a', "updateAllBroker", "With -c: on the slaves too, whatever the value is"),
         KEY,
         NEW_VALUE,
     ]),
@@ -130,7 +148,7 @@ pub static COMMANDS: &[SubCommand] = &[
         TOPIC,
         flag('l', "list", "As a table instead of JSON"),
     ]),
-    command("topicStatus", "Show how far the queues of a topic reach", topics::status, &[TOPIC]),
+    command("topicStatus", "Show how far the queues of a topic reach", topics::status, &[TOPIC, PLACE]),
     command("topicClusterList", "Show which clusters hold a topic", topics::clusters, &[TOPIC]),
     command("brokerStatus", "Show the figures of running brokers", brokers::status, &[
         value('b', "brokerAddr", "The broker"),
@@ -142,10 +160,19 @@ pub static COMMANDS: &[SubCommand] = &[
         value('d', "clientId", "The client that shall consume them"),
         value('s', "sendMessage", "Send them again: true or false"),
         value('u', "unitName", "Unit of the producer that sends them"),
+        value('t', "topic", "Their topic; with it, the ids that producers gave them work too"),
+        BODY_FORMAT,
+        PLACE,
     ]),
     command("queryMsgByKey", "Find messages by a key", find_messages::by_key, &[
         TOPIC,
         value('k', "msgKey", "The key").required(),
+        SINCE,
+        UNTIL,
+        value('m', "maxNum", "Most messages from each broker (64)"),
+        PLACE,
+        value('p', "keyType", "K for a key, T for a tag (K)"),
+        value('l', "lastKey", "Continue after this #IndexKey; only for an index in RocksDB"),
     ]),
     command("queryMsgByUniqueKey", "Show the message with the id its producer gave it", find_messages::by_unique_key, &[
         value('i', "msgId", "The id").required(),
@@ -153,16 +180,24 @@ pub static COMMANDS: &[SubCommand] = &[
         value('g', "consumerGroup", "Let a client of this group consume it again"),
         value('d', "clientId", "The client that shall consume it"),
         flag('a', "showAll", "Every message with this id, retries too; at most 32"),
+        PLACE,
+        value('s', "startTime", SINCE.about),
+        value('e', "endTime", UNTIL.about),
     ]),
     command("queryMsgByOffset", "Show the message at a place of a queue", find_messages::by_offset, &[
         TOPIC,
         BROKER_NAME,
         value('i', "queueId", "The queue").required(),
         value('o', "offset", "The place in the queue").required(),
+        BODY_FORMAT,
+        value('r', "routeTopic", "For a light queue: its parent topic"),
     ]),
     command("queryMsgTraceById", "Show the way of a message, as clients have traced it", find_messages::trace, &[
         value('i', "msgId", "The id its producer gave it").required(),
         value('t', "traceTopic", "The topic of traces (RMQ_SYS_TRACE_TOPIC)"),
+        SINCE,
+        UNTIL,
+        value('c', "maxNum", "Most steps to show"),
     ]).alias("QueryMsgTraceById"),
     command("printMsg", "Print the messages of a topic", read_messages::print_topic, &[
         TOPIC,
@@ -171,6 +206,7 @@ pub static COMMANDS: &[SubCommand] = &[
         BEGIN,
         END,
         value('d', "printBody ", "Whether bodies are shown: true (default) or false"),
+        value('l', "lmqParentTopic", "For a light queue: its parent topic"),
     ]),
     command("printMsgByQueue", "Print the messages of a queue, or count them by tag", read_messages::print_queue, &[
         TOPIC,
@@ -203,9 +239,11 @@ pub static COMMANDS: &[SubCommand] = &[
         value('g', "consumerGroup", "The group").required(),
         value('b', "brokerAddr", "The broker to ask"),
     ]),
-    command("consumerProgress", "Show how far consumer groups are", groups::progress, &[
+    command("consumerProgress", "Show how far consumer groups are", progress::show, &[
         value('g', "groupName", "One group, queue by queue"),
         value('s', "showClientIP", "Whether the member that reads each queue is shown: true or false"),
+        value('t', "topicName", "Only this topic"),
+        PLACE,
     ]),
     command("consumerStatus", "Show what the members of a consumer group say about themselves", clients::consumer_status, &[
         value('g', "consumerGroup", "The group").required(),
@@ -213,7 +251,7 @@ pub static COMMANDS: &[SubCommand] = &[
         value('b', "brokerAddr", "The broker to ask for the members"),
         flag('s', "jstack", "With the stacks of their threads"),
     ]),
-    command("cloneGroupOffset", "Let a group go on where another one is", groups::clone_offsets, &[
+    command("cloneGroupOffset", "Let a group go on where another one is", offsets::clone, &[
         value('s', "srcGroup", "The group to copy from").required(),
         value('d', "destGroup", "The group to copy to").required(),
         TOPIC,
@@ -225,6 +263,7 @@ pub static COMMANDS: &[SubCommand] = &[
     command("clusterList", "Show the brokers of every cluster", brokers::clusters, &[
         flag('m', "moreStats", "Show daily totals of messages instead"),
         value('i', "interval", "Show it again and again, with so many seconds in between"),
+        value('c', "clusterName", "Only this cluster"),
     ]),
     command("topicList", "List all topics the name server knows", topics::list, &[
         flag('c', "clusterModel", "With the cluster and the consumer groups of each"),
@@ -242,17 +281,21 @@ pub static COMMANDS: &[SubCommand] = &[
         |call| name_servers::set_write_permission(call, "wipe", false), &[BROKER_NAME]),
     command("addWritePerm", "Send producers to a broker again",
         |call| name_servers::set_write_permission(call, "add", true), &[BROKER_NAME]),
-    command("resetOffsetByTime", "Let a group go on from the messages of a time, without a restart of its members", groups::reset_to_time, &[
+    command("resetOffsetByTime", "Let a group go on from the messages of a time, without a restart of its members", offsets::reset_to_time, &[
         GROUP,
         TOPIC,
         value('s', "timestamp", "now, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS").required(),
         value('f', "force", "Whether it may go forward too: true or false (true)"),
         flag('c', "cplus", "The members are C++ clients"),
+        value('b', "broker", "With -q: address of the broker"),
+        value('q', "queue", "Only this queue; needs a broker of RocketMQ 5 or rmq"),
+        value('o', "offset", "With -q: the new offset, instead of the time"),
     ]),
-    command("skipAccumulatedMessage", "Let a group skip everything it has not consumed yet", groups::skip_waiting, &[
+    command("skipAccumulatedMessage", "Let a group skip everything it has not consumed yet", offsets::skip_waiting, &[
         GROUP,
         TOPIC,
         value('f', "force", "Whether it may go forward: true or false (true)"),
+        PLACE,
     ]),
     command("updateOrderConf", "Show, set or delete the order of a topic", topics::order, &[
         TOPIC,

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::call::Call;
 use super::succeeded;
 use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::java_text::{front, time_ms};
+use crate::commands::compat::java_text::{double, front, map, pretty_json_5, time_ms};
 use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::Admin;
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
@@ -49,20 +49,32 @@ pub fn update(call: &Call<'_>) -> CommandResult {
         if spec.order && matches!(target, Target::Cluster(_)) {
             set_order(call, &admin, &spec, &target).await?;
         }
-        call.print(format_args!("{}", topic_config(&spec)));
+        call.print(format_args!("{}{}", topic_config(call, &spec), call.end_of_line_in_5()));
         conclude("brokers did not make the topic", results(&created.brokers))
     })
 }
 
-fn topic_config(spec: &TopicSpec) -> TopicConfig {
-    TopicConfig {
+/// Formats the settings like Java's `TopicConfig.toString`.
+fn topic_config(call: &Call<'_>, spec: &TopicSpec) -> String {
+    let config = TopicConfig {
         read_queue_nums: spec.read_queues,
         write_queue_nums: spec.write_queues,
         perm: spec.perm,
         order: spec.order,
         topic_sys_flag: spec.sys_flag,
         ..TopicConfig::new(spec.topic.clone(), 0)
+    };
+    if !call.is_5() {
+        return config.to_string();
     }
+    let attributes = map(attribute_changes(spec.attributes.as_deref().unwrap_or_default()));
+    format!("{}, attributes={attributes}]", config.to_string().trim_end_matches(']'))
+}
+
+/// Splits `+name=value,-name` into the names, with their signs, and the values.
+pub fn attribute_changes(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let changes = text.split(',').map(str::trim).filter(|change| !change.is_empty());
+    changes.map(|change| change.split_once('=').unwrap_or((change, "")))
 }
 
 /// Stores at the name servers how many queues the topic has on each broker. For a cluster, this
@@ -91,7 +103,8 @@ async fn set_order(
         }
     };
     let outcomes = admin.kv_put(ORDER_TOPIC_CONFIG, &spec.topic, &all).await;
-    call.print(format_args!("set {kind} orderConf. isOrder=true, orderConf=[{own}]"));
+    let end = call.end_of_line_in_5();
+    call.print(format_args!("set {kind} orderConf. isOrder=true, orderConf=[{own}]{end}"));
     conclude("name servers did not take the order", results(&outcomes))
 }
 
@@ -124,7 +137,7 @@ pub fn update_permission(call: &Call<'_>) -> CommandResult {
             sys_flag: old.topic_sys_flag,
             ..TopicSpec::new(topic.clone())
         };
-        let created = admin.topic_create(&spec, &target).await?;
+        let created = admin.topic_change(&spec, &target).await?;
         for address in succeeded(&created.brokers) {
             let before = old.perm;
             call.line(format_args!(
@@ -132,7 +145,7 @@ pub fn update_permission(call: &Call<'_>) -> CommandResult {
             ));
         }
         if matches!(target, Target::Broker(_)) {
-            call.line(format_args!("{}.", topic_config(&spec)));
+            call.line(format_args!("{}.", topic_config(call, &spec)));
         }
         conclude("brokers did not change the topic", results(&created.brokers))
     })
@@ -148,21 +161,23 @@ fn queues_of_master<'r>(route: &'r TopicRouteData, address: &str) -> Option<&'r 
 pub fn delete(call: &Call<'_>) -> CommandResult {
     let topic = TopicName::from(call.required('t')?);
     let cluster = ClusterName::from(call.required('c')?);
-    call.with_admin(async |admin| delete_from_cluster(call, &admin, &topic, &cluster).await)
+    call.with_admin(async |admin| {
+        delete_from_cluster(&admin, &topic, &cluster, |line| call.line(line)).await
+    })
 }
 
 /// Deletes `topic`, and prints a line after the brokers and after the name servers have deleted it.
 pub async fn delete_from_cluster(
-    call: &Call<'_>,
     admin: &Admin,
     topic: &TopicName,
     cluster: &ClusterName,
+    print: impl Fn(std::fmt::Arguments<'_>),
 ) -> CommandResult {
     let deleted = admin.topic_delete(topic, Some(cluster)).await?;
     conclude("brokers did not delete the topic", results(&deleted.brokers))?;
-    call.line(format_args!("delete topic [{topic}] from cluster [{cluster}] success."));
+    print(format_args!("delete topic [{topic}] from cluster [{cluster}] success."));
     conclude("name servers did not delete the topic", results(&deleted.name_servers))?;
-    call.line(format_args!("delete topic [{topic}] from NameServer success."));
+    print(format_args!("delete topic [{topic}] from NameServer success."));
     Ok(())
 }
 
@@ -244,14 +259,18 @@ pub fn clusters(call: &Call<'_>) -> CommandResult {
 /// `topicRoute`: shows the brokers and queues of a topic.
 pub fn route(call: &Call<'_>) -> CommandResult {
     let topic = TopicName::from(call.required('t')?);
-    let route = call.with_admin(async |admin| Ok(admin.topic_route(&topic).await?))?;
-    if call.has('l') {
-        print_route(call, &route);
-    } else {
-        let text = route.encode_as(Form::Pretty);
-        call.line(format_args!("{}", String::from_utf8_lossy(&text)));
-    }
-    Ok(())
+    call.with_admin(async |admin| {
+        let route = admin.topic_route(&topic).await?;
+        if call.has('l') {
+            print_route(call, &route);
+        } else if call.is_5() {
+            call.line(format_args!("{}", pretty_json_5(&admin.route_of_5(&topic).await?)));
+        } else {
+            let text = route.encode_as(Form::Pretty);
+            call.line(format_args!("{}", String::from_utf8_lossy(&text)));
+        }
+        Ok(())
+    })
 }
 
 fn print_route(call: &Call<'_>, route: &TopicRouteData) {
@@ -286,21 +305,36 @@ fn print_route(call: &Call<'_>, route: &TopicRouteData) {
 /// `topicStatus`: shows the first and last offset of each queue of a topic.
 pub fn status(call: &Call<'_>) -> CommandResult {
     let topic = TopicName::from(call.required('t')?);
-    let status = call.with_admin(async |admin| Ok(admin.topic_status(&topic).await?))?;
+    let (stats, failures) = call.with_admin(async |admin| {
+        let brokers = admin.brokers_with(&topic, call.get('c')).await?;
+        let (mut stats, failures) = admin.topic_stats_on(brokers, &topic).await;
+        if call.is_5()
+            && !call.has('c')
+            && let Some(mapped) = admin.topic_if_static(&topic).await?
+        {
+            let logical = mapped.logical_ends(&stats.offset_table);
+            stats.offset_table.extend(logical);
+        }
+        Ok((stats, failures))
+    })?;
     let row = |[broker, queue, min, max, updated]: [&str; 5]| {
         call.line(format_args!("{broker:<32}  {queue:<4}  {min:<20}  {max:<20}    {updated}"));
     };
     row(["#Broker Name", "#QID", "#Min Offset", "#Max Offset", "#Last Updated"]);
-    for queue in &status.queues {
+    for (queue, ends) in stats.offset_table.iter() {
+        let updated = Some(ends.last_update_timestamp).filter(|time| time.0 > 0);
         row([
             front(&queue.broker_name, 32),
             &queue.queue_id.to_string(),
-            &queue.min_offset.to_string(),
-            &queue.max_offset.to_string(),
-            &queue.last_updated.map(time_ms).unwrap_or_default(),
+            &ends.min_offset.to_string(),
+            &ends.max_offset.to_string(),
+            &updated.map(time_ms).unwrap_or_default(),
         ]);
     }
-    conclude("brokers did not tell their queues", results(&status.failures))
+    if call.is_5() {
+        call.line(format_args!("\nTopic Put TPS: {}", double(stats.topic_put_tps)));
+    }
+    conclude("brokers did not tell their queues", results(&failures))
 }
 
 /// `statsAll`: shows the message rates of topics, and the backlog of their consumer groups.

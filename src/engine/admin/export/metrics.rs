@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use crate::engine::admin::Admin;
+use crate::engine::admin::cluster::DELIVERY_RATE;
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::admin::traffic::{TOPIC_PUT_NUMS, day_sum};
 use crate::engine::client::error::Result;
@@ -197,7 +198,7 @@ async fn report(admin: &Admin, master: &BrokerAt) -> Result<Report> {
     };
     let tps = Tps {
         normal_in_tps: first_rate(runtime.get("putTps")),
-        normal_out_tps: first_rate(runtime.get("getTransferedTps")),
+        normal_out_tps: first_rate(DELIVERY_RATE.iter().find_map(|key| runtime.get(*key))),
         trans_in_tps: half.stats_minute.tps,
         schedule_in_tps: delayed.stats_minute.tps,
     };

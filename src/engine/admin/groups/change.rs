@@ -1,11 +1,13 @@
 //! Shows and changes the settings of consumer groups, and deletes groups.
 
+use crate::engine::admin::servers::maintenance::with_field;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::admin::view::GroupConfigRow;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::assignment::ReceiveModeBody;
 use crate::engine::protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
@@ -21,11 +23,54 @@ impl Admin {
         target: &Target,
         group: &SubscriptionGroupConfig,
     ) -> Result<Vec<Outcome>> {
-        // Brokers expect changes of attributes, such as `+name`, and keep the other attributes.
-        let mut group = group.clone();
-        group.attributes.retain(|name, _| name.starts_with(['+', '-']));
-        let request =
-            Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(group.encode());
+        Ok(self.on_each(&self.masters_of(target).await?, update_request(group)).await)
+    }
+
+    /// Gives the masters of `target` the settings that `change` makes of their current ones. Returns the
+    /// outcome on each master, and the new settings of the first.
+    pub(crate) async fn group_change(
+        &self,
+        target: &Target,
+        group: &GroupName,
+        change: impl Fn(Option<SubscriptionGroupConfig>) -> SubscriptionGroupConfig,
+    ) -> Result<(Vec<Outcome>, SubscriptionGroupConfig)> {
+        let (mut outcomes, mut first) = (Vec::new(), None);
+        for master in self.masters_of(target).await? {
+            match self.group_config_at(&master.address, group).await {
+                Ok(before) => {
+                    let after = change(before);
+                    outcomes.extend(self.on_each(&[master], update_request(&after)).await);
+                    first.get_or_insert(after);
+                }
+                Err(error) => outcomes.push(Outcome {
+                    address: master.address,
+                    broker_name: Some(master.name),
+                    error: Some(Failure::from(&error)),
+                }),
+            }
+        }
+        Ok((outcomes, first.unwrap_or_else(|| change(None))))
+    }
+
+    /// Creates or changes the groups in `list`, a JSON array of their settings, on the masters of
+    /// `target`.
+    pub(crate) async fn groups_put(&self, target: &Target, list: &str) -> Result<Vec<Outcome>> {
+        let body = format!(r#"{{"groupConfigList":{list}}}"#);
+        let request = Request::bare(RequestCode::UpdateAndCreateGroupList).with_body(body);
+        Ok(self.on_each(&self.masters_of(target).await?, request).await)
+    }
+
+    /// Sets how a group receives the messages of a topic on the masters of `target`. With `shared`
+    /// above 0, a member that pops also reads the queues of so many other members, and not all queues.
+    pub(crate) async fn set_receive_mode(
+        &self,
+        target: &Target,
+        mode: &ReceiveModeBody,
+        shared: u16,
+    ) -> Result<Vec<Outcome>> {
+        let mut body = serde_json::json!(mode);
+        body["popShareQueueNum"] = shared.into();
+        let request = Request::bare(RequestCode::SetReceiveMode).with_body(body.to_string());
         Ok(self.on_each(&self.masters_of(target).await?, request).await)
     }
 
@@ -39,6 +84,8 @@ impl Admin {
     ) -> Result<Vec<Outcome>> {
         let header = DeleteSubscriptionGroupHeader { group_name: group.clone(), remove_offset };
         let request = Request::new(RequestCode::DeleteSubscriptionGroup, &header);
+        // Apache 5 has renamed the field.
+        let request = with_field(request, "cleanOffset", remove_offset);
         Ok(self.on_each(&self.masters_of(target).await?, request).await)
     }
 
@@ -49,11 +96,8 @@ impl Admin {
             let (admin, group) = (self.clone(), group.clone());
             async move {
                 let BrokerAt { cluster, name, address, .. } = broker;
-                let request = Request::bare(RequestCode::GetAllSubscriptionGroupConfig);
-                let table: Result<SubscriptionGroupTable> =
-                    admin.body_of(&address, Some(&name), &request, admin.timeout()).await;
-                let (config, error) = match table {
-                    Ok(mut table) => (table.subscription_group_table.remove(&group), None),
+                let (config, error) = match admin.group_config_at(&address, &group).await {
+                    Ok(config) => (config, None),
                     Err(error) => (None, Some(Failure::from(&error))),
                 };
                 GroupConfigRow { cluster, broker_name: name, address, config, error }
@@ -63,4 +107,23 @@ impl Admin {
         rows.retain(|row| row.config.is_some() || row.error.is_some());
         Ok(rows)
     }
+
+    /// Reads the whole table, because the request for one group would create it.
+    async fn group_config_at(
+        &self,
+        address: &str,
+        group: &GroupName,
+    ) -> Result<Option<SubscriptionGroupConfig>> {
+        let request = Request::bare(RequestCode::GetAllSubscriptionGroupConfig);
+        let mut table: SubscriptionGroupTable =
+            self.body_of(address, None, &request, self.timeout()).await?;
+        Ok(table.subscription_group_table.remove(group))
+    }
+}
+
+fn update_request(group: &SubscriptionGroupConfig) -> Request {
+    // Brokers expect changes of attributes, such as `+name`, and keep the other attributes.
+    let mut group = group.clone();
+    group.attributes.retain(|name, _| name.starts_with(['+', '-']));
+    Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(group.encode())
 }

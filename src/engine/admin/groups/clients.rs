@@ -33,7 +33,7 @@ impl Admin {
                 }));
             }
         }
-        let members = for_all(self.group_names().await?, |group| {
+        let members = for_all(self.all_group_names().await?, |group| {
             let admin = self.clone();
             async move { (admin.group_connections(&group).await, group) }
         });

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use super::lag::MissingQueues;
+use super::members::RunningReport;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::topics::topic::failed;
 use crate::engine::admin::view::{GroupProgress, ProgressRow};
 use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result, none_on};
+use crate::engine::client::error::{ClientError, Result, none_on, unreadable_body};
 use crate::engine::protocol::bodies::groups::connections::{
     ConsumerConnection, ProducerConnection,
 };
@@ -37,7 +38,7 @@ impl Admin {
         topic: Option<&TopicName>,
     ) -> Result<GroupProgress> {
         let route = match self.topic_route(&retry_topic(group)).await {
-            // A group that only pulls has no retry topic.
+            // A pull consumer has no retry topic, and on Apache 5 neither has a group that pops.
             unknown @ Err(ClientError::NoRoute { .. }) => unknown,
             route => Ok(route?),
         };
@@ -80,6 +81,7 @@ impl Admin {
         let brokers: Vec<BrokerData> =
             self.cluster_info().await?.broker_addr_table.into_values().collect();
         let missing = MissingQueues::new(self, brokers.len());
+        let asked = route.map_or(&brokers, |route| &route.broker_datas).clone();
         let mut parts = self.progress_on_each(brokers, group, None).await;
         let has_group = |name: &Option<BrokerName>| {
             route.is_none_or(|route| {
@@ -88,10 +90,7 @@ impl Admin {
         };
         parts
             .retain(|part| part.as_ref().err().is_none_or(|failed| has_group(&failed.broker_name)));
-        let online = match route {
-            Some(route) => self.connections_by_route(group, route).await.ok().flatten(),
-            None => None,
-        };
+        let online = self.members_on(group, &asked).await.ok().flatten().map(|(online, _)| online);
         let reported = parts.iter().flatten().flat_map(|stats| stats.offset_table.keys().cloned());
         for part in missing.of(group, &reported.collect::<Vec<_>>(), online.as_ref()).await {
             let address = |part: &Part| part.as_ref().err().map(|failed| failed.address.clone());
@@ -154,8 +153,24 @@ impl Admin {
     /// Returns the members of `group` that are online, and its subscriptions. Returns `None` if no
     /// member is online.
     pub async fn group_connections(&self, group: &GroupName) -> Result<Option<ConsumerConnection>> {
-        let route = self.topic_route(&retry_topic(group)).await?;
-        self.connections_by_route(group, &route).await
+        Ok(self.members(group).await?.map(|(online, _)| online))
+    }
+
+    /// Like [`Admin::group_connections`], with the address of the broker that knows the members.
+    async fn members(&self, group: &GroupName) -> Result<Option<(ConsumerConnection, String)>> {
+        let no_route = match self.topic_route(&retry_topic(group)).await {
+            Err(error @ ClientError::NoRoute { .. }) => error,
+            route => return self.members_on(group, &route?.broker_datas).await,
+        };
+        // A pull consumer has no retry topic, and on Apache 5 neither has a group that pops. A broker
+        // that fails may have nothing to do with the group.
+        let brokers = Vec::from_iter(self.cluster_info().await?.broker_addr_table.into_values());
+        if let Ok(Some(online)) = self.members_on(group, &brokers).await {
+            return Ok(Some(online));
+        }
+        let parts = self.progress_on_each(brokers, group, None).await;
+        let has_offsets = parts.iter().flatten().any(|stats| !stats.offset_table.is_empty());
+        if has_offsets { Ok(None) } else { Err(no_route) }
     }
 
     /// Like [`Admin::group_connections`], but asks only the broker at `address`.
@@ -196,8 +211,20 @@ impl Admin {
         client: &ClientId,
         with_stacks: bool,
     ) -> Result<ConsumerRunningInfo> {
-        let topic = retry_topic(group);
-        let address = self.first_master_of(&topic).await?;
+        Ok(self.running_report(group, client, with_stacks).await?.merged())
+    }
+
+    /// Like [`Admin::running_info`], with the fields of RocketMQ 5 apart.
+    pub(crate) async fn running_report(
+        &self,
+        group: &GroupName,
+        client: &ClientId,
+        with_stacks: bool,
+    ) -> Result<RunningReport> {
+        let address = match self.members(group).await? {
+            Some((_, address)) => address,
+            None => self.first_master_of(&retry_topic(group)).await?,
+        };
         self.ask_running_info(&address, group, client, with_stacks, self.timeout() * 3).await
     }
 
@@ -209,7 +236,7 @@ impl Admin {
         client: &ClientId,
         timeout: Duration,
     ) -> Result<ConsumerRunningInfo> {
-        self.ask_running_info(address, group, client, false, timeout).await
+        Ok(self.ask_running_info(address, group, client, false, timeout).await?.merged())
     }
 
     async fn ask_running_info(
@@ -219,31 +246,32 @@ impl Admin {
         client: &ClientId,
         with_stacks: bool,
         timeout: Duration,
-    ) -> Result<ConsumerRunningInfo> {
+    ) -> Result<RunningReport> {
         let header = ConsumerRunningInfoHeader {
             consumer_group: group.clone(),
             client_id: client.clone(),
             jstack_enable: with_stacks,
         };
         let request = Request::new(RequestCode::GetConsumerRunningInfo, &header);
-        self.body_of(address, None, &request, timeout).await
+        let answer = self.session().ask_within(address, None, &request, timeout).await?;
+        RunningReport::decode(answer.body()).map_err(unreadable_body(request.code, address))
     }
 
     /// Asks one broker after the other until one knows members. Members send heartbeats to all
     /// brokers, so that one answer is enough.
-    async fn connections_by_route(
+    async fn members_on(
         &self,
         group: &GroupName,
-        route: &TopicRouteData,
-    ) -> Result<Option<ConsumerConnection>> {
+        brokers: &[BrokerData],
+    ) -> Result<Option<(ConsumerConnection, String)>> {
         let header = ConsumerGroupHeader { consumer_group: group.clone() };
         let request = Request::new(RequestCode::GetConsumerConnectionList, &header);
         let mut failed = None;
-        for broker in &route.broker_datas {
+        for broker in brokers {
             let Some(address) = broker.any_addr() else { continue };
             let name = Some(&broker.broker_name);
             match self.body_of(address, name, &request, self.timeout()).await {
-                Ok(connections) => return Ok(Some(connections)),
+                Ok(connections) => return Ok(Some((connections, address.to_owned()))),
                 Err(ClientError::Broker { code: ResponseCode::ConsumerNotOnline, .. }) => {}
                 Err(error) => failed = Some(error),
             }

@@ -5,7 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::engine::admin::view::Backlog;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::groups::running_info::{ConsumerRunningInfo, property};
+use crate::engine::protocol::bodies::five::reports::RunningInfo5;
+use crate::engine::protocol::bodies::groups::running_info::{
+    ConsumerRunningInfo, ProcessQueueInfo, property,
+};
+use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, TopicName};
 use crate::engine::util::clock::TimestampMs;
 
@@ -25,6 +29,32 @@ pub enum Trouble {
     NotUnlocked(i64),
     /// The queue has messages, but none was consumed for this number of milliseconds.
     Blocked(i64),
+}
+
+/// The answer of a member to the request 307.
+pub(crate) struct RunningReport {
+    pub info: ConsumerRunningInfo,
+    pub of_5: RunningInfo5,
+}
+
+impl RunningReport {
+    pub(super) fn decode(body: &[u8]) -> Result<Self, BodyError> {
+        Ok(Self { info: ConsumerRunningInfo::decode(body)?, of_5: RunningInfo5::decode(body)? })
+    }
+
+    /// Returns the running info, in which the queues that the member pops are among those that it pulls.
+    pub(super) fn merged(mut self) -> ConsumerRunningInfo {
+        for (queue, popped) in self.of_5.mq_pop_table {
+            self.info.mq_table.entry(queue).or_insert(ProcessQueueInfo {
+                cached_msg_count: popped.wait_ack_count,
+                dropped: popped.dropped,
+                last_consume_timestamp: popped.last_pop_timestamp,
+                last_pull_timestamp: popped.last_pop_timestamp,
+                ..ProcessQueueInfo::default()
+            });
+        }
+        self.info
+    }
 }
 
 fn is_push(info: &ConsumerRunningInfo) -> bool {
@@ -82,10 +112,21 @@ impl Admin {
         members: Vec<ClientId>,
         with_stacks: bool,
     ) -> Vec<(ClientId, Result<ConsumerRunningInfo>)> {
+        let reports = self.running_reports(group, members, with_stacks).await.into_iter();
+        reports.map(|(client, report)| (client, report.map(RunningReport::merged))).collect()
+    }
+
+    /// Like [`Admin::running_infos`], with the fields of RocketMQ 5 apart.
+    pub(crate) async fn running_reports(
+        &self,
+        group: &GroupName,
+        members: Vec<ClientId>,
+        with_stacks: bool,
+    ) -> Vec<(ClientId, Result<RunningReport>)> {
         let infos = for_all(members, |client| {
             let (admin, group) = (self.clone(), group.clone());
             async move {
-                let info = admin.running_info(&group, &client, with_stacks).await;
+                let info = admin.running_report(&group, &client, with_stacks).await;
                 (client, info)
             }
         });

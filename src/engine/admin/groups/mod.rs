@@ -6,5 +6,7 @@ pub mod group;
 pub(crate) mod lag;
 pub mod list;
 pub mod members;
+mod names;
 pub mod offset;
 pub mod reset;
+mod reset_in_broker;

@@ -1,5 +1,7 @@
 //! Selects the servers for an operation, and sends them a request.
 
+mod controller;
+pub(crate) mod maintenance;
 pub mod one_server;
 pub mod outcome;
 

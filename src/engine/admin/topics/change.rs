@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::engine::admin::Admin;
 use crate::engine::admin::servers::Target;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::view::{TopicCreated, TopicDeleted};
+use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicFilterType};
+use crate::engine::protocol::bodies::topic_config::{
+    PERM_READ, PERM_WRITE, TopicConfig, TopicFilterType,
+};
 use crate::engine::protocol::headers::route::DeleteTopicInNamesrvHeader;
 use crate::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
 use crate::engine::protocol::name_rules::{AUTO_CREATE_TOPIC, check_topic};
@@ -60,19 +62,31 @@ impl TopicSpec {
         }
     }
 
-    fn request(&self) -> Request {
-        let header = UpdateTopicHeader {
+    /// The settings of an existing topic. Its attributes stay as they are.
+    pub(super) fn of(config: &TopicConfig) -> Self {
+        Self {
+            topic: config.topic_name.clone(),
+            read_queues: config.read_queue_nums,
+            write_queues: config.write_queue_nums,
+            perm: config.perm,
+            order: config.order,
+            sys_flag: config.topic_sys_flag,
+            attributes: None,
+        }
+    }
+
+    pub(super) fn header(&self, filter: TopicFilterType) -> UpdateTopicHeader {
+        UpdateTopicHeader {
             topic: self.topic.clone(),
             default_topic: TopicName::from(AUTO_CREATE_TOPIC),
             read_queue_nums: self.read_queues,
             write_queue_nums: self.write_queues,
             perm: self.perm,
-            topic_filter_type: Some(TopicFilterType::SingleTag.name().to_owned()),
+            topic_filter_type: Some(filter.name().to_owned()),
             topic_sys_flag: Some(self.sys_flag),
             order: self.order,
             attributes: self.attributes.clone(),
-        };
-        Request::new(RequestCode::UpdateAndCreateTopic, &header)
+        }
     }
 }
 
@@ -85,7 +99,46 @@ impl Admin {
     pub async fn topic_create(&self, spec: &TopicSpec, target: &Target) -> Result<TopicCreated> {
         check_topic(&spec.topic)?;
         let masters = self.masters_of(target).await?;
-        let brokers = self.on_each(&masters, spec.request()).await;
+        let header = spec.header(TopicFilterType::SingleTag);
+        let request = Request::new(RequestCode::UpdateAndCreateTopic, &header);
+        self.topic_created(spec, self.on_each(&masters, request).await).await
+    }
+
+    /// Like [`Admin::topic_create`], but a broker that has the topic keeps the settings that no command
+    /// of rmq sets: the order flag, the unit bits and the filter type.
+    pub(crate) async fn topic_change(
+        &self,
+        spec: &TopicSpec,
+        target: &Target,
+    ) -> Result<TopicCreated> {
+        check_topic(&spec.topic)?;
+        let outcomes = for_all(self.masters_of(target).await?, |master| {
+            let (admin, spec) = (self.clone(), spec.clone());
+            async move {
+                let header = match admin.topic_config_at(&master.address, &spec.topic).await {
+                    Some(old) => {
+                        TopicSpec { order: old.order, sys_flag: old.topic_sys_flag, ..spec }
+                            .header(old.topic_filter_type)
+                    }
+                    None => spec.header(TopicFilterType::SingleTag),
+                };
+                let request = Request::new(RequestCode::UpdateAndCreateTopic, &header);
+                admin.on_each(&[master], request).await
+            }
+        });
+        self.topic_created(spec, outcomes.await.concat()).await
+    }
+
+    /// Creates or changes the topics in `list`, a JSON array of their settings, on the masters of
+    /// `target`.
+    pub(crate) async fn topics_put(&self, target: &Target, list: &str) -> Result<Vec<Outcome>> {
+        let body = format!(r#"{{"topicConfigList":{list}}}"#);
+        let request = Request::bare(RequestCode::UpdateAndCreateTopicList).with_body(body);
+        Ok(self.on_each(&self.masters_of(target).await?, request).await)
+    }
+
+    /// Waits until the route shows the topic on the `brokers` that have accepted it.
+    async fn topic_created(&self, spec: &TopicSpec, brokers: Vec<Outcome>) -> Result<TopicCreated> {
         let done = |outcome: &&Outcome| outcome.is_done();
         let addresses: Vec<&str> =
             brokers.iter().filter(done).map(|outcome| outcome.address.as_str()).collect();

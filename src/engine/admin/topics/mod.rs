@@ -1,5 +1,10 @@
 //! Shows, creates, changes and deletes topics.
 
 pub mod change;
+pub(crate) mod lite;
+mod reports;
+pub(crate) mod search;
+pub(crate) mod static_plan;
+mod static_topic;
 pub mod tables;
 pub mod topic;

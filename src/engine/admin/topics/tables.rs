@@ -7,7 +7,7 @@ use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
 use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
-use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
+use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, is_system_group, is_system_topic};
 use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
@@ -16,12 +16,13 @@ use crate::engine::remoting::frame::Request;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Groups that clients create for their own purposes (`DefaultMQAdminExtImpl`), besides
 /// [`BUILT_IN_GROUPS`].
-const GROUPS_OF_CLIENTS: [&str; 5] = [
+const GROUPS_OF_CLIENTS: [&str; 6] = [
     "DEFAULT_CONSUMER",
     "DEFAULT_PRODUCER",
     "__MONITOR_CONSUMER",
     "CLIENT_INNER_PRODUCER",
     "SELF_TEST_P_GROUP",
+    "SCHEDULE_CONSUMER",
 ];
 
 impl Admin {
@@ -36,7 +37,8 @@ impl Admin {
             topic.starts_with(RETRY_TOPIC_PREFIX) || topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
         };
         table.topic_config_table.retain(|topic, _| {
-            !system.topic_list.contains(topic) && (with_retries || !of_retries(topic))
+            let is_system = system.topic_list.contains(topic) || is_system_topic(topic);
+            !is_system && (with_retries || !of_retries(topic))
         });
         Ok(table)
     }

@@ -26,10 +26,18 @@ impl Admin {
     /// Returns the type of the messages that `topic` accepts on the broker at `address`; `None` if it
     /// accepts all, or if the broker knows no types.
     pub async fn topic_type(&self, topic: &TopicName, address: &str) -> Option<TopicType> {
+        self.topic_config_at(address, topic).await?.message_type()
+    }
+
+    /// Returns the settings of `topic` on the broker at `address`. Apache 4 does not know the request.
+    pub(super) async fn topic_config_at(
+        &self,
+        address: &str,
+        topic: &TopicName,
+    ) -> Option<TopicConfig> {
         let header = TopicHeader { topic: topic.clone() };
         let request = Request::new(RequestCode::GetTopicConfig, &header);
-        let config = self.body_of::<TopicConfig>(address, None, &request, self.timeout()).await;
-        config.ok()?.message_type()
+        self.body_of(address, None, &request, self.timeout()).await.ok()
     }
 
     /// Returns all topics that the name server knows, sorted, including retry and dead-letter
@@ -40,13 +48,6 @@ impl Admin {
         list.topic_list.order();
         list.topic_list.dedup();
         Ok(list.topic_list)
-    }
-
-    /// Returns the consumer groups that have a retry topic, sorted.
-    pub async fn group_names(&self) -> Result<Vec<GroupName>> {
-        let topics = self.topic_names().await?;
-        let groups = topics.iter().filter_map(|topic| topic.strip_prefix(RETRY_TOPIC_PREFIX));
-        Ok(groups.map(GroupName::from).collect())
     }
 
     /// Returns all topics with their clusters and consumer groups. Retry and dead-letter topics are

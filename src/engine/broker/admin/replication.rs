@@ -1,56 +1,62 @@
-//! Reports the state of the replication from a master to its slaves (request code 907).
+//! Reports the state of the replication between a master and its slaves (request code 907).
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use crate::engine::broker::Broker;
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::protocol::bodies::five::replication::{
+    MasterLink, ReplicationStatus, SlaveLink,
+};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
-
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Status {
-    ha_connection_info: Vec<Slave>,
-    in_sync_slave_nums: usize,
-    master: bool,
-    master_commit_log_max_offset: PhysicalOffset,
-}
-
-impl Body for Status {}
-
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Slave {
-    addr: String,
-    /// Bytes of the log that the slave lacks.
-    diff: i64,
-    in_sync: bool,
-    slave_ack_offset: PhysicalOffset,
-}
+use crate::engine::util::clock::TimestampMs;
 
 /// GET_BROKER_HA_STATUS (907).
 pub fn status(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
-    let (config, end) = (broker.config(), broker.store.max_physical_offset());
-    if config.is_slave() || config.enable_dleger_commit_log {
-        let remark =
-            "only a master with slaves has this status: ask it, or run `rmq cluster health`";
+    let config = broker.config();
+    if config.enable_dleger_commit_log {
+        let remark = "a failover group has no master with slaves: run `rmq cluster health`";
         return Err(Reply::refuse(ResponseCode::SystemError, remark));
     }
-    let slaves = broker.acknowledged.slaves.all().into_iter().map(|(address, offset)| {
-        let diff = end.since(offset).max(0);
-        let in_sync = diff < i64::from(config.ha_slave_fallbehind_max);
-        Slave { addr: address.to_string(), diff, in_sync, slave_ack_offset: offset }
+    let status = if config.is_slave() { of_slave(broker) } else { of_master(broker) };
+    Ok(Reply::with_body(status.encode()))
+}
+
+fn of_master(broker: &Broker) -> ReplicationStatus {
+    let (end, now) = (broker.store.max_physical_offset(), TimestampMs::now());
+    let limit = i64::from(broker.config().ha_slave_fallbehind_max);
+    let slaves = broker.acknowledged.slaves.all().into_iter().filter_map(|(address, link)| {
+        let slave_ack_offset = link.reported?;
+        let diff = end.since(slave_ack_offset).max(0);
+        Some(SlaveLink {
+            addr: address.to_string(),
+            diff,
+            in_sync: diff < limit,
+            slave_ack_offset,
+            transfer_from_where: link.next,
+            transferred_byte_in_second: link.bytes_per_second(now),
+        })
     });
-    let slaves: Vec<Slave> = slaves.collect();
-    let status = Status {
+    let slaves: Vec<SlaveLink> = slaves.collect();
+    ReplicationStatus {
         in_sync_slave_nums: slaves.iter().filter(|slave| slave.in_sync).count(),
         ha_connection_info: slaves,
         master: true,
         master_commit_log_max_offset: end,
+        ..ReplicationStatus::default()
+    }
+}
+
+fn of_slave(broker: &Broker) -> ReplicationStatus {
+    let link = *broker.acknowledged.master.lock();
+    let master = MasterLink {
+        last_read_timestamp: link.transferred_at,
+        last_write_timestamp: link.reported_at,
+        master_addr: broker.registration.ha_master().borrow().clone(),
+        master_flush_offset: 0,
+        max_offset: broker.store.max_physical_offset(),
+        transferred_byte_in_second: link.bytes_per_second(TimestampMs::now()),
     };
-    Ok(Reply::with_body(status.encode()))
+    ReplicationStatus { ha_client_runtime_info: master, ..ReplicationStatus::default() }
 }

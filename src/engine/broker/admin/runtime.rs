@@ -5,26 +5,27 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::stats::reads_fields_of_5;
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::broker::stats::Stats;
 use crate::engine::broker::stats::broker_rates::java_double;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::lists::KvTable;
-use crate::engine::protocol::version::{CURRENT_VERSION, CURRENT_VERSION_NAME, VERSION_5};
+use crate::engine::protocol::version::{CURRENT_VERSION, CURRENT_VERSION_NAME};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::store::{DiskSpace, StoreError};
 use crate::engine::util::platform;
 
-/// GET_BROKER_RUNTIME_INFO (28). Keys and formats: `broker.md` 5.12. The keys that begin with `group`
-/// or `timer` are from rmq.
+/// GET_BROKER_RUNTIME_INFO (28). Keys and formats: `broker.md` 5.12. `timerMessages` and the keys that
+/// begin with `group` are from rmq.
 pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
     let mut table = Table::default();
     counters(&broker.stats, &mut table);
     lanes(broker, &mut table);
     store(broker, &mut table);
-    if request.version >= VERSION_5 {
+    if reads_fields_of_5(request) {
         keys_of_version_5(broker, &mut table);
     }
     if let Some(group) = broker.group.get() {
@@ -103,6 +104,17 @@ fn keys_of_version_5(broker: &Broker, table: &mut Table) {
     table.put("getTransferredTps", broker.stats.rates().text(|s| s.got));
     table.put("brokerActive", !broker.config().is_slave());
     table.put("timerCongestNum", broker.timers.waiting());
+    let pace = broker.timers.pace(&broker.store);
+    table.put("timerReadBehind", pace.late_ms / 1000);
+    table.put("timerOffsetBehind", pace.unread);
+    table.put("timerEnqueueTps", java_double(pace.read_per_second));
+    table.put("timerDequeueTps", java_double(pace.delivered_per_second));
+    for figure in ["Size", "Capacity", "HeadWaitTimeMills"] {
+        // Lite pulls wait together with other pulls. Acknowledgements never wait.
+        let of_pulls = table.0.get(&format!("pullThreadPoolQueue{figure}")).cloned();
+        table.put(format!("litePullThreadPoolQueue{figure}"), of_pulls.unwrap_or_default());
+        table.put(format!("ackThreadPoolQueue{figure}"), 0);
+    }
 }
 
 fn store(broker: &Broker, table: &mut Table) {

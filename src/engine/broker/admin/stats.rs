@@ -5,13 +5,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::pull::query::await_dispatch;
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::json::queue_map::QueueMap;
+use crate::engine::protocol::bodies::five::reports::{
+    ConsumeStats5, FIELDS_OF_5, Progress5, TopicStats5,
+};
 use crate::engine::protocol::bodies::lists::GroupList;
 use crate::engine::protocol::bodies::stats::{
     ConsumeStats, OffsetWrapper, TopicOffset, TopicStatsTable,
@@ -50,23 +50,13 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
         (queue, TopicOffset { last_update_timestamp, max_offset, min_offset })
     });
     let offset_table = offset_table.collect();
-    if request.version < VERSION_5 {
+    if !reads_fields_of_5(request) {
         return Ok(Reply::with_body(TopicStatsTable { offset_table }.encode()));
     }
     let puts = broker.stats.figures(&broker.config().broker_cluster_name, "TOPIC_PUT_NUMS", &topic);
     let topic_put_tps = puts.map_or(0.0, |puts| puts.stats_minute.tps);
     Ok(Reply::with_body(TopicStats5 { offset_table, topic_put_tps }.encode()))
 }
-
-/// [`TopicStatsTable`] for the tools of RocketMQ 5.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct TopicStats5 {
-    offset_table: QueueMap<TopicOffset>,
-    topic_put_tps: f64,
-}
-
-impl Body for TopicStats5 {}
 
 /// GET_CONSUME_STATS (208).
 pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
@@ -83,7 +73,7 @@ pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
     };
     await_dispatch(&broker.store);
     let stats = consume_stats(broker, &group, &topics)?;
-    if request.version < VERSION_5 {
+    if !reads_fields_of_5(request) {
         return Ok(Reply::with_body(stats.encode()));
     }
     let rows = stats.offset_table.iter().map(|(queue, offsets)| {
@@ -97,24 +87,9 @@ pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
     Ok(Reply::with_body(stats.encode()))
 }
 
-/// [`ConsumeStats`] for the tools of RocketMQ 5.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ConsumeStats5 {
-    consume_tps: f64,
-    offset_table: QueueMap<Progress5>,
-}
-
-impl Body for ConsumeStats5 {}
-
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Progress5 {
-    broker_offset: QueueOffset,
-    consumer_offset: QueueOffset,
-    last_timestamp: TimestampMs,
-    /// The tools show its distance from `consumer_offset` as the number of unacknowledged messages.
-    pull_offset: QueueOffset,
+/// Whether the sender of `request` reads the fields that RocketMQ 5 has added to the answer.
+pub(super) fn reads_fields_of_5(request: &Frame) -> bool {
+    request.version >= VERSION_5 || matches!(request.fields().get(FIELDS_OF_5), Ok(Some(_)))
 }
 
 /// The refusal of a request whose answer would have more than [`MAX_ROWS`] queues.

@@ -68,11 +68,13 @@ pub fn following(broker: &Broker, stop: watch::Receiver<bool>) -> impl FnOnce() 
         housekeeping: ms(config.ha_housekeeping_interval),
     };
     let (store, master) = (broker.store.clone(), broker.registration.ha_master());
-    let acl = broker.acl.clone();
+    let (acl, acknowledged) = (broker.acl.clone(), broker.acknowledged.clone());
     move || {
         // Called for each connection, because the accounts may have changed.
         let account = move || acl.as_ref().and_then(|acl| acl.own_credentials());
-        if let Err(error) = slave::follow(&store, master, settings, &account, stop) {
+        if let Err(error) =
+            slave::follow_recorded(&store, master, settings, (&account, &acknowledged.master), stop)
+        {
             tracing::error!(%error, "this slave cannot follow its master");
         }
     }

@@ -125,9 +125,11 @@ fn remaining(facts: &Facts, name: &BrokerName, told: &Told) -> String {
         (here.map(|(_, lag)| lag).fold(0, i64::saturating_add), format!("for {}", group.group))
     });
     let delayed = told.delays.iter().map(|delay| delay.max.since(delay.next).max(0));
+    let timers =
+        ["timerMessages", "timerCongestNum"].iter().find_map(|key| told.figures.number(key));
     let waiting = [
         (delayed.fold(0, i64::saturating_add), "with a delay level".to_owned()),
-        (told.figures.number("timerMessages").unwrap_or(0), "with a delivery time".to_owned()),
+        (timers.unwrap_or(0), "with a delivery time".to_owned()),
         (told.half.as_ref().map_or(0, |half| half.waiting), "in transactions".to_owned()),
     ];
     let counts = waiting.into_iter().chain(unconsumed).filter(|(count, _)| *count > 0);

@@ -9,6 +9,7 @@ use crate::engine::doctor::facts::{Facts, Group};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::groups::heartbeat::{MessageModel, SubscriptionData};
 use crate::engine::protocol::bodies::groups::running_info::{ConsumerRunningInfo, property};
+use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
 use crate::engine::protocol::names::{ClientId, MessageQueue, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::version::version_name;
 use crate::engine::util::clock::TimestampMs;
@@ -105,9 +106,12 @@ pub(in crate::engine::doctor) fn unowned(facts: &Facts) -> Vec<Hit> {
         let owned: BTreeSet<&MessageQueue> =
             group.told().flat_map(|(_, info)| info.mq_table.keys()).collect_sorted();
         let is_wanted = |queue: &MessageQueue| online.subscription_table.contains_key(&queue.topic);
+        let is_popped = |queue: &MessageQueue| {
+            owned.contains(&MessageQueue { queue_id: ALL_QUEUES, ..queue.clone() })
+        };
         let unowned: Vec<String> = group
             .backlog()
-            .filter(|(queue, _)| is_wanted(queue) && !owned.contains(queue))
+            .filter(|(queue, _)| is_wanted(queue) && !owned.contains(queue) && !is_popped(queue))
             .map(|(queue, lag)| {
                 format!("{} {}:{} ({lag})", queue.topic, queue.broker_name, queue.queue_id)
             })

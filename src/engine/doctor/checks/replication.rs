@@ -17,7 +17,9 @@ pub(in crate::engine::doctor) fn behind(facts: &Facts) -> Vec<Hit> {
     for (broker, told) in facts.told() {
         let Some(replica) = told.replica.filter(|ends| ends.slave < ends.master) else { continue };
         let behind = replica.master.saturating_sub(replica.slave);
-        let limit = told.setting("haSlaveFallbehindMax", TOO_FAR_BEHIND);
+        // Apache 5 has renamed the key.
+        let limit = told.setting("haMaxGapNotInSync", TOO_FAR_BEHIND);
+        let limit = told.setting("haSlaveFallbehindMax", limit);
         let severity = if behind >= limit { Severity::Error } else { Severity::Warning };
         let found = format!(
             "{} behind: its commit log ends at {}, the one of its master at {}",

@@ -9,6 +9,7 @@
 pub mod acl;
 pub mod consume_queue;
 pub mod data_version;
+pub(crate) mod five;
 pub mod groups;
 pub mod json;
 pub mod lists;

@@ -7,6 +7,7 @@
 pub mod acl;
 pub mod admin;
 pub mod clients;
+pub(crate) mod five;
 pub mod groups;
 pub mod kv;
 pub mod members;

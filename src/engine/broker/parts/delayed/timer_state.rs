@@ -89,6 +89,10 @@ impl State {
         self.timetable.waiting().0
     }
 
+    pub(super) fn next_due(&self) -> Option<TimestampMs> {
+        self.timetable.next_due()
+    }
+
     pub(in crate::engine::broker) fn waiting_bytes(&self) -> u64 {
         self.timetable.waiting().1
     }

@@ -8,6 +8,7 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -16,7 +17,7 @@ use super::timer_state::{QUEUE, State};
 use crate::engine::broker::parts::appends::hidden_messages::Detour;
 use crate::engine::protocol::message::properties::{property, property_values, with_properties};
 use crate::engine::protocol::name_rules::TIMER_TOPIC;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
 use crate::engine::store::{Arrivals, Store};
@@ -26,6 +27,8 @@ use crate::engine::util::clock::TimestampMs;
 const LONGEST_DELAY_MS: i64 = 366 * 24 * 60 * 60 * 1000;
 /// Share of the disk from which new timer messages are refused. Cleaning cannot free their space.
 const DISK_PERCENT: u64 = 40;
+/// Shortest time over which rates are computed.
+const RATE_PERIOD: Duration = Duration::from_secs(10);
 
 /// The timer messages of a broker.
 #[derive(Default)]
@@ -35,6 +38,8 @@ pub struct Timers {
     pub(in crate::engine::broker) state: Mutex<Option<State>>,
     /// Number of waiting messages after the last round.
     waiting: AtomicUsize,
+    /// The state after the last round, and two earlier ones, 10 s or more apart, for rates.
+    samples: Mutex<Option<[Sample; 3]>>,
     /// Whether the waiting messages had reached their share of the disk after the last round.
     is_full: AtomicBool,
     /// Notified when a message arrives in the timer topic.
@@ -44,7 +49,42 @@ pub struct Timers {
         OnceLock<Box<dyn Fn(PhysicalOffset) -> bool + Send + Sync>>,
 }
 
+/// The state of the delivery after a round.
+#[derive(Clone, Copy)]
+struct Sample {
+    taken: Instant,
+    /// Offset in the timer topic up to which messages were read.
+    read: QueueOffset,
+    waiting: usize,
+    next_due: Option<TimestampMs>,
+}
+
+/// How the delivery of timer messages keeps up.
+#[derive(Default)]
+pub(in crate::engine::broker) struct Pace {
+    /// How long the next message is overdue.
+    pub late_ms: i64,
+    /// Messages in the timer topic that the delivery has not read yet.
+    pub unread: i64,
+    pub read_per_second: f64,
+    pub delivered_per_second: f64,
+}
+
 impl Timers {
+    /// Returns the pace over the last 10 to 20 seconds in which rounds took place.
+    pub(in crate::engine::broker) fn pace(&self, store: &Store) -> Pace {
+        let Some([last, _, first]) = *self.samples.lock() else { return Pace::default() };
+        let seconds = first.taken.elapsed().max(RATE_PERIOD).as_secs_f64();
+        let read = last.read.since(first.read).max(0) as f64;
+        let delivered = read + first.waiting as f64 - last.waiting as f64;
+        Pace {
+            late_ms: last.next_due.map_or(0, |due| store.now().since(due).max(0)),
+            unread: store.max_offset(TIMER_TOPIC, QUEUE).since(last.read).max(0),
+            read_per_second: read / seconds,
+            delivered_per_second: delivered.max(0.0) / seconds,
+        }
+    }
+
     /// Rescues the timer, delayed and half messages that wait before `end` in the log. Returns
     /// whether the log may be deleted up to there. Blocks.
     pub fn keep_before(&self, end: PhysicalOffset) -> bool {
@@ -70,6 +110,17 @@ impl Timers {
             && (1..bytes * 100 / DISK_PERCENT).contains(&total());
         self.is_full.store(is_full, Ordering::Relaxed);
         self.waiting.store(state.map_or(0, State::waiting), Ordering::Release);
+        let mut samples = self.samples.lock();
+        *samples = state.map(|state| {
+            let (read, waiting, next_due) =
+                (state.progress.next, state.waiting(), state.next_due());
+            let new = Sample { taken: Instant::now(), read, waiting, next_due };
+            match *samples {
+                Some([_, newer, _]) if newer.taken.elapsed() >= RATE_PERIOD => [new, new, newer],
+                Some([_, newer, older]) => [new, newer, older],
+                None => [new; 3],
+            }
+        });
     }
 
     /// Refuses a new timer message if the waiting ones have reached their share of the disk.

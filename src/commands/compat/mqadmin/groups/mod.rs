@@ -1,0 +1,183 @@
+//! mqadmin's commands for consumer groups. This file has those for their settings.
+
+pub mod offsets;
+pub mod progress;
+
+use std::fmt::Display;
+
+use super::call::Call;
+use super::succeeded;
+use super::topics::{attribute_changes, delete_from_cluster};
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::compat::java_text::{list, map, object, object_5, or_null};
+use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::servers::Target;
+use crate::engine::protocol::bodies::groups::retry_policy::{GroupRetryPolicy, RetryPolicyType};
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::json::fastjson::read;
+use crate::engine::protocol::names::{GroupName, dead_letter_topic, retry_topic};
+
+/// Default of `consumeTimeoutMinute`.
+pub const CONSUME_TIMEOUT_MINUTES: i32 = 15;
+/// A setting of RocketMQ 5 that no broker uses. It is always null.
+const SUBSCRIPTIONS: &str = "subscriptionDataSet";
+
+/// `updateSubGroup`: creates or changes a consumer group. As in Apache's command, a setting of RocketMQ 4
+/// without an option gets its default. The settings of RocketMQ 5 stay unless an option names them.
+pub fn update(call: &Call<'_>) -> CommandResult {
+    let (asked, target) = (asked_settings(call)?, call.target()?);
+    let change = |before: Option<SubscriptionGroupConfig>| {
+        let before = before.unwrap_or_default();
+        SubscriptionGroupConfig {
+            consume_message_orderly: call.boolean('o').unwrap_or(before.consume_message_orderly),
+            consume_timeout_minute: before.consume_timeout_minute,
+            group_retry_policy: asked.group_retry_policy.clone().or(before.group_retry_policy),
+            group_sys_flag: before.group_sys_flag,
+            ..asked.clone()
+        }
+    };
+    let (outcomes, group) = call.with_admin(async |admin| {
+        Ok(admin.group_change(&target, &asked.group_name, change).await?)
+    })?;
+    for address in succeeded(&outcomes) {
+        call.line(format_args!("create subscription group to {address} success."));
+    }
+    let settings = settings(call, &group);
+    let fields: Vec<_> =
+        settings.iter().map(|(key, value)| (*key, value as &dyn Display)).collect();
+    let format = if call.is_5() { object_5 } else { object };
+    call.print(format_args!("{}", format("SubscriptionGroupConfig", &fields)));
+    conclude("brokers did not make the group", results(&outcomes))
+}
+
+fn asked_settings(call: &Call<'_>) -> CommandResult<SubscriptionGroupConfig> {
+    let mut group = SubscriptionGroupConfig {
+        // These defaults of the command differ from those of brokers.
+        consume_broadcast_enable: false,
+        consume_from_min_enable: false,
+        ..SubscriptionGroupConfig::new(call.required('g')?)
+    };
+    for (short, switch) in [
+        ('s', &mut group.consume_enable),
+        ('m', &mut group.consume_from_min_enable),
+        ('d', &mut group.consume_broadcast_enable),
+        ('a', &mut group.notify_consumer_ids_changed_enable),
+    ] {
+        *switch = call.boolean(short).unwrap_or(*switch);
+    }
+    for (short, count) in [('q', &mut group.retry_queue_nums), ('r', &mut group.retry_max_times)] {
+        *count = call.parsed(short, "a number")?.unwrap_or(*count);
+    }
+    for (short, id) in
+        [('i', &mut group.broker_id), ('w', &mut group.which_broker_when_consume_slowly)]
+    {
+        *id = call.parsed(short, "the id of a broker")?.unwrap_or(*id);
+    }
+    let invalid = |error| CommandError::usage("-p must be a retry policy in JSON").because(error);
+    let policy = call.get('p').map(|policy| read(policy.as_bytes()).map_err(invalid));
+    group.group_retry_policy = policy.transpose()?;
+    for (name, value) in attribute_changes(call.get('A').unwrap_or_default()) {
+        if !name.starts_with(if value.is_empty() { '-' } else { '+' }) {
+            let headline = format!("--attributes must be +NAME=VALUE or -NAME, found `{name}`");
+            return Err(CommandError::usage(headline));
+        }
+        group.attributes.insert(name.to_owned(), value.to_owned());
+    }
+    Ok(group)
+}
+
+/// Returns names and values of a group's settings, in the order of Apache's class.
+fn settings(call: &Call<'_>, group: &SubscriptionGroupConfig) -> Vec<(&'static str, String)> {
+    let policy = policy_text(&group.group_retry_policy.clone().unwrap_or_default());
+    let attributes = map(group.attributes.iter().map(|(name, value)| (&**name, &**value)));
+    let timeout = group.consume_timeout_minute.unwrap_or(CONSUME_TIMEOUT_MINUTES);
+    // Each setting with the version that has added it.
+    let all: [(_, &dyn Display, _); 15] = [
+        ("groupName", &group.group_name, 4),
+        ("consumeEnable", &group.consume_enable, 4),
+        ("consumeFromMinEnable", &group.consume_from_min_enable, 4),
+        ("consumeBroadcastEnable", &group.consume_broadcast_enable, 4),
+        ("consumeMessageOrderly", &group.consume_message_orderly, 5),
+        ("retryQueueNums", &group.retry_queue_nums, 4),
+        ("retryMaxTimes", &group.retry_max_times, 4),
+        ("groupRetryPolicy", &policy, 5),
+        ("brokerId", &group.broker_id, 4),
+        ("whichBrokerWhenConsumeSlowly", &group.which_broker_when_consume_slowly, 4),
+        ("notifyConsumerIdsChangedEnable", &group.notify_consumer_ids_changed_enable, 4),
+        ("groupSysFlag", &group.group_sys_flag.unwrap_or_default(), 5),
+        ("consumeTimeoutMinute", &timeout, 5),
+        (SUBSCRIPTIONS, &"null", 5),
+        ("attributes", &attributes, 5),
+    ];
+    let shown = all.into_iter().filter(|(_, _, version)| *version == 4 || call.is_5());
+    shown.map(|(key, value, _)| (key, value.to_string())).collect()
+}
+
+fn policy_text(policy: &GroupRetryPolicy) -> String {
+    let kind =
+        if policy.kind == RetryPolicyType::Exponential { "EXPONENTIAL" } else { "CUSTOMIZED" };
+    let growing = policy.exponential_retry_policy.map(|pauses| {
+        let (initial, max, multiplier) = (&pauses.initial, &pauses.max, &pauses.multiplier);
+        let fields =
+            [("initial", initial as _), ("max", max as _), ("multiplier", multiplier as _)];
+        object_5("ExponentialRetryPolicy", &fields)
+    });
+    let listed = policy.customized_retry_policy.as_ref();
+    let listed = listed.map(|own| object_5("CustomizedRetryPolicy", &[("next", &list(&own.next))]));
+    object_5(
+        "GroupRetryPolicy",
+        &[
+            ("type", &kind),
+            ("exponentialRetryPolicy", &or_null(growing)),
+            ("customizedRetryPolicy", &or_null(listed)),
+        ],
+    )
+}
+
+/// `getConsumerConfig`: shows the settings of a consumer group.
+pub fn config(call: &Call<'_>) -> CommandResult {
+    let group = GroupName::from(call.required('g')?);
+    let rows = call.with_admin(async |admin| Ok(admin.group_configs(&group).await?))?;
+    for row in &rows {
+        let Some(config) = &row.config else { continue };
+        let rule = "=".repeat(29);
+        call.line(format_args!("{rule}{}:{}{rule}", row.cluster, row.broker_name));
+        for (key, value) in settings(call, config) {
+            let value = if key == SUBSCRIPTIONS { "" } else { &value };
+            call.line(format_args!("{key:<40}=  {value}"));
+        }
+    }
+    let failures = rows.iter().map(|row| (row.address.as_str(), row.error.as_ref()));
+    conclude("brokers did not tell their groups", failures)
+}
+
+/// `deleteSubGroup`: deletes a consumer group.
+pub fn delete(call: &Call<'_>) -> CommandResult {
+    let group = GroupName::from(call.required('g')?);
+    let remove_offset = call.boolean('r').unwrap_or(false);
+    let target = call.target()?;
+    let place = match &target {
+        Target::Broker(_) => String::new(),
+        Target::Cluster(cluster) => format!(" in cluster [{cluster}]"),
+    };
+    call.with_admin(async |admin| {
+        let outcomes = admin.group_delete(&target, &group, remove_offset).await?;
+        for address in succeeded(&outcomes) {
+            call.line(format_args!(
+                "delete subscription group [{group}] from broker [{address}]{place} success."
+            ));
+        }
+        conclude("brokers did not delete the group", results(&outcomes))?;
+        if let Target::Cluster(cluster) = &target {
+            let print = |line: std::fmt::Arguments<'_>| {
+                if !call.is_5() {
+                    call.line(line);
+                }
+            };
+            for topic in [retry_topic(&group), dead_letter_topic(&group)] {
+                delete_from_cluster(&admin, &topic, cluster, print).await?;
+            }
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,167 @@
+//! mqadmin's commands that move the offsets of consumer groups.
+
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::compat::java_text::{front, parse_time};
+use crate::commands::compat::mqadmin::call::Call;
+use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::Admin;
+use crate::engine::admin::groups::offset::END_OF_QUEUES;
+use crate::engine::admin::groups::reset::Reset;
+use crate::engine::admin::view::{OffsetReset, RollbackRow, TargetRow};
+use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::util::clock::TimestampMs;
+
+/// `cloneGroupOffset`: copies the offsets of one consumer group to another.
+pub fn clone(call: &Call<'_>) -> CommandResult {
+    let (source, target) = (GroupName::from(call.required('s')?), call.required('d')?);
+    let topic = TopicName::from(call.required('t')?);
+    let group = GroupName::from(target);
+    call.with_admin(async |admin| {
+        let progress = admin.group_progress(&source, Some(&topic)).await?;
+        for queue in progress.queues.iter().filter(|queue| queue.topic == topic) {
+            admin.session().commit_offset(&group, &queue.queue(), queue.consumer_offset).await?;
+        }
+        call.print(format_args!(
+            "clone group offset success. srcGroup[{source}], destGroup=[{target}], topic[{topic}]"
+        ));
+        conclude("brokers did not tell how far the group is", results(&progress.failures))
+    })
+}
+
+/// `resetOffsetByTime`: moves the offsets of a group to the messages of a given time.
+pub fn reset_to_time(call: &Call<'_>) -> CommandResult {
+    let text = call.required('s')?;
+    let time = if text == "now" { Some(END_OF_QUEUES) } else { parse_time(text) };
+    let time = time.ok_or_else(|| {
+        CommandError::usage(format!(
+            "-s must be `now`, milliseconds or yyyy-MM-dd#HH:mm:ss:SSS, found `{text}`"
+        ))
+    })?;
+    let shown = if call.is_5() && text == "now" { TimestampMs::now() } else { time };
+    let times = format!("timestamp(string)[{text}], timestamp(long)[{shown}]");
+    // In mqadmin 4.9, `-c` is a flag without a value.
+    let reset = Reset { cpp: call.has('c') && !call.is_5(), ..reset_of(call, time)? };
+    if ['b', 'q', 'o'].into_iter().any(|short| call.has(short)) {
+        return reset_one_queue(call, &reset, &times);
+    }
+    let done = call.with_admin(async |admin| reset_all_queues(call, &admin, &reset).await)?;
+    let (start, last_column) = match (&done, call.is_5()) {
+        (OffsetReset::Told(_), false) => ("rollback consumer offset by specified group", ""),
+        (OffsetReset::Told(_), true) => ("start reset consumer offset by specified, group", ""),
+        (_, false) => ("rollback consumer offset by specified consumerGroup", "#rollbackOffset"),
+        (_, true) => ("reset consumer offset by specified consumerGroup", "#resetOffset"),
+    };
+    let Reset { group, topic, force, .. } = &reset;
+    call.line(format_args!("{start}[{group}], topic[{topic}], force[{force}], {times}"));
+    print_reset(call, &done, last_column);
+    Ok(())
+}
+
+/// `skipAccumulatedMessage`: moves the offsets of a group to the end of the queues, so that all
+/// waiting messages are skipped.
+pub fn skip_waiting(call: &Call<'_>) -> CommandResult {
+    let reset = reset_of(call, END_OF_QUEUES)?;
+    let done = call.with_admin(async |admin| reset_all_queues(call, &admin, &reset).await)?;
+    print_reset(call, &done, "#rollbackOffset");
+    Ok(())
+}
+
+fn reset_of(call: &Call<'_>, time: TimestampMs) -> CommandResult<Reset> {
+    let (group, topic) = (call.required('g')?.into(), call.required('t')?.into());
+    Ok(Reset { group, topic, time, force: call.boolean('f').unwrap_or(true), cpp: false })
+}
+
+async fn reset_all_queues(
+    call: &Call<'_>,
+    admin: &Admin,
+    reset: &Reset,
+) -> CommandResult<OffsetReset> {
+    let place = call.get('c');
+    if place.is_none() && !call.is_5() {
+        return Ok(admin.offsets_reset(reset).await?);
+    }
+    let (brokers, mut rows) = (admin.brokers_with(&reset.topic, place).await?, Vec::new());
+    for address in brokers.iter().filter_map(|broker| broker.any_addr()) {
+        match admin.reset_in_broker(address, reset).await {
+            // A broker of RocketMQ 4 cannot move an offline group. The other way moves it everywhere.
+            Err(error)
+                if error.response_code() == Some(ResponseCode::ConsumerNotOnline)
+                    && brokers.len() == admin.brokers_with(&reset.topic, None).await?.len() =>
+            {
+                return Ok(admin.offsets_reset(reset).await?);
+            }
+            moved => rows.extend(moved?),
+        }
+    }
+    Ok(OffsetReset::Told(rows))
+}
+
+fn reset_one_queue(call: &Call<'_>, reset: &Reset, times: &str) -> CommandResult {
+    let queue = call.parsed::<u16>('q', "the number of a queue")?.map(|id| QueueId(id.into()));
+    let (Some(address), Some(queue)) = (call.get('b'), queue) else {
+        return Err(CommandError::usage("-b and -q are both needed to reset one queue"));
+    };
+    let offset = call.parsed::<u64>('o', "an offset")?;
+    let offset = offset.map(|at| QueueOffset(at.try_into().unwrap_or(i64::MAX)));
+    let moved = call.with_admin(async |admin| {
+        if !admin.resets_single_queues(address).await? {
+            return Err(CommandError::failed(format!("{address} cannot reset a single queue"))
+                .because("it is of RocketMQ 4, or useServerSideResetOffset is not true")
+                .hint("without -b, -q and -o, the command resets all queues"));
+        }
+        Ok(admin.reset_queue_in_broker(address, reset, queue, offset).await?)
+    })?;
+    call.line(format_args!(
+        "start reset consumer offset by specified, group[{}], topic[{}], queueId[{queue}], broker[{address}], {times}",
+        reset.group, reset.topic
+    ));
+    for TargetRow { offset, .. } in moved {
+        call.line(format_args!("reset consumer offset to {offset}"));
+    }
+    Ok(())
+}
+
+/// `last_column` is the head of the new offsets of a group that is offline.
+fn print_reset(call: &Call<'_>, done: &OffsetReset, last_column: &str) {
+    match done {
+        OffsetReset::Told(rows) => print_new_offsets(call, rows),
+        OffsetReset::Stored(rows) => print_rollback(call, rows, last_column),
+    }
+}
+
+fn print_new_offsets(call: &Call<'_>, rows: &[TargetRow]) {
+    let row = |[broker, queue, offset]: [&str; 3]| {
+        call.line(format_args!("{broker:<40}  {queue:<40}  {offset:<40}"));
+    };
+    row(["#brokerName", "#queueId", "#offset"]);
+    for TargetRow { broker_name, queue_id, offset } in rows {
+        row([front(broker_name, 32), &queue_id.to_string(), &offset.to_string()]);
+    }
+}
+
+fn print_rollback(call: &Call<'_>, rows: &[RollbackRow], last_column: &str) {
+    let row = |[broker, queue, end, before, of_time, after]: [&str; 6]| {
+        call.line(format_args!(
+            "{broker:<20}  {queue:<20}  {end:<20}  {before:<20}  {of_time:<20}  {after:<20}"
+        ));
+    };
+    row([
+        "#brokerName",
+        "#queueId",
+        "#brokerOffset",
+        "#consumerOffset",
+        "#timestampOffset",
+        last_column,
+    ]);
+    for done in rows {
+        row([
+            front(&done.broker_name, 32),
+            &done.queue_id.to_string(),
+            &done.broker_offset.to_string(),
+            &done.consumer_offset.to_string(),
+            &done.offset_of_time.to_string(),
+            &done.offset.to_string(),
+        ]);
+    }
+}

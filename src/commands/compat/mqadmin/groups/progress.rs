@@ -1,0 +1,199 @@
+//! `consumerProgress`: shows the progress of all consumer groups, or of each queue of one group.
+
+use std::collections::{BTreeSet, HashMap};
+
+use crate::commands::cli::error::CommandResult;
+use crate::commands::compat::java_text::{front, time};
+use crate::commands::compat::mqadmin::call::Call;
+use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::Target;
+use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::protocol::bodies::five::reports::{ConsumeStats5, Progress5};
+use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
+use crate::engine::protocol::version::version_name;
+use crate::engine::util::generics::CollectSorted;
+
+/// Runs the command.
+pub fn show(call: &Call<'_>) -> CommandResult {
+    match call.get('g') {
+        Some(group) => progress_of_queues(call, &GroupName::from(group)),
+        None => progress_of_groups(call),
+    }
+}
+
+fn progress_of_queues(call: &Call<'_>, group: &GroupName) -> CommandResult {
+    let shows_clients = call.boolean('s').unwrap_or(false);
+    let ((progress, failures), clients) = call.with_admin(async |admin| {
+        let progress = selected_progress(call, &admin, group).await?;
+        let clients = match shows_clients {
+            true => client_of_each_queue(&admin, group).await,
+            false => HashMap::new(),
+        };
+        Ok((progress, clients))
+    })?;
+    let row = |[topic, broker, queue, end, offset, client, diff, open, time]: [&str; 9]| {
+        let client = if shows_clients { format!("{client:<20} ") } else { String::new() };
+        let open = match call.is_5() {
+            // The head lacks the blank after this column.
+            true if open.starts_with('#') => format!("{open:<20}"),
+            true => format!("{open:<20} "),
+            false => " ".to_owned(),
+        };
+        call.line(format_args!(
+            "{topic:<64}  {broker:<32}  {queue:<4}  {end:<20}  {offset:<20}  {client}{diff:<20} {open}{time}"
+        ));
+    };
+    row([
+        "#Topic",
+        "#Broker Name",
+        "#QID",
+        "#Broker Offset",
+        "#Consumer Offset",
+        "#Client IP",
+        "#Diff",
+        "#Inflight",
+        "#LastTime",
+    ]);
+    let (mut lag, mut in_flight) = (0_i64, 0_i64);
+    for (queue, at) in progress.offset_table.iter() {
+        let diff = at.broker_offset.since(at.consumer_offset);
+        (lag, in_flight) = (lag.saturating_add(diff), in_flight.saturating_add(at.in_flight()));
+        row([
+            front(&queue.topic, 64),
+            front(&queue.broker_name, 32),
+            &queue.queue_id.to_string(),
+            &at.broker_offset.to_string(),
+            &at.consumer_offset.to_string(),
+            clients.get(queue).map_or("N/A", String::as_str),
+            &diff.to_string(),
+            &at.in_flight().to_string(),
+            &if at.last_timestamp.0 > 0 { time(at.last_timestamp) } else { "N/A".to_owned() },
+        ]);
+    }
+    call.line(format_args!("\nConsume TPS: {:.2}", progress.consume_tps));
+    if call.is_5() {
+        call.line(format_args!("Consume Diff Total: {lag}\nConsume Inflight Total: {in_flight}"));
+    } else {
+        call.line(format_args!("Diff Total: {lag}"));
+    }
+    conclude("brokers did not tell how far the group is", results(&failures))
+}
+
+/// Returns the progress of `group` in the topic of `-t` and the cluster of `-c`, and the brokers that
+/// failed.
+async fn selected_progress(
+    call: &Call<'_>,
+    admin: &Admin,
+    group: &GroupName,
+) -> CommandResult<(ConsumeStats5, Vec<Outcome>)> {
+    let (mut progress, failures) = match call.get('t').map(TopicName::from) {
+        Some(topic) => {
+            let brokers = admin.brokers_with(&topic, call.get('c')).await?;
+            admin.progress_of_5(brokers, group, Some(&topic)).await
+        }
+        None => progress_in_all_topics(call, admin, group).await?,
+    };
+    if call.is_5() && !call.has('c') {
+        let topics = progress.offset_table.keys().map(|queue| queue.topic.clone());
+        for topic in topics.collect_sorted::<BTreeSet<_>>() {
+            if let Some(mapped) = admin.topic_if_static(&topic).await? {
+                let logical = mapped.logical_progress(&progress.offset_table);
+                progress.offset_table.retain(|queue, _| queue.topic != topic);
+                progress.offset_table.extend(logical);
+            }
+        }
+    }
+    Ok((progress, failures))
+}
+
+async fn progress_in_all_topics(
+    call: &Call<'_>,
+    admin: &Admin,
+    group: &GroupName,
+) -> CommandResult<(ConsumeStats5, Vec<Outcome>)> {
+    let mut all = admin.group_progress(group, None).await?;
+    if let Some(cluster) = call.get('c') {
+        let brokers = admin.brokers_of(&Target::Cluster(cluster.into())).await?;
+        all.queues.retain(|row| brokers.iter().any(|broker| broker.name == row.broker_name));
+    }
+    let mut progress = ConsumeStats5 { consume_tps: all.consume_tps, ..ConsumeStats5::default() };
+    let mut of_5 = ConsumeStats5::default();
+    if call.is_5() {
+        let mut brokers = admin.cluster_info().await?.broker_addr_table;
+        brokers.retain(|name, _| all.queues.iter().any(|row| row.broker_name == *name));
+        (of_5, _) = admin.progress_of_5(brokers.into_values().collect(), group, None).await;
+    }
+    for row in &all.queues {
+        let at = of_5.offset_table.remove(&row.queue()).unwrap_or(Progress5 {
+            broker_offset: row.broker_offset,
+            consumer_offset: row.consumer_offset,
+            last_timestamp: row.last_consumed.unwrap_or_default(),
+            pull_offset: row.consumer_offset,
+        });
+        progress.offset_table.insert(row.queue(), at);
+    }
+    Ok((progress, all.failures))
+}
+
+/// Returns the address of the client that reads each queue. Queues of clients that do not answer
+/// are missing.
+async fn client_of_each_queue(admin: &Admin, group: &GroupName) -> HashMap<MessageQueue, String> {
+    let mut clients = HashMap::new();
+    let Ok(Some(online)) = admin.group_connections(group).await else { return clients };
+    for member in online.connection_set {
+        let address = member.client_id.split('@').next().unwrap_or_default().to_owned();
+        let Ok(info) = admin.running_info(group, &member.client_id, false).await else { continue };
+        clients.extend(info.mq_table.keys().map(|queue| (queue.clone(), address.clone())));
+    }
+    clients
+}
+
+/// Returns the groups to list. mqadmin knows a group by its retry topic, which appears when a member
+/// first connects.
+async fn listed_groups(call: &Call<'_>, admin: &Admin) -> CommandResult<BTreeSet<GroupName>> {
+    let mut groups: BTreeSet<_> = match call.get('t') {
+        Some(topic) => admin.groups_of(&topic.into()).await?,
+        None => admin.group_names().await?,
+    }
+    .into_iter()
+    .collect_sorted();
+    if let Some(cluster) = call.get('c') {
+        let mut of_cluster = BTreeSet::new();
+        for master in admin.masters_of(&Target::Cluster(cluster.into())).await? {
+            let table = admin.user_groups(&master.address).await?.subscription_group_table;
+            of_cluster.extend(table.into_keys());
+        }
+        groups.retain(|group| of_cluster.contains(group));
+    }
+    Ok(groups)
+}
+
+fn progress_of_groups(call: &Call<'_>) -> CommandResult {
+    let rows = call.with_admin(async |admin| {
+        let known = listed_groups(call, &admin).await?;
+        let mut rows = admin.group_list().await?;
+        rows.retain(|row| known.contains(&row.group));
+        Ok(rows)
+    })?;
+    let row = |[group, count, version, kind, model, tps, diff]: [&str; 7]| {
+        call.line(format_args!(
+            "{group:<64}  {count:<6}  {version:<24} {kind:<5}  {model:<14}  {tps:<7}  {diff}"
+        ));
+    };
+    row(["#Group", "#Count", "#Version", "#Type", "#Model", "#TPS", "#Diff Total"]);
+    for group in &rows {
+        let pushes = group.consume_type == Some("PUSH");
+        row([
+            front(&group.group, 64),
+            &group.members.to_string(),
+            &group.version.map_or_else(|| "OFFLINE".to_owned(), version_name),
+            group.consume_type.unwrap_or_default(),
+            group.message_model.filter(|_| pushes).unwrap_or_default(),
+            &(group.consume_tps as i64).to_string(),
+            &group.diff_total.to_string(),
+        ]);
+    }
+    let failures = rows.iter().map(|row| (row.group.as_str(), row.error.as_ref()));
+    conclude("groups are not fully told", failures)
+}

@@ -1,0 +1,88 @@
+//! Finds the names of consumer groups, and their retry topics.
+//!
+//! A group that pulls has the retry topic `%RETRY%GROUP`. On Apache 5, a group that pops has none until a
+//! message is retried, and then one for each topic: `%RETRY%GROUP_TOPIC` or `%RETRY%GROUP+TOPIC`. Only the
+//! brokers know whether `%RETRY%A_B` belongs to the group `A` or `A_B`.
+
+use std::collections::BTreeSet;
+
+use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::error::Result;
+use crate::engine::protocol::names::{GroupName, RETRY_TOPIC_PREFIX, TopicName};
+use crate::engine::util::generics::CollectSorted;
+
+impl Admin {
+    /// Returns the consumer groups that have a retry topic, sorted.
+    pub async fn group_names(&self) -> Result<Vec<GroupName>> {
+        let owners = self.retry_topics().await?.into_iter().map(|(_, group)| group);
+        Ok(Vec::from_iter::<BTreeSet<_>>(owners.collect_sorted()))
+    }
+
+    /// Like [`Admin::group_names`], with the groups of users that only the brokers know.
+    pub(crate) async fn all_group_names(&self) -> Result<BTreeSet<GroupName>> {
+        let mut groups = self.groups_of_masters().await?;
+        groups.extend(self.group_names().await?);
+        Ok(groups)
+    }
+
+    /// Returns all retry topics, each with its group.
+    pub(crate) async fn retry_topics(&self) -> Result<Vec<(TopicName, GroupName)>> {
+        let topics = self.topic_names().await?;
+        let names = || {
+            let topics = topics.iter();
+            topics.filter_map(|topic| Some((topic, topic.strip_prefix(RETRY_TOPIC_PREFIX)?)))
+        };
+        let is_ambiguous = names().any(|(_, name)| pop_groups(name, &topics).next().is_some());
+        let groups = if is_ambiguous { self.groups_of_masters().await? } else { BTreeSet::new() };
+        let owned =
+            names().map(|(topic, name)| (topic.clone(), owner(name, &topics, &groups).into()));
+        Ok(owned.collect())
+    }
+
+    /// Returns the groups of users on all masters that answer.
+    async fn groups_of_masters(&self) -> Result<BTreeSet<GroupName>> {
+        let tables = for_all(self.all_masters().await?, |master| {
+            let admin = self.clone();
+            async move { admin.user_groups(&master.address).await.unwrap_or_default() }
+        });
+        let tables = tables.await.into_iter();
+        Ok(tables.flat_map(|table| table.subscription_group_table.into_keys()).collect_sorted())
+    }
+}
+
+/// The groups whose POP retries for one of the sorted `topics` would be in `%RETRY%name`.
+fn pop_groups<'n>(name: &'n str, topics: &[TopicName]) -> impl Iterator<Item = &'n str> {
+    let exists = |topic: &str| topics.binary_search_by(|own| own.as_str().cmp(topic)).is_ok();
+    let separators = name.match_indices(['_', '+']).map(|(at, _)| at);
+    separators.filter(move |at| exists(&name[at + 1..])).map(|at| &name[..at])
+}
+
+/// The group whose retries are in `%RETRY%name`.
+fn owner<'n>(name: &'n str, topics: &[TopicName], groups: &BTreeSet<GroupName>) -> &'n str {
+    // The name of a group cannot contain a plus.
+    let name = name.split_once('+').map_or(name, |(group, _)| group);
+    let mut candidates = std::iter::once(name).chain(pop_groups(name, topics));
+    candidates.find(|group| groups.contains(*group)).unwrap_or(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GroupName, TopicName, owner};
+
+    #[test]
+    fn a_retry_topic_belongs_to_the_group_that_brokers_know() {
+        let topics = ["Orders", "new_Orders"].map(TopicName::from);
+        let groups = ["shop", "mail_Orders", "mail"].map(GroupName::from).into();
+        for (name, group) in [
+            ("shop", "shop"),
+            ("shop_Orders", "shop"),
+            ("shop_new_Orders", "shop"),
+            ("shop+Deleted", "shop"),
+            ("shop_2", "shop_2"),
+            ("mail_Orders", "mail_Orders"),
+            ("deleted_Orders", "deleted_Orders"),
+        ] {
+            assert_eq!(owner(name, &topics, &groups), group);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Requests to the controllers of an Apache cluster, which elect the master of each broker name.
+
+use super::outcome::{Failure, Outcome};
+use crate::engine::admin::Admin;
+use crate::engine::client::error::{ClientError, Result, unreadable};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::five::controller::{Epochs, SyncStates};
+use crate::engine::protocol::headers::five::{
+    ControllersReply, ElectMasterHeader, ElectMasterReply, ForgetBrokersHeader,
+};
+use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::properties;
+
+const ELECT_MASTER: RequestCode = RequestCode::Unknown(1002);
+const GET_CONTROLLERS: RequestCode = RequestCode::Unknown(1005);
+const GET_SYNC_STATES: RequestCode = RequestCode::Unknown(1006);
+const GET_EPOCHS: RequestCode = RequestCode::Unknown(1007);
+const UPDATE_CONFIG: RequestCode = RequestCode::Unknown(1009);
+const GET_CONFIG: RequestCode = RequestCode::Unknown(1010);
+const FORGET_BROKERS: RequestCode = RequestCode::Unknown(1011);
+
+impl Admin {
+    /// Returns the members and the leader of the group of the controller at `address`.
+    pub(crate) async fn controllers(&self, address: &str) -> Result<ControllersReply> {
+        let answer = self.session().ask(address, None, &Request::bare(GET_CONTROLLERS)).await?;
+        answer.header().map_err(unreadable(GET_CONTROLLERS, address))
+    }
+
+    async fn leading_controller(&self, address: &str) -> Result<String> {
+        let leader = self.controllers(address).await?.leader_address;
+        let problem = "the controllers have no leader; start a majority of them";
+        leader.ok_or_else(|| ClientError::bad_answer(GET_CONTROLLERS, address, problem))
+    }
+
+    /// Returns the master and the replicas of each of `brokers`.
+    pub(crate) async fn sync_states(
+        &self,
+        controller: &str,
+        brokers: Vec<BrokerName>,
+    ) -> Result<SyncStates> {
+        let leader = self.leading_controller(controller).await?;
+        let request = Request::bare(GET_SYNC_STATES).with_body(brokers.encode());
+        self.body_of(&leader, None, &request, self.timeout()).await
+    }
+
+    /// Makes a broker the master of its name.
+    pub(crate) async fn elect_master(
+        &self,
+        controller: &str,
+        header: &ElectMasterHeader,
+    ) -> Result<ElectMasterReply> {
+        let leader = self.leading_controller(controller).await?;
+        let answer = self.session().ask(&leader, None, &Request::new(ELECT_MASTER, header)).await?;
+        answer.header().map_err(unreadable(ELECT_MASTER, &leader))
+    }
+
+    /// Makes the controllers forget brokers.
+    pub(crate) async fn forget_brokers(
+        &self,
+        controller: &str,
+        header: &ForgetBrokersHeader,
+    ) -> Result<()> {
+        let leader = self.leading_controller(controller).await?;
+        self.session().ask(&leader, None, &Request::new(FORGET_BROKERS, header)).await.map(drop)
+    }
+
+    /// Returns the keys and values of the controller at `address`.
+    pub(crate) async fn controller_config(&self, address: &str) -> Result<Vec<(String, String)>> {
+        let answer = self.session().ask(address, None, &Request::bare(GET_CONFIG)).await?;
+        let entries = properties::parse(&String::from_utf8_lossy(answer.body()));
+        Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+    }
+
+    /// Sets `key` on the controller at `address`.
+    pub(crate) async fn controller_config_set(
+        &self,
+        address: &str,
+        key: &str,
+        value: &str,
+    ) -> Outcome {
+        let request = Request::bare(UPDATE_CONFIG).with_body(properties::line(key, value));
+        let error = self.session().ask(address, None, &request).await.err();
+        let error = error.as_ref().map(Failure::from);
+        Outcome { address: address.to_owned(), broker_name: None, error }
+    }
+
+    /// Returns which master has written which part of the log of the broker at `address`.
+    pub(crate) async fn epochs_at(&self, address: &str) -> Result<Epochs> {
+        self.body_of(address, None, &Request::bare(GET_EPOCHS), self.timeout()).await
+    }
+}

@@ -1,0 +1,136 @@
+//! Requests of RocketMQ 5 that maintain single brokers: replication, cold reads, RocksDB and broker
+//! containers.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::BrokerAt;
+use super::outcome::Outcome;
+use crate::engine::admin::Admin;
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::bodies::five::replication::ReplicationStatus;
+use crate::engine::protocol::bodies::five::reports::{FIELDS_OF_5, QueueCheck};
+use crate::engine::protocol::bodies::json::fastjson::read;
+use crate::engine::protocol::bodies::lists::KvTable;
+use crate::engine::protocol::headers::five::{CheckQueuesHeader, RemoveBrokerHeader};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::properties;
+
+/// A change of a broker whose answer has no content.
+pub(crate) enum Maintenance<'m> {
+    /// Starts a broker in a broker container. The path is that of its configuration file there.
+    AddBroker(&'m str),
+    /// Stops a broker in a broker container.
+    RemoveBroker(RemoveBrokerHeader),
+    /// Tells a slave that acts as master up to where its master had flushed.
+    ResetMasterFlushOffset(i64),
+    /// Limits the bytes that a group reads from outside the page cache.
+    LimitColdReads { group: &'m str, bytes: i64 },
+    /// Removes this limit of a group.
+    UnlimitColdReads(&'m str),
+    /// Writes tables from RocksDB into JSON files. Their names are separated by semicolons.
+    ExportTables(&'m str),
+    /// Moves the state of POP consumers from RocksDB to the commit log.
+    ExportPopRecords,
+    /// Keeps new timer messages in RocksDB (`R`) or in files (`F`).
+    SwitchTimerEngine(&'m str),
+}
+
+impl Maintenance<'_> {
+    fn request(&self) -> Request {
+        let bare = |code| Request::bare(RequestCode::from(code));
+        match self {
+            Self::AddBroker(path) => with_field(bare(902), "configPath", path),
+            Self::RemoveBroker(header) => Request::new(RequestCode::from(903), header),
+            Self::ResetMasterFlushOffset(offset) => {
+                with_field(bare(908), "masterFlushOffset", offset)
+            }
+            Self::LimitColdReads { group, bytes } => {
+                bare(2001).with_body(properties::line(group, &bytes.to_string()))
+            }
+            Self::UnlimitColdReads(group) => bare(2002).with_body((*group).to_owned()),
+            Self::ExportTables(tables) => with_field(bare(355), "configType", tables),
+            Self::ExportPopRecords => bare(200_056),
+            Self::SwitchTimerEngine(engine) => with_field(bare(5001), "E_T", engine),
+        }
+    }
+}
+
+/// Adds a header field to `request`.
+pub(in crate::engine::admin) fn with_field(
+    mut request: Request,
+    key: &'static str,
+    value: impl ToString,
+) -> Request {
+    request.fields.set(key, value.to_string());
+    request
+}
+
+impl Admin {
+    /// Makes `change` on each of `brokers`.
+    pub(crate) async fn maintain(
+        &self,
+        brokers: &[BrokerAt],
+        change: &Maintenance<'_>,
+    ) -> Vec<Outcome> {
+        self.on_each(brokers, change.request()).await
+    }
+
+    /// Makes `change` on the server at `address`.
+    pub(crate) async fn maintain_at(&self, address: &str, change: &Maintenance<'_>) -> Result<()> {
+        self.session().ask(address, None, &change.request()).await.map(drop)
+    }
+
+    /// Like [`Admin::broker_runtime`], with the figures of RocketMQ 5 if the broker has them.
+    pub(crate) async fn figures_of_5(&self, address: &str) -> Result<BTreeMap<String, String>> {
+        let request =
+            with_field(Request::bare(RequestCode::GetBrokerRuntimeInfo), FIELDS_OF_5, true);
+        let table: KvTable = self.body_of(address, None, &request, self.timeout()).await?;
+        Ok(table.table)
+    }
+
+    /// Returns the state of the replication at the broker at `address`.
+    pub(crate) async fn replication_at(&self, address: &str) -> Result<ReplicationStatus> {
+        let request = Request::bare(RequestCode::GetReplicationStatus);
+        self.body_of(address, None, &request, self.timeout()).await
+    }
+
+    /// Returns the limits for cold reads and their use (request code 2003), if the broker has any.
+    pub(crate) async fn cold_reads_at(&self, address: &str) -> Result<Option<Value>> {
+        let code = RequestCode::from(2003);
+        let answer = self.session().ask(address, None, &Request::bare(code)).await?;
+        let body = Some(answer.body()).filter(|body| !body.is_empty());
+        body.map(read).transpose().map_err(|error| ClientError::bad_answer(code, address, error))
+    }
+
+    /// Switches the read-ahead in the commit log on (`0`) or off (`1`). Returns the broker's remark.
+    pub(crate) async fn set_read_ahead(&self, address: &str, mode: &str) -> Result<Option<String>> {
+        let request = with_field(Request::bare(RequestCode::from(2004)), "READ_AHEAD_MODE", mode);
+        let answer = self.session().ask(address, None, &request).await?;
+        Ok(answer.remark.as_deref().map(str::to_owned))
+    }
+
+    /// Makes a broker compare its consume queues in RocksDB with those in files (request code 354). The
+    /// broker writes the result into its log.
+    pub(crate) async fn check_rocksdb_queues(
+        &self,
+        address: &str,
+        header: &CheckQueuesHeader,
+    ) -> Result<()> {
+        let request = Request::new(RequestCode::from(354), header);
+        let check: QueueCheck = self.body_of(address, None, &request, self.timeout()).await?;
+        if !check.is_error() {
+            return Ok(());
+        }
+        Err(ClientError::Broker {
+            request: request.code,
+            code: ResponseCode::SystemError,
+            remark: check.check_result,
+            broker: None,
+            address: address.to_owned(),
+        })
+    }
+}

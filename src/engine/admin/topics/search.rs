@@ -1,0 +1,112 @@
+//! Searches the index of a topic with the options of RocketMQ 5: by tag, in one cluster, page by page.
+
+use super::topic::failed;
+use crate::engine::admin::messages::message::KeyQuery;
+use crate::engine::admin::servers::maintenance::with_field;
+use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::error::{ClientError, Result, none_on};
+use crate::engine::protocol::bodies::five::lite::LIGHT_QUEUE_PREFIX;
+use crate::engine::protocol::headers::messages::query::QueryMessageHeader;
+use crate::engine::protocol::message::received::{MAX_LISTED_LEN, ReceivedMessage, decode_some};
+use crate::engine::protocol::name_rules::hides_messages;
+use crate::engine::protocol::names::TopicName;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+/// A search in the index of some brokers.
+pub(crate) struct Search<'s> {
+    pub query: KeyQuery,
+    /// Whether the key of the query is a tag.
+    pub by_tag: bool,
+    /// Selects the brokers, see [`Admin::brokers_with`].
+    pub place: Option<&'s str>,
+    /// The index key of the last message of the previous page. Only an index in RocksDB has pages.
+    pub last_key: Option<&'s str>,
+}
+
+impl Search<'_> {
+    /// The letter of the index type.
+    pub(crate) fn index_type(&self) -> &'static str {
+        match (self.by_tag, self.query.unique) {
+            (true, _) => "T",
+            (false, true) => "U",
+            (false, false) => "K",
+        }
+    }
+
+    /// The messages of a light queue are stored and indexed under its parent topic.
+    fn indexed_topic(&self) -> TopicName {
+        let parent = self.place.filter(|_| self.query.topic.starts_with(LIGHT_QUEUE_PREFIX));
+        parent.map_or_else(|| self.query.topic.clone(), TopicName::from)
+    }
+
+    fn request(&self) -> Request {
+        let header = QueryMessageHeader {
+            topic: self.indexed_topic(),
+            key: self.query.key.clone(),
+            max_num: self.query.max,
+            begin_timestamp: self.query.begin,
+            end_timestamp: self.query.end,
+            unique_key: Some(self.query.unique),
+        };
+        let request = Request::new(RequestCode::QueryMessage, &header);
+        let request = with_field(request, "indexType", self.index_type());
+        self.last_key.into_iter().fold(request, |request, key| with_field(request, "lastKey", key))
+    }
+
+    /// The index contains only hashes, so that brokers also return messages with other keys.
+    fn matches(&self, message: &ReceivedMessage) -> bool {
+        let key = self.query.key.as_str();
+        match (self.by_tag, self.query.unique) {
+            (true, _) => message.tags() == Some(key),
+            (false, true) => message.message_id() == key,
+            (false, false) => message.keys().any(|own| own == key),
+        }
+    }
+}
+
+impl Admin {
+    /// Returns the messages that `search` finds, and the brokers that failed.
+    pub(crate) async fn search(
+        &self,
+        search: &Search<'_>,
+    ) -> Result<(Vec<ReceivedMessage>, Vec<Outcome>)> {
+        let topic = &search.query.topic;
+        // Every broker has the topics for waiting messages, but does not register all of them.
+        let brokers = match hides_messages(topic) && search.place.is_none() {
+            true => self.cluster_info().await?.broker_addr_table.into_values().collect(),
+            false => self.brokers_with(topic, search.place).await?,
+        };
+        let parts = for_all(brokers, |broker| {
+            let (admin, request) = (self.clone(), search.request());
+            async move {
+                let found = admin.indexed_at(broker.any_addr().unwrap_or_default(), &request).await;
+                found.map_err(|error| failed(&broker, &error))
+            }
+        });
+        let (mut messages, mut failures) = (Vec::new(), Vec::new());
+        for part in parts.await {
+            part.map_or_else(|failure| failures.push(failure), |found| messages.extend(found));
+        }
+        let topic = search.indexed_topic();
+        messages.retain(|message| message.topic == topic && search.matches(message));
+        Ok((messages, failures))
+    }
+
+    async fn indexed_at(&self, address: &str, request: &Request) -> Result<Vec<ReceivedMessage>> {
+        // The broker reads its commit log for the answer.
+        let answer = self.session().ask_within(address, None, request, self.timeout() * 3).await;
+        let Some(answer) = none_on(ResponseCode::QueryNotFound, answer)? else {
+            return Ok(Vec::new());
+        };
+        let mut records = answer.body_bytes();
+        let problem = match decode_some(&mut records, MAX_LISTED_LEN) {
+            (messages, None) if records.is_empty() => return Ok(messages),
+            (_, None) => "the compressed bodies are too large; ask for fewer messages".to_owned(),
+            (_, Some(error)) => error.to_string(),
+        };
+        Err(ClientError::bad_answer(request.code, address, problem))
+    }
+}

@@ -1,0 +1,111 @@
+//! Reads a static topic from the brokers of an Apache cluster, and writes a plan to them.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::change::TopicSpec;
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::maintenance::with_field;
+use crate::engine::client::error::{ClientError, Result, none_on};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::five::static_topic::{MappedTopic, StaticTopic};
+use crate::engine::protocol::headers::topics::TopicHeader;
+use crate::engine::protocol::names::{BrokerName, TopicName};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+const UPDATE_STATIC_TOPIC: RequestCode = RequestCode::Unknown(513);
+
+impl Admin {
+    /// Returns what all masters know about `topic`.
+    pub(crate) async fn static_topic(&self, topic: &TopicName) -> Result<StaticTopic> {
+        let header = TopicHeader { topic: topic.clone() };
+        let request = with_field(Request::new(RequestCode::GetTopicConfig, &header), "lo", true);
+        let mut found = StaticTopic { topic: topic.clone(), ..StaticTopic::default() };
+        for master in self.all_masters().await? {
+            let answer = self.body_of(&master.address, None, &request, self.timeout()).await;
+            if let Some(hosted) = none_on::<MappedTopic>(ResponseCode::TopicNotExist, answer)? {
+                found.epoch = found.epoch.max(hosted.mapping_detail.epoch);
+                found.broker_config_map.insert(master.name, hosted);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Like [`Admin::static_topic`]; `None` if the route is not that of a static topic.
+    pub(crate) async fn topic_if_static(&self, topic: &TopicName) -> Result<Option<StaticTopic>> {
+        let mappings =
+            self.route_of_5(topic).await.map(|route| route.topic_queue_mapping_by_broker);
+        match mappings {
+            Ok(Some(mappings)) if !mappings.is_empty() => self.static_topic(topic).await.map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    /// Writes `plan` to its brokers, and to the other brokers of their clusters. With `force`, they
+    /// accept it even if it contradicts their mapping. A plan that was interrupted can be written again.
+    pub(crate) async fn put_static_topic(&self, mut plan: StaticTopic, force: bool) -> Result<()> {
+        let info = self.cluster_info().await?;
+        for cluster in info.cluster_addr_table.values() {
+            if cluster.iter().any(|name| plan.broker_config_map.contains_key(name)) {
+                plan.include(cluster.iter());
+            }
+        }
+        let mut masters = BTreeMap::new();
+        for name in plan.broker_config_map.keys() {
+            let master = info.broker_addr_table.get(name).and_then(|broker| broker.master_addr());
+            let master = master.ok_or_else(|| ClientError::NoBroker { broker: name.clone() })?;
+            masters.insert(name.clone(), master);
+        }
+        // The new segments must exist before the old ones stop to accept messages.
+        for name in plan.broker_to_map_in.iter().chain(&plan.broker_to_map_out) {
+            self.put_mapping(&plan, name, &masters, force).await?;
+        }
+        self.finish_moves(&mut plan, &masters).await?;
+        for name in masters.keys() {
+            self.put_mapping(&plan, name, &masters, force).await?;
+        }
+        Ok(())
+    }
+
+    /// Sets the logical offsets of the new segments from the ends of the old ones.
+    async fn finish_moves(
+        &self,
+        plan: &mut StaticTopic,
+        masters: &BTreeMap<BrokerName, &str>,
+    ) -> Result<()> {
+        let moves: Vec<_> = plan.moves().map(|(id, old)| (id, old.clone())).collect();
+        let mut ends = HashMap::new();
+        for (id, old) in moves {
+            let no_broker = || ClientError::NoBroker { broker: old.bname.clone() };
+            let address = *masters.get(&old.bname).ok_or_else(no_broker)?;
+            let queue = old.queue(&plan.topic);
+            if !ends.contains_key(&queue) {
+                let table = self.topic_ends_at(address, &plan.topic).await?;
+                ends.extend(table.unwrap_or_default().offset_table);
+            }
+            let lacks = || {
+                let problem = format!("it lacks queue {}", old.queue_id);
+                ClientError::bad_answer(RequestCode::GetTopicStatsInfo, address, problem)
+            };
+            plan.finish_move(id, old.logical(ends.get(&queue).ok_or_else(lacks)?.max_offset));
+        }
+        Ok(())
+    }
+
+    async fn put_mapping(
+        &self,
+        plan: &StaticTopic,
+        name: &BrokerName,
+        masters: &BTreeMap<BrokerName, &str>,
+        force: bool,
+    ) -> Result<()> {
+        let found = plan.broker_config_map.get(name).zip(masters.get(name));
+        let (hosted, address) =
+            found.ok_or_else(|| ClientError::NoBroker { broker: name.clone() })?;
+        let header = TopicSpec::of(&hosted.config).header(hosted.config.topic_filter_type);
+        let request = with_field(Request::new(UPDATE_STATIC_TOPIC, &header), "force", force);
+        let request = request.with_body(hosted.mapping_detail.encode());
+        self.session().ask(address, Some(name), &request).await.map(drop)
+    }
+}

@@ -1,0 +1,98 @@
+//! Bodies of the answers to the requests 200074 to 200078, which describe Apache's lite topics. A lite
+//! topic is a light queue below a parent topic.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::stats::{OffsetWrapper, TopicOffset};
+use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
+use crate::engine::util::clock::TimestampMs;
+
+/// Prefix of the names of light queues. They have no route of their own.
+pub const LIGHT_QUEUE_PREFIX: &str = "%LMQ%";
+
+/// Body of the answer to GET_BROKER_LITE_INFO (200074).
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct LiteBroker {
+    pub cq_table_size: i64,
+    pub current_lmq_num: i64,
+    pub event_map_size: i64,
+    /// The groups of each parent topic.
+    pub group_meta: BTreeMap<TopicName, Vec<GroupName>>,
+    pub lite_subscription_count: i64,
+    pub max_lmq_num: i64,
+    pub offset_table_size: i64,
+    pub order_info_count: i64,
+    pub store_type: String,
+    /// Minutes after which an idle lite topic expires, by parent topic.
+    pub topic_meta: BTreeMap<TopicName, i64>,
+}
+
+/// Body of the answer to GET_PARENT_TOPIC_INFO (200075).
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ParentTopic {
+    pub groups: Option<Vec<GroupName>>,
+    pub lite_topic_count: i64,
+    pub lmq_num: i64,
+    pub ttl: i64,
+}
+
+/// Body of the answer to GET_LITE_TOPIC_INFO (200076).
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct LiteTopic {
+    /// Whether producers choose this broker for the lite topic.
+    pub sharding_to_broker: bool,
+    pub subscriber: Vec<Subscriber>,
+    pub topic_offset: TopicOffset,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Subscriber {
+    pub client_id: ClientId,
+    pub group: GroupName,
+}
+
+/// Body of the answer to GET_LITE_CLIENT_INFO (200077).
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct LiteClient {
+    pub last_access_time: TimestampMs,
+    pub last_consume_time: TimestampMs,
+    pub lite_topic_count: i64,
+    pub lite_topic_set: Option<Vec<String>>,
+}
+
+/// Body of the answer to GET_LITE_GROUP_INFO (200078).
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct LiteGroup {
+    /// Not positive if the group has consumed everything.
+    pub earliest_unconsumed_timestamp: TimestampMs,
+    /// The lite topics with the most unconsumed messages.
+    pub lag_count_top_k: Vec<LiteLag>,
+    /// The lite topics with the oldest unconsumed messages.
+    pub lag_timestamp_top_k: Vec<LiteLag>,
+    /// Progress in the lite topic that the request names.
+    pub lite_topic_offset_wrapper: Option<OffsetWrapper>,
+    pub total_lag_count: i64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct LiteLag {
+    pub earliest_unconsumed_timestamp: TimestampMs,
+    pub lag_count: i64,
+    pub lite_topic: String,
+}
+
+impl Body for LiteBroker {}
+impl Body for ParentTopic {}
+impl Body for LiteTopic {}
+impl Body for LiteClient {}
+impl Body for LiteGroup {}

@@ -1,0 +1,7 @@
+//! Bodies that only the tools of RocketMQ 5 send or read.
+
+pub mod controller;
+pub mod lite;
+pub mod replication;
+pub mod reports;
+pub mod static_topic;

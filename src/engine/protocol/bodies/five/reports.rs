@@ -1,0 +1,114 @@
+//! The answers to the requests 105, 202, 208, 307 and 354 with the fields of RocketMQ 5.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::static_topic::RouteMapping;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::json::queue_map::QueueMap;
+use crate::engine::protocol::bodies::route::QueueData;
+use crate::engine::protocol::bodies::stats::TopicOffset;
+use crate::engine::protocol::names::{BrokerName, ClusterName, QueueOffset};
+use crate::engine::util::clock::TimestampMs;
+
+/// Header field with which rmq, whose protocol version is 4.9.7, asks an rmq broker for the fields of
+/// RocketMQ 5. Apache's brokers ignore it.
+pub const FIELDS_OF_5: &str = "fieldsOf5";
+
+/// Body of the answer to GET_ROUTEINFO_BY_TOPIC (105).
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Route5 {
+    pub broker_datas: Vec<Broker5>,
+    pub filter_server_table: BTreeMap<String, Vec<String>>,
+    pub order_topic_conf: Option<String>,
+    pub queue_datas: Vec<QueueData>,
+    /// Only static topics have it.
+    pub topic_queue_mapping_by_broker: Option<BTreeMap<BrokerName, RouteMapping>>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Broker5 {
+    pub broker_addrs: BTreeMap<i64, String>,
+    pub broker_name: BrokerName,
+    pub cluster: ClusterName,
+    pub enable_acting_master: bool,
+    pub zone_name: Option<String>,
+}
+
+/// Body of the answer to GET_TOPIC_STATS_INFO (202).
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct TopicStats5 {
+    pub offset_table: QueueMap<TopicOffset>,
+    /// Messages stored per second.
+    pub topic_put_tps: f64,
+}
+
+/// Body of the answer to GET_CONSUME_STATS (208).
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ConsumeStats5 {
+    pub consume_tps: f64,
+    pub offset_table: QueueMap<Progress5>,
+}
+
+/// Progress of a group in one queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Progress5 {
+    pub broker_offset: QueueOffset,
+    pub consumer_offset: QueueOffset,
+    pub last_timestamp: TimestampMs,
+    /// Brokers of RocketMQ 4 do not send it.
+    pub pull_offset: QueueOffset,
+}
+
+impl Progress5 {
+    /// Number of messages that are delivered and not acknowledged.
+    pub fn in_flight(&self) -> i64 {
+        self.pull_offset.since(self.consumer_offset.max(QueueOffset(0))).max(0)
+    }
+}
+
+/// The further fields in the answer to GET_CONSUMER_RUNNING_INFO (307).
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct RunningInfo5 {
+    /// Queues from which the member pops. The id -1 stands for all queues of a broker.
+    pub mq_pop_table: QueueMap<PopQueueInfo>,
+    pub user_consumer_info: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PopQueueInfo {
+    /// `droped` is the spelling of Apache.
+    #[serde(rename = "droped")]
+    pub dropped: bool,
+    pub last_pop_timestamp: TimestampMs,
+    pub wait_ack_count: i32,
+}
+
+/// Body of the answer to CHECK_ROCKSDB_CQ_WRITE_PROGRESS (354).
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct QueueCheck {
+    pub check_result: String,
+    pub check_status: i32,
+}
+
+impl QueueCheck {
+    /// Whether the broker could not begin the check.
+    pub fn is_error(&self) -> bool {
+        self.check_status == 3
+    }
+}
+
+impl Body for Route5 {}
+impl Body for TopicStats5 {}
+impl Body for ConsumeStats5 {}
+impl Body for RunningInfo5 {}
+impl Body for QueueCheck {}

@@ -1,0 +1,88 @@
+//! Headers of the requests for features that only Apache RocketMQ 5 has: controllers, broker containers,
+//! lite topics and RocksDB.
+
+use crate::engine::protocol::names::{BrokerName, ClientId, ClusterName, GroupName, TopicName};
+use crate::engine::protocol::request::header_macro::header;
+use crate::engine::util::clock::TimestampMs;
+
+header! {
+    /// Answer to CONTROLLER_GET_METADATA_INFO (1005).
+    ControllersReply {
+        /// Name of the group of controllers.
+        group: Option<String> = "group",
+        /// Absent during an election.
+        leader_id: Option<String> = "controllerLeaderId",
+        /// Absent during an election.
+        leader_address: Option<String> = "controllerLeaderAddress",
+        /// The members, separated by semicolons.
+        peers: Option<String> = "peers",
+    }
+}
+
+header! {
+    /// CONTROLLER_ELECT_MASTER (1002).
+    ElectMasterHeader {
+        cluster: ClusterName = "clusterName",
+        broker_name: BrokerName = "brokerName",
+        /// The id that the controller has given to the broker.
+        broker_id: i64 = "brokerId",
+        /// Whether only this broker may be elected.
+        designated: bool = "designateElect",
+        invoked: TimestampMs = "invokeTime",
+    }
+}
+
+header! {
+    /// Answer to CONTROLLER_ELECT_MASTER.
+    ElectMasterReply {
+        master_address: String = "masterAddress",
+        master_epoch: i32 = "masterEpoch",
+        sync_state_set_epoch: i32 = "syncStateSetEpoch",
+    }
+}
+
+header! {
+    /// CLEAN_BROKER_DATA (1011).
+    ForgetBrokersHeader {
+        cluster: Option<ClusterName> = "clusterName",
+        broker_name: BrokerName = "brokerName",
+        /// Separated by semicolons. Absent for all brokers of the name.
+        ids: Option<String> = "brokerControllerIdsToClean",
+        /// Whether brokers that are running are included.
+        with_living: bool = "isCleanLivingBroker",
+        invoked: TimestampMs = "invokeTime",
+    }
+}
+
+header! {
+    /// REMOVE_BROKER (903).
+    RemoveBrokerHeader {
+        cluster: ClusterName = "brokerClusterName",
+        broker_name: BrokerName = "brokerName",
+        broker_id: i64 = "brokerId",
+    }
+}
+
+header! {
+    /// The requests about lite topics (200075 to 200079). Each reads only some of the fields.
+    LiteHeader {
+        /// The parent topic in 200075.
+        topic: Option<TopicName> = "topic",
+        parent_topic: Option<TopicName> = "parentTopic",
+        lite_topic: Option<String> = "liteTopic",
+        group: Option<GroupName> = "group",
+        client_id: Option<ClientId> = "clientId",
+        /// Length of the lists in the answer to 200078.
+        top: Option<i32> = "topK",
+    }
+}
+
+header! {
+    /// CHECK_ROCKSDB_CQ_WRITE_PROGRESS (354).
+    CheckQueuesHeader {
+        /// Empty for all topics.
+        topic: String = "topic",
+        /// Older messages are not compared.
+        since: TimestampMs = "checkStoreTime",
+    }
+}
