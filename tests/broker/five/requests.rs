@@ -188,6 +188,20 @@ async fn the_newest_messages_with_a_tag_are_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_search_by_time_with_a_boundary_does_not_cross_it() {
+    let root = tempfile::tempdir().unwrap();
+    let (broker, peer) = broker_with_messages(root.path()).await;
+    for (time, lower, upper) in [(0, "0", "0"), (i64::MAX, "5", "4")] {
+        for (boundary, offset) in [("LOWER", lower), ("UPPER", upper)] {
+            let search = format!("topic=T queueId=0 timestamp={time} boundaryType={boundary}");
+            let found = field(&peer.call(request(29, &search)).await, "offset");
+            assert_eq!(found.as_deref(), Some(offset), "{search}");
+        }
+    }
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_master_lists_its_slaves() {
     let [root, copy] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let (master, peer) = broker_with_messages(root.path()).await;
@@ -204,7 +218,12 @@ async fn a_master_lists_its_slaves() {
             wait.sleep(status).await;
         }
     };
-    until_listed(json!([1, master.broker.store.max_physical_offset().0])).await;
+    let end = master.broker.store.max_physical_offset().0;
+    until_listed(json!([1, end])).await;
+    let status = json(&Peer::new(&slave.address).call(request(907, "")).await);
+    let link = &status["haClientRuntimeInfo"];
+    assert_eq!(json!([status["master"], link["maxOffset"]]), json!([false, end]));
+    assert_eq!(link["masterAddr"], master.replication_address());
     slave.broker.stop().await;
     until_listed(json!([0, null])).await;
     master.broker.stop().await;

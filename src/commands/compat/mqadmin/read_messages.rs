@@ -30,12 +30,14 @@ const CONSUME_QUEUE_ENTRIES: i32 = 10;
 struct TimeRange {
     begin: Option<TimestampMs>,
     end: Option<TimestampMs>,
+    /// Whether a time selects the nearest message, as in 4.9, instead of the next one.
+    nearest: bool,
 }
 
 impl TimeRange {
     /// Reads the times in the options `begin` and `end`.
     fn parse(call: &Call<'_>, begin: char, end: char) -> CommandResult<Self> {
-        Ok(Self { begin: call.time(begin)?, end: call.time(end)? })
+        Ok(Self { begin: call.time(begin)?, end: call.time(end)?, nearest: !call.is_5() })
     }
 
     /// Returns the offsets in `queue` for the two times, or else the ends of the queue.
@@ -44,12 +46,16 @@ impl TimeRange {
         consumer: &PullConsumer,
         queue: &MessageQueue,
     ) -> CommandResult<(QueueOffset, QueueOffset)> {
+        let search = async |time| match self.nearest {
+            true => consumer.search_offset(queue, time).await,
+            false => consumer.first_offset_since(queue, time).await,
+        };
         let min = match self.begin {
-            Some(time) => consumer.search_offset(queue, time).await?,
+            Some(time) => search(time).await?,
             None => consumer.min_offset(queue).await?,
         };
         let max = match self.end {
-            Some(time) => consumer.search_offset(queue, time).await?,
+            Some(time) => search(time).await?,
             None => consumer.max_offset(queue).await?,
         };
         Ok((min, max))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::by_time::with_tag;
+use super::by_time::{first_stored_since, with_tag};
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Permission;
 use crate::engine::broker::operations::caller::Caller;
@@ -154,7 +154,15 @@ pub fn search_offset(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let SearchOffsetHeader { topic, queue_id, timestamp } = request.header()?;
-    Ok(offset_reply(broker.store.offset_by_time(&topic, queue_id, timestamp)))
+    let since = |time| first_stored_since(&broker.store, (&topic, queue_id), time);
+    // Clients of RocketMQ 5 ask for the first message since the time, or for the last one until then.
+    Ok(offset_reply(match request.fields().get("boundaryType")? {
+        None => broker.store.offset_by_time(&topic, queue_id, timestamp),
+        Some(boundary) if boundary.eq_ignore_ascii_case("upper") => {
+            since(TimestampMs(timestamp.0.saturating_add(1))).plus(-1).max(QueueOffset(0))
+        }
+        Some(_) => since(timestamp),
+    }))
 }
 
 /// Blocks until the queues contain all messages that were acknowledged before this call, but at
