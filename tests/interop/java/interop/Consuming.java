@@ -42,7 +42,7 @@ final class Consuming {
                 MessageExt m = r.await(1).get(0);
                 equal(env.broker, m.getBrokerName(), "broker name");
                 require(m.getStoreSize() > 0, "store size");
-                MessageExt same = env.admin.viewMessage(((org.apache.rocketmq.common.message.MessageClientExt) m).getOffsetMsgId());
+                MessageExt same = env.stored(topic, ((org.apache.rocketmq.common.message.MessageClientExt) m).getOffsetMsgId());
                 equal(m.getMsgId(), same.getMsgId(), "message id");
                 equal("TagA", m.getTags(), "tag");
                 equal(0, m.getReconsumeTimes(), "reconsume times");

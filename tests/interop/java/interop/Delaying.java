@@ -49,7 +49,7 @@ final class Delaying {
                 equal(SendStatus.SEND_OK, sent.getSendStatus(), "status");
                 equal(0, sent.getMessageQueue().getQueueId(), "queue");
                 equal(before, sent.getQueueOffset(), "offset in the level's queue");
-                MessageExt waits = env.admin.viewMessage(sent.getOffsetMsgId());
+                MessageExt waits = env.stored(topic, sent.getOffsetMsgId());
                 equal(SCHEDULE, waits.getTopic(), "topic");
                 equal(1, waits.getQueueId(), "queue");
                 equal(topic, waits.getProperty("REAL_TOPIC"), "REAL_TOPIC");
@@ -59,12 +59,12 @@ final class Delaying {
             });
             check("delay: a level beyond the last is the last, one of 0 or less is none", () -> {
                 SendResult sent = env.producer.send(message(topic, "TagA", 99, "beyond"), env.queue(topic, 0));
-                MessageExt waits = env.admin.viewMessage(sent.getOffsetMsgId());
+                MessageExt waits = env.stored(topic, sent.getOffsetMsgId());
                 equal(17, waits.getQueueId(), "queue");
                 equal("18", waits.getProperty("DELAY"), "DELAY");
                 r.await(6);
                 sent = env.producer.send(message(topic, "TagA", -1, "negative"), env.queue(topic, 0));
-                equal(topic, env.admin.viewMessage(sent.getOffsetMsgId()).getTopic(), "topic");
+                equal(topic, env.stored(topic, sent.getOffsetMsgId()).getTopic(), "topic");
                 r.await(7);
             });
             check("delay: tags are looked at after the delay", () -> {

@@ -11,6 +11,7 @@ import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendResult;
+import org.apache.rocketmq.common.MQVersion;
 import org.apache.rocketmq.common.TopicConfig;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
@@ -24,6 +25,9 @@ import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
 /** The cluster under test, and short ways to clients of it. Every client gets its own connections. */
 final class Env implements AutoCloseable {
+    /** Whether the class path has the client and the mqadmin of RocketMQ 5. */
+    static final boolean FIVE = MQVersion.getVersionDesc(MQVersion.CURRENT_VERSION).startsWith("V5");
+
     final String namesrv;
     final DefaultMQAdminExt admin = new DefaultMQAdminExt(10_000);
     final String cluster;
@@ -111,6 +115,11 @@ final class Env implements AutoCloseable {
             }
             return sum[0] == messages;
         });
+    }
+
+    /** The record at the position in the id. The client of RocketMQ 5 names the topic too: see `ported` in the script `run`. */
+    MessageExt stored(String topic, String offsetId) throws Exception {
+        return producer.getDefaultMQProducerImpl().getmQClientFactory().getMQAdminImpl().viewMessage(offsetId);
     }
 
     MessageQueue queue(String topic, int id) {

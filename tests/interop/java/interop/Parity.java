@@ -4,22 +4,19 @@ import static interop.Check.check;
 import static interop.Check.equal;
 import static interop.Check.require;
 import static interop.Check.until;
+import static interop.Env.FIVE;
 
 import com.alibaba.fastjson.JSON;
 import interop.Env.Received;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
-import java.lang.reflect.Field;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.List;
-import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
-import java.util.stream.Collectors;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
@@ -29,30 +26,15 @@ import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
-import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
-import org.apache.rocketmq.tools.command.MQAdminStartup;
 
-/**
- * The real mqadmin and {@code rmq mqadmin} beside each other: the same command on the same cluster has to print the same lines. Times and
- * ids made for the occasion are masked, and lines are sorted where Java's come in hash order. A command that changes something runs once on an
- * object of its own for each of the two; the names of the two objects are masked.
- */
-final class Parity {
-    private final Env env;
-    private final String ours;
-
+/** The commands that mqadmin 4.9.7 and 5.5.0 both have. The class is compiled for each of them. */
+final class Parity extends Comparison {
     private Parity(Env env) {
-        this.env = env;
-        this.ours = System.getenv("RMQ");
+        super(env);
     }
 
     static void run(Env env) throws Exception {
         new Parity(env).run();
-    }
-
-    /** The commands about accounts, with the account of conf/tools.yml, on a broker with accounts. */
-    static void runWithAccounts(Env env) throws Exception {
-        new Parity(env).accounts();
     }
 
     private void run() throws Exception {
@@ -141,7 +123,7 @@ final class Parity {
             c.registerMessageListener((MessageListenerConcurrently) (messages, context) -> ConsumeConcurrentlyStatus.CONSUME_SUCCESS);
             c.start();
             String line = "queryMsgTraceById -t " + traces + " -i " + id;
-            until("traces of sending and consuming", () -> theirs(line).out.contains("\nSub "));
+            until("traces of sending and consuming", () -> theirs(line).out().contains("\nSub "));
             same(line);
             same(line.replace("queryMsgTraceById", "QueryMsgTraceById"));
         } finally {
@@ -158,8 +140,8 @@ final class Parity {
         // Stacks differ each time; what stands before them does not, and there are some.
         for (String line : List.of("consumerStatus -s -g " + online + " -i " + id, "consumerStatus -g " + online + " -i " + id + " --jstack")) {
             check("parity of " + shown(line), () -> {
-                String[] theirs = theirs(line).out.split("#Consumer jstack#");
-                String[] mine = ours(line).out.split("#Consumer jstack#");
+                String[] theirs = theirs(line).out().split("#Consumer jstack#");
+                String[] mine = ours(line).out().split("#Consumer jstack#");
                 equal(2, theirs.length, "parts of mqadmin's");
                 equal(2, mine.length, "parts of ours");
                 equal(masked(theirs[0], true), masked(mine[0], true), "what stands before the stacks");
@@ -168,9 +150,9 @@ final class Parity {
         }
         shape("consumerStatus -s -g " + online);
         check("the files of consumerStatus hold what is printed of one member", () -> {
-            Matcher file = Pattern.compile("(\\d{13}/\\S+)").matcher(ours("consumerStatus -g " + online).out);
+            Matcher file = Pattern.compile("(\\d{13}/\\S+)").matcher(ours("consumerStatus -g " + online).out());
             require(file.find(), "no file is named");
-            equal(masked(theirs("consumerStatus -g " + online + " -i " + id).out, true), masked(Files.readString(Path.of(file.group(1))), true), "file");
+            equal(masked(theirs("consumerStatus -g " + online + " -i " + id).out(), true), masked(Files.readString(Path.of(file.group(1))), true), "file");
         });
         check("startMonitoring goes round by round", () -> {
             Process process = new ProcessBuilder(ours, "mqadmin", "startMonitoring", "-n", env.namesrv).start();
@@ -189,13 +171,17 @@ final class Parity {
 
     /** Offsets of groups without members are stored; members are told where to go on, which takes them ten seconds. */
     private void offsets(String topic, String gone, MessageExt stored) throws Exception {
+        // A broker of RocketMQ 5 moves only groups that exist.
+        if (FIVE) each("updateSubGroup -c " + env.cluster + " -g %s");
         each("cloneGroupOffset -s " + gone + " -d %s -t " + topic);
         each("resetOffsetByTime -g %s -t " + topic + " -s now -f false");
         each("resetOffsetByTime -g %s -t " + topic + " -s 0");
         each("resetOffsetByTime -g %s -t " + topic + " -s " + stored.getStoreTimestamp());
         each("resetOffsetByTime -g %s -t " + topic + " -s 2020-01-02#03:04:05:678 -f true");
-        each("resetOffsetByTime -g %s -t " + topic + " -s now -c");
-        each("resetOffsetByTime -g %s -t " + topic + " -s 0 -f true --cplus");
+        if (!FIVE) {
+            each("resetOffsetByTime -g %s -t " + topic + " -s now -c");
+            each("resetOffsetByTime -g %s -t " + topic + " -s 0 -f true --cplus");
+        }
         each("skipAccumulatedMessage -g %s -t " + topic + " -f true");
         String reset = env.name("parity_reset");
         try (Received r = env.consumer(reset, topic, "*")) {
@@ -228,35 +214,15 @@ final class Parity {
             String theirs = Files.readString(folder.resolve("parity_theirs").resolve(file));
             String mine = Files.readString(folder.resolve("parity_ours").resolve(file));
             JSON.parse(mine);
-            Function<String, List<String>> lines = text -> masked(text.replaceAll("\"exportTime\":\\d+", "\"exportTime\":N").replaceAll("(?m),$", ""), shapeOnly);
+            // mqadmin 5 also writes the version of the table, which has no meaning on another broker.
+            Function<String, String> settings = text -> FIVE ? text.replaceAll("(?s)\\s*\"(dataVersion|forbiddenTable)\":\\{.*?\\}", "") : text;
+            Function<String, List<String>> lines = settings.andThen(text -> masked(text.replaceAll("\"exportTime\":\\d+", "\"exportTime\":N").replaceAll("(?m),+$", ""), shapeOnly));
             equal(lines.apply(theirs), lines.apply(mine), "lines");
         });
     }
 
-    private void accounts() throws Exception {
-        each("updateAclConfig -b " + env.address + " -a %s -s secret-one -t topicA=PUB,topicB=SUB -g groupA=SUB -i PUB -u SUB -m false -w 10.1.1.1");
-        same("getAclConfig -b " + env.address);
-        each("updateAclConfig -c " + env.cluster + " -a %s -s secret-two -m true");
-        same("getAclConfig -c " + env.cluster);
-        shape("clusterAclConfigVersion -b " + env.address);
-        shape("clusterAclConfigVersion -c " + env.cluster);
-        each("deleteAclConfig -b " + env.address + " -a %s");
-        each("updateAclConfig -b " + env.address + " -a %s -s secret-three");
-        each("deleteAccessConfig -c " + env.cluster + " -a %s");
-        same("updateGlobalWhiteAddr -b " + env.address + " -g 10.10.1.1,10.10.2.*");
-        same("updateGlobalWhiteAddr -c " + env.cluster + " -g 10.10.3.1");
-        DefaultMQAdminExt admin = AccessControl.admin(env, AccessControl.ADMIN);
-        String file = admin.examineBrokerClusterAclVersionInfo(env.address).getAllAclConfigDataVersion().keySet().iterator().next();
-        admin.shutdown();
-        same("updateGlobalWhiteAddr -b " + env.address + " -g 10.10.4.1 -p " + file);
-        same("getAclConfig -b " + env.address);
-        failure("deleteAclConfig -b " + env.address + " -a nobody-knows");
-        failure("updateAclConfig -b " + env.address + " -a interop-bad -s interop-bad-secret -t acl-none=WRITE");
-        failure("updateGlobalWhiteAddr -b " + env.address + " -g 10.10.5.1 -p /no/such/file");
-    }
-
     private void messages(String topic, SendResult sent, MessageExt stored) {
-        same("queryMsgById -i " + sent.getOffsetMsgId());
+        same("queryMsgById" + (FIVE ? " -t " + topic : "") + " -i " + sent.getOffsetMsgId());
         same("queryMsgByUniqueKey -t " + topic + " -i " + sent.getMsgId());
         same("queryMsgByUniqueKey -a -t " + topic + " -i " + sent.getMsgId());
         same("queryMsgByKey -t " + topic + " -k keyR");
@@ -325,120 +291,15 @@ final class Parity {
     private void wrong(String topic) {
         for (String line : List.of("-i 1", "-b " + env.broker + " -o 1", "-c 0", "-s 4000000000000", "-s 2000000000 -e 1000000000")) complaint("consumeMessage -t " + topic + " " + line);
         complaint("sendMessage -t " + topic + " -p x -i 0");
-        for (String line : List.of("topicRoute -t " + topic + "_none", "queryMsgById -i 7F00000100002A9F00000000FFFFFFFF", "queryMsgByKey -t " + topic + " -k nothing",
+        for (String line : List.of("topicRoute -t " + topic + "_none", "queryMsgById" + (FIVE ? " -t " + topic : "") + " -i " + offsetIdAfterTheLog(), "queryMsgByKey -t " + topic + " -k nothing",
             "queryMsgByUniqueKey -t " + topic + " -i 7F0000010000000000000000000000000000000000000000000000", "topicStatus -t " + topic + "_none",
             "resetOffsetByTime -g nobody_knows -t " + topic + " -s 0", "skipAccumulatedMessage -g nobody_knows -t " + topic,
-            "consumerStatus -g nobody_knows", "queryMsgTraceById -t " + topic + "_none -i 7F00000100002A9F00000000FFFFFFFF",
-            "getAclConfig -b " + env.address, "clusterAclConfigVersion -b " + env.address, "deleteAclConfig -b " + env.address + " -a nobody")) failure(line);
+            "consumerStatus -g nobody_knows", "queryMsgTraceById -t " + topic + "_none -i 7F00000100002A9F00000000FFFFFFFF")) failure(line);
+        if (FIVE) return;
+        for (String line : List.of("getAclConfig", "clusterAclConfigVersion", "deleteAclConfig -a nobody")) failure(line + " -b " + env.address);
     }
 
-    private void failure(String line) {
-        check("parity of a failure: " + shown(line), () -> {
-            Result theirs = theirs(line);
-            Result mine = ours(line);
-            require(theirs.out.isEmpty() && mine.out.isEmpty(), theirs.out + " beside " + mine.out);
-            require(mine.status != 0 && mine.err.startsWith("error: "), mine.status + " " + mine.err);
-        });
-    }
-
-    /** Options that contradict each other: the same words on stdout, and ours ends with another code than 0. */
-    private void complaint(String line) {
-        check("parity of the complaint about " + shown(line), () -> {
-            Result mine = ours(line);
-            Check.equal(theirs(line).out, mine.out, "stdout");
-            require(mine.status != 0, "status 0");
-        });
-    }
-
-    /** The same lines, apart from the time of day. */
-    private void same(String line) {
-        compare(line, line, line, false);
-    }
-
-    /** The same lines, apart from all numbers. */
-    private void shape(String line) {
-        compare(line, line, line, true);
-    }
-
-    /** The same lines by a command each on an object of its own. */
-    private void each(String pattern) {
-        compare(pattern, String.format(pattern, env.name("parity_theirs")), String.format(pattern, env.name("parity_ours")), false);
-    }
-
-    private void compare(String name, String theirLine, String ourLine, boolean shapeOnly) {
-        check("parity of " + shown(name), () -> {
-            Result theirs = theirs(theirLine);
-            Result mine = ours(ourLine);
-            require(theirs.err.isEmpty(), "mqadmin failed: " + theirs.err);
-            List<String> expected = masked(theirs.out, shapeOnly);
-            List<String> found = masked(mine.out, shapeOnly);
-            // A broker samples rates and registers topics on timers. If one fired between the two commands, ours has seen the later state.
-            if (!expected.equals(found) && theirLine.equals(ourLine)) expected = masked(theirs(theirLine).out, shapeOnly);
-            for (int i = 0; i < Math.max(expected.size(), found.size()); i++) {
-                String one = i < expected.size() ? expected.get(i) : "(no more)";
-                String other = i < found.size() ? found.get(i) : "(no more)";
-                require(one.equals(other), "expected: " + one + " found: " + other + " stderr: " + mine.err);
-            }
-            require(mine.status == 0 && mine.err.isEmpty(), "status " + mine.status + ": " + mine.err);
-        });
-    }
-
-    private String shown(String line) {
-        return line.replace(env.address, "ADDR").replaceAll("IT_(\\w+)_\\w+", "$1").replaceAll("[0-9A-F]{32,}", "ID").replaceAll("\\d{13}", "TIME").replaceAll("[\\d.]+@interop-[\\d-]+", "CLIENT").replaceAll("-p /\\S+/conf/", "-p HOME/");
-    }
-
-    private static List<String> masked(String text, boolean shapeOnly) {
-        String masked = text.replace("parity_theirs", "parity").replace("parity_ours", "parity").replace("]MessageTrack", "]\nMessageTrack")
-            .replaceAll(" +", " ").replaceAll("\\d{4}-\\d\\d-\\d\\d \\d\\d:\\d\\d:\\d\\d(,\\d{3})?", "TIME").replaceAll("lastUpdateTimestamp=\\d+", "lastUpdateTimestamp=N")
-            // Apache's class has no text of its own; ours shows the account without its secret.
-            .replaceAll("org.apache.rocketmq.common.PlainAccessConfig@[0-9a-f]+|PlainAccessConfig \\[.*\\]", "ACCOUNT").replaceAll("[\\d.]+@interop-[\\d-]+", shapeOnly ? "CLIENT" : "$0")
-            .replaceAll("(?<![0-9A-F])[0-9A-F]{32}([0-9A-F]{24})?(?![0-9A-F])", shapeOnly ? "ID" : "$0");
-        if (masked.contains("#Send Result #MsgId")) masked = masked.replaceAll("[0-9A-F]{32}([0-9A-F]{24})?", "ID");
-        if (shapeOnly) masked = masked.replaceAll("-?\\d+(\\.\\d+)?([eE][+-]?\\d+)?", "N").replaceAll("(N )+", "N ").replaceAll(" +", " ");
-        return Arrays.stream(masked.split("\n", -1)).map(String::stripTrailing).sorted().collect(Collectors.toList());
-    }
-
-    private static final class Result {
-        private final String out;
-        private final String err;
-        private final int status;
-
-        Result(String out, String err, int status) {
-            this.out = out;
-            this.err = err;
-            this.status = status;
-        }
-
-        String out() {
-            return out;
-        }
-
-        String err() {
-            return err;
-        }
-
-        int status() {
-            return status;
-        }
-    }
-
-    private Result theirs(String line) throws Exception {
-        // Some commands keep a client that they have shut down; a process of its own has new ones.
-        Field commands = MQAdminStartup.class.getDeclaredField("subCommandList");
-        commands.setAccessible(true);
-        ((List<?>) commands.get(null)).clear();
-        String[] said = MqAdmin.command(env, line);
-        return new Result(said[0], said[1], 0);
-    }
-
-    private Result ours(String line) throws Exception {
-        List<String> args = new ArrayList<>(List.of(ours, "mqadmin"));
-        args.addAll(List.of(line.split(" ")));
-        args.addAll(3, List.of("-n", env.namesrv));
-        Process process = new ProcessBuilder(args).start();
-        byte[] out = process.getInputStream().readAllBytes();
-        byte[] err = process.getErrorStream().readAllBytes();
-        require(process.waitFor(30, TimeUnit.SECONDS), "still running: " + line);
-        return new Result(new String(out), new String(err), process.exitValue());
+    private String offsetIdAfterTheLog() {
+        return String.format("7F000001%08X00000000FFFFFFFF", Integer.parseInt(env.address.split(":")[1]));
     }
 }

@@ -99,9 +99,9 @@ final class Pulling {
         });
         check("offsets: by time", () -> {
             long now = System.currentTimeMillis();
-            // A time before all messages gives the first one. A time after all gives the last one, not the maximum.
+            // A time before all messages gives the first one. A time after all gives the last one, but the maximum to a client of RocketMQ 5.
             equal(0L, pull.searchOffset(queue, now - 3_600_000), "an hour ago");
-            equal(49L, pull.searchOffset(queue, now + 3_600_000), "in an hour");
+            equal(Env.FIVE ? 50L : 49L, pull.searchOffset(queue, now + 3_600_000), "in an hour");
             MessageExt middle = pull.pull(queue, "*", 25, 1).getMsgFoundList().get(0);
             long found = pull.searchOffset(queue, middle.getStoreTimestamp());
             equal(middle.getStoreTimestamp(), pull.pull(queue, "*", found, 1).getMsgFoundList().get(0).getStoreTimestamp(), "store time");

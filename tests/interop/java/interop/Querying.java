@@ -58,7 +58,7 @@ final class Querying {
             equal(ids[0], found(env, topic, "first", from, to).get(0).getMsgId(), "id by key");
         });
         check("view by offset id", () -> {
-            for (int i = 0; i < 20; i++) equal("body " + i, Env.text(env.admin.viewMessage(sent.get(i).getOffsetMsgId())), "body");
+            for (int i = 0; i < 20; i++) equal("body " + i, Env.text(env.stored(topic, sent.get(i).getOffsetMsgId())), "body");
         });
         check("view by topic and either id", () -> {
             equal("body 3", Env.text(env.admin.viewMessage(topic, sent.get(3).getOffsetMsgId())), "by offset id");
@@ -66,7 +66,7 @@ final class Querying {
         });
         check("view past the end of the log: code 1", () -> {
             String id = sent.get(0).getOffsetMsgId().substring(0, 16) + "00000F0000000000";
-            refused(1, () -> env.admin.viewMessage(id));
+            refused(1, () -> env.stored(topic, id));
         });
     }
 

@@ -111,7 +111,7 @@ final class Sending {
             String[] ids = r.getOffsetMsgId().split(",");
             String[] unique = r.getMsgId().split(",");
             for (int i = 0; i < 10; i++) {
-                MessageExt m = env.admin.viewMessage(ids[i]);
+                MessageExt m = env.stored(topic, ids[i]);
                 equal("batch " + i, Env.text(m), "body");
                 equal("batch" + i, m.getKeys(), "keys");
                 equal("TagB", m.getTags(), "tag");
@@ -132,7 +132,7 @@ final class Sending {
             sent.setBuyerId("buyer");
             long before = System.currentTimeMillis();
             SendResult r = env.producer.send(sent);
-            MessageExt m = env.admin.viewMessage(r.getOffsetMsgId());
+            MessageExt m = env.stored(topic, r.getOffsetMsgId());
             equal("grüße, 消息", Env.text(m), "body");
             equal("TagÄ", m.getTags(), "tag");
             equal("k1 k2", m.getKeys(), "keys");
@@ -146,7 +146,8 @@ final class Sending {
             equal(r.getMsgId(), m.getMsgId(), "message id");
             equal(0, m.getReconsumeTimes(), "reconsume times");
             equal(env.cluster, m.getProperty("CLUSTER"), "cluster property");
-            equal(null, m.getProperty("WAIT"), "WAIT is not stored");
+            // Apache 5 stores this property.
+            if (!Env.FIVE) equal(null, m.getProperty("WAIT"), "WAIT is not stored");
             InetSocketAddress store = (InetSocketAddress) m.getStoreHost();
             equal(env.address, store.getAddress().getHostAddress() + ":" + store.getPort(), "store host");
             require(((InetSocketAddress) m.getBornHost()).getPort() > 0, "born host " + m.getBornHost());
@@ -155,15 +156,16 @@ final class Sending {
         check("a body of 100 KB is compressed on its way and whole at the end", () -> {
             byte[] body = new byte[100 * 1024];
             for (int i = 0; i < body.length; i++) body[i] = (byte) ('a' + i % 23);
-            MessageExt m = env.admin.viewMessage(env.producer.send(new Message(topic, body)).getOffsetMsgId());
+            MessageExt m = env.stored(topic, env.producer.send(new Message(topic, body)).getOffsetMsgId());
             require(Arrays.equals(body, m.getBody()), "the body differs");
             require(m.getStoreSize() < 10_000, "stored size " + m.getStoreSize());
-            require((m.getSysFlag() & MessageSysFlag.COMPRESSED_FLAG) != 0, "system flag " + m.getSysFlag());
+            // The client of RocketMQ 5 clears the flag when it unpacks the body.
+            require(Env.FIVE || (m.getSysFlag() & MessageSysFlag.COMPRESSED_FLAG) != 0, "system flag " + m.getSysFlag());
         });
         check("a body of 1 MB of noise is whole", () -> {
             byte[] body = new byte[1024 * 1024];
             new Random(1).nextBytes(body);
-            MessageExt m = env.admin.viewMessage(env.producer.send(new Message(topic, body)).getOffsetMsgId());
+            MessageExt m = env.stored(topic, env.producer.send(new Message(topic, body)).getOffsetMsgId());
             require(Arrays.equals(body, m.getBody()), "the body differs");
         });
     }

@@ -5,12 +5,8 @@ import java.util.Map;
 
 /** Runs the areas named on the command line, or all. A new area is one class and one row here. */
 public final class Suite {
-    interface Area {
-        void run(Env env) throws Exception;
-    }
-
     public static void main(String[] args) throws Exception {
-        Map<String, Area> areas = new LinkedHashMap<>();
+        Map<String, Areas.Area> areas = new LinkedHashMap<>();
         areas.put("sending", Sending::run);
         areas.put("consuming", Consuming::run);
         areas.put("pulling", Pulling::run);
@@ -25,18 +21,7 @@ public final class Suite {
         areas.put("mqadmin", MqAdmin::run);
         areas.put("access", AccessControl::run);
         areas.put("parity", Parity::run);
-        areas.put("parity-acl", Parity::runWithAccounts);
-        try (Env env = new Env()) {
-            for (String area : args) {
-                try {
-                    areas.get(area).run(env);
-                } catch (Throwable e) {
-                    // Preparation between the assertions failed: the rest of this area did not run.
-                    Check.check(area + ": the rest of the area", () -> { throw e; });
-                }
-            }
-        }
-        // The 4.9.7 client leaves a few threads that are not daemons.
-        System.exit(Check.failed == 0 ? 0 : 1);
+        areas.put("parity-acl", ParityOfAccounts::run);
+        Areas.run(areas, args);
     }
 }

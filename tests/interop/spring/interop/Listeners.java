@@ -31,7 +31,7 @@ import org.springframework.messaging.Message;
     Listeners.ObjectAnswers.class})
 public class Listeners {
     static final List<String> TOPICS =
-        Arrays.asList("plain", "async", "object", "sql", "orderly", "broadcast", "delay", "batch", "retry", "tx", "request", "request-object");
+        Arrays.asList("plain", "pulled", "async", "object", "sql", "orderly", "broadcast", "delay", "batch", "retry", "tx", "request", "request-object");
 
     @Bean
     public Heard heard() {

@@ -13,6 +13,7 @@ import java.util.Map;
 import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
@@ -57,6 +58,8 @@ public final class SpringSuite {
         properties.put("rocketmq.name-server", System.getenv("NAMESRV_ADDR"));
         properties.put("rocketmq.producer.group", "spring_producers_" + run);
         properties.put("rocketmq.producer.send-message-timeout", "10000");
+        properties.put("rocketmq.pull-consumer.group", topic("pulled"));
+        properties.put("rocketmq.pull-consumer.topic", topic("pulled"));
         properties.put("logging.level.root", "ERROR");
         properties.put("spring.main.banner-mode", "off");
         SpringApplication application = new SpringApplication(Listeners.class);
@@ -83,6 +86,7 @@ public final class SpringSuite {
             heard.await("broadcast", 1);
         });
         check("delay: comes after one that was sent later", this::delayed);
+        Topics.receiver(template).ifPresent(receiver -> check("template: receives what was sent", () -> pulled(receiver)));
         check("batch: all of it", this::batch);
         check("retry: a listener that throws gets the message again", () -> {
             template.syncSend(topic("retry"), "again");
@@ -155,6 +159,15 @@ public final class SpringSuite {
         template.syncSend(topic("delay"), MessageBuilder.withPayload("late").build(), 10_000, 2);
         template.syncSend(topic("delay"), "at once");
         equal(Arrays.asList("at once", "late"), heard.await("delay", 2), "texts");
+    }
+
+    private void pulled(Supplier<List<String>> receiver) throws Exception {
+        List<String> texts = Arrays.asList("a", "b", "c", "d", "e");
+        for (String text : texts) template.syncSend(topic("pulled"), text);
+        List<String> received = new ArrayList<>();
+        until("five texts", () -> received.addAll(receiver.get()) && received.size() >= texts.size());
+        Collections.sort(received);
+        equal(texts, received, "texts");
     }
 
     private void batch() throws Exception {
