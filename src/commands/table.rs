@@ -5,8 +5,8 @@
 //! this table.
 
 use super::administration::acl::{
-    copy::AclCopy, delete::AclDelete, list::AclList, set::AclSet, show::AclShow, versions::AclVersions,
-    white_list::get::WhiteListGet, white_list::set::WhiteListSet,
+    copy::AclCopy, delete::AclDelete, list::AclList, set::AclSet, show::AclShow,
+    versions::AclVersions, white_list::get::WhiteListGet, white_list::set::WhiteListSet,
 };
 use super::administration::broker::{
     Broker, clean::BrokerClean, config_get::BrokerConfigGet, config_set::BrokerConfigSet,

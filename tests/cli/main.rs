@@ -32,6 +32,7 @@ mod members;
 mod messages;
 mod messaging;
 mod mqadmin;
+mod mqadmin_for_apache;
 mod offsets;
 mod released;
 mod shims;

@@ -10,7 +10,7 @@ use crate::engine::protocol::bodies::json::text::push_double;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::QueueOffset;
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::java_hash::hash_map_order;
+use crate::engine::util::java_hash::sized_hash_map_order;
 
 /// Returns the first `most` characters of `text`. mqadmin truncates texts that are too long for
 /// their column (`UtilAll.frontStringAtLeast`).
@@ -53,9 +53,16 @@ pub fn list(items: impl IntoIterator<Item: fmt::Display>) -> String {
     format!("[{}]", Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(", "))
 }
 
+/// Initial size of a `HashMap`. The order of the entries depends on it.
+pub const DEFAULT_BUCKETS: usize = 16;
+
 /// Formats entries like Java's `HashMap.toString`.
 pub fn map<'m>(entries: impl IntoIterator<Item = (&'m str, &'m str)>) -> String {
-    let entries = hash_map_order(Vec::from_iter(entries), |(name, _)| name);
+    sized_map(DEFAULT_BUCKETS, Vec::from_iter(entries))
+}
+
+fn sized_map(buckets: usize, entries: Vec<(&str, &str)>) -> String {
+    let entries = sized_hash_map_order(buckets, entries, |(name, _)| name);
     let texts: Vec<String> =
         entries.iter().map(|(name, value)| format!("{name}={value}")).collect();
     format!("{{{}}}", texts.join(", "))
@@ -130,20 +137,25 @@ pub fn ends_of_queue(min: QueueOffset, max: QueueOffset) -> [AddedProperty; 2] {
 }
 
 /// Formats the properties of a message and the `added` ones like Java's `HashMap.toString`.
-pub fn properties(message: &ReceivedMessage, added: &[AddedProperty]) -> String {
+pub fn properties(message: &ReceivedMessage, added: &[AddedProperty], buckets: usize) -> String {
     let mut entries: Vec<(&str, &str)> = message.properties().collect();
     entries.extend(added.iter().map(|(name, value)| (*name, value.as_str())));
-    map(entries)
+    sized_map(buckets, entries)
 }
 
 /// Formats a pulled message like Java's `MessageExt.toString`.
 pub fn message_ext(message: &ReceivedMessage, broker: &str, added: &[AddedProperty]) -> String {
+    message_with(message, broker, &properties(message, added, DEFAULT_BUCKETS))
+}
+
+/// Like [`message_ext`], with the text of the `properties`.
+pub fn message_with(message: &ReceivedMessage, broker: &str, properties: &str) -> String {
     let body: Vec<String> = message.body.iter().map(|byte| (*byte as i8).to_string()).collect();
     let inner = format!(
         "Message{{topic='{}', flag={}, properties={}, body=[{}], transactionId='{}'}}",
         message.topic,
         message.flag,
-        properties(message, added),
+        properties,
         body.join(", "),
         message.property("__transactionId__").unwrap_or("null"),
     );

@@ -14,8 +14,16 @@ pub fn string_hash(text: &str) -> i32 {
 /// Sorts `items` in the order in which a `java.util.HashMap` iterates over them, if they were added
 /// in the given order. Does not reproduce the order in buckets with eight or more keys, which Java
 /// converts to trees.
-pub fn hash_map_order<T>(mut items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
-    let mut buckets = 16;
+pub fn hash_map_order<T>(items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
+    sized_hash_map_order(16, items, key)
+}
+
+/// Like [`hash_map_order`], for a map that begins with so many `buckets`, a power of two.
+pub(crate) fn sized_hash_map_order<T>(
+    mut buckets: usize,
+    mut items: Vec<T>,
+    key: impl Fn(&T) -> &str,
+) -> Vec<T> {
     // Java doubles the number of buckets when the map is more than three quarters full.
     while items.len() > buckets / 4 * 3 {
         buckets *= 2;

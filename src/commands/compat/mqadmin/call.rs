@@ -10,7 +10,7 @@ use encoding_rs::Encoding;
 use super::version::Version;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::compat::java_text::parse_time;
+use crate::commands::compat::java_text::{DEFAULT_BUCKETS, parse_time};
 use crate::commands::compat::options::ParsedOptions;
 use crate::commands::output::changes::conclude;
 use crate::engine::admin::servers::outcome::Failure;
@@ -47,6 +47,11 @@ impl<'c> Call<'c> {
     /// The end of a line that only mqadmin 5 ends.
     pub(super) fn end_of_line_in_5(&self) -> &'static str {
         if self.is_5() { "\n" } else { "" }
+    }
+
+    /// Initial size of the `HashMap` with the properties of a message.
+    pub(super) fn property_buckets(&self) -> usize {
+        if self.is_5() { 128 } else { DEFAULT_BUCKETS }
     }
 
     /// Returns the value of option `short`.

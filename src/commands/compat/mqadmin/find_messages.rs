@@ -287,7 +287,8 @@ async fn print_details(
     row("Store Host:", &message.store_host);
     row("System Flag:", &message.sys_flag);
     let added = extras.pulled.map(|pulled| ends_of_queue(pulled.min_offset, pulled.max_offset));
-    row("Properties:", &properties(message, added.as_ref().map_or(&[], |added| &added[..])));
+    let added = added.as_ref().map_or(&[][..], |added| added);
+    row("Properties:", &properties(message, added, call.property_buckets()));
     row("Message Body Path:", &body.display());
     if let Some(charset) = extras.charset {
         row("Message Body:", &charset.decode_without_bom_handling(&message.body).0);

@@ -6,7 +6,7 @@ use encoding_rs::{Encoding, UTF_8};
 
 use super::call::Call;
 use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::java_text::{ends_of_queue, message_ext, pretty_json_5};
+use crate::commands::compat::java_text::{ends_of_queue, message_with, pretty_json_5, properties};
 use crate::engine::client::consume::pull::{PullConsumer, PullResult, PullStatus};
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::protocol::bodies::Body;
@@ -307,7 +307,8 @@ fn print_messages(call: &Call<'_>, queue: &MessageQueue, result: &PullResult, bo
             Some(charset) => charset.decode_without_bom_handling(&message.body).0,
             None => "NOT PRINT BODY".into(),
         };
-        let text = message_ext(message, &queue.broker_name, &added);
+        let properties = properties(message, &added, call.property_buckets());
+        let text = message_with(message, &queue.broker_name, &properties);
         call.line(format_args!("MSGID: {} {text} BODY: {body}", message.message_id()));
     }
 }

@@ -95,7 +95,7 @@ final class Delaying {
             var answer = env.raw(env.address, 45, Map.of());
             equal(0, answer.getCode(), "code");
             String body = new String(answer.getBody());
-            require(body.startsWith("{\"offsetTable\":{1:"), body);
+            require(Env.FIVE ? body.contains("\"offsetTable\":{1:") : body.startsWith("{\"offsetTable\":{1:"), body);
         });
         check("delay: a batch with a delay is refused with code 13", () -> {
             var fields = new java.util.HashMap<>(Map.of("a", "P", "b", topic, "c", "TBW102", "d", "4", "e", "0", "f", "0", "g", "1", "h", "0", "m", "true"));

@@ -117,6 +117,12 @@ final class Retrying {
             equal(3, got.size(), "attempts");
             c2.shutdown();
         });
+        // These requests are written by hand, and Apache 5 answers some of them differently.
+        if (!Env.FIVE) byHand(env);
+        orderly(env);
+    }
+
+    private static void byHand(Env env) {
         check("retry: the group's retryMaxTimes, where the client leaves it at 16 by its own header", () -> {
             String plain = env.topic("plain", 1);
             env.send(plain, "T", 1);
@@ -158,8 +164,6 @@ final class Retrying {
             until("the retry", () -> env.admin.maxOffset(env.queue("%RETRY%" + group3, 0)) == 1);
             equal(1L, deadLetters(env, group3), "dead letters");
         });
-
-        orderly(env);
     }
 
     /** Ordered consumption: locks, and a message that fails. */

@@ -83,7 +83,8 @@ final class Transactions {
                 equal(8, m.getSysFlag() & 0xc, "transaction bits");
                 equal("k-commit", m.getKeys(), "keys");
                 equal("true", m.getProperty("TRAN_MSG"), "TRAN_MSG");
-                equal(topic, m.getProperty("REAL_TOPIC"), "REAL_TOPIC");
+                // Apache 5 removes this property.
+                if (!Env.FIVE) equal(topic, m.getProperty("REAL_TOPIC"), "REAL_TOPIC");
                 equal(half(env, sent[0]).getCommitLogOffset(), m.getPreparedTransactionOffset(), "place of the half message");
             });
             check("transaction: a message rolled back never arrives, one committed after it does", () -> {
