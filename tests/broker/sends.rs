@@ -212,6 +212,22 @@ async fn a_batch_is_stored_message_by_message() {
     broker.broker.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_id_and_the_keys_of_a_batch_do_not_replace_those_of_its_messages() {
+    let root = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(root.path(), "").await;
+    let properties = Some("UNIQ_KEY\u{1}B\u{2}KEYS\u{1}k1 k2".into());
+    let asked = SendMessageHeader { properties, batch: true, ..header("Batch") };
+    let messages: [(&[u8], &str); 2] =
+        [(b"a", "UNIQ_KEY\u{1}U1\u{2}KEYS\u{1}k1"), (b"b", "UNIQ_KEY\u{1}U2\u{2}KEYS\u{1}k2")];
+    let mut raw = Raw::connect(&broker.address).await;
+    assert_eq!(raw.ask(&batch(&asked, &messages), 1).await.code, 0);
+    let stored = broker.stored("Batch", 0);
+    let names = stored.iter().map(|m| ["UNIQ_KEY", "KEYS"].map(|name| map(&m.properties)[name]));
+    assert_eq!(Vec::from_iter(names), [["U1", "k1"], ["U2", "k2"]]);
+    broker.broker.stop().await;
+}
+
 /// The C++ client sends a batch with the code of a single message.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_header_can_mark_a_batch_too() {

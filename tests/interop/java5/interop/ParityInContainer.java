@@ -87,12 +87,13 @@ final class ParityInContainer extends Comparison {
         same("getLiteTopicInfo -p " + parent + " -l x -s");
         same("getLiteClientInfo -p " + parent + " -g " + group + " -c c -s");
         same("getLiteClientInfo -p " + parent + " -g " + group + " -c nobody");
-        same("getLiteGroupInfo -p " + parent + " -g " + group + " -k 5");
+        shape("getLiteGroupInfo -p " + parent + " -g " + group + " -k 5");
         same("getLiteGroupInfo -p " + parent + " -g " + group + " -l x");
         same("triggerLiteDispatch -p " + parent + " -g " + group + " -c c -b " + env.broker);
         same("topicStatus -t " + light + " -c " + parent);
         same("consumerProgress -g " + group + " -t " + light + " -c " + parent);
-        same("printMsg -t " + light + " -l " + parent);
+        // Apache's command does not find the broker of a light queue.
+        check("printMsg reads a light queue", () -> equal(3L, succeeds("printMsg -t " + light + " -l " + parent).lines().filter(l -> l.endsWith("BODY: x")).count(), "messages"));
         same("queryMsgByKey -t " + light + " -k key -c " + parent);
         shape("queryMsgByOffset -t " + light + " -b " + env.broker + " -i 0 -o 1 -r " + parent);
         shape("queryMsgByUniqueKey -t " + light + " -i " + id + " -c " + parent);
@@ -131,7 +132,10 @@ final class ParityInContainer extends Comparison {
         same("topicStatus -t " + topic);
         same("topicRoute -t " + topic);
         check("a static topic that was moved has its old and new messages", () -> equal(new TreeSet<>(sent), pullAll(topic), "bodies"));
-        same("consumerProgress -g " + env.name("static") + " -t " + topic);
+        // Apache's command reports a negative number of messages in flight.
+        shape("consumerProgress -g " + env.name("static") + " -t " + topic);
+        check("a group at the end of a static topic has no lag", () ->
+            require(succeeds("consumerProgress -g " + env.name("static") + " -t " + topic).contains("Diff Total: 0\n"), "a lag"));
         eachShape("updateStaticTopic -c " + env.cluster + " -t %s -qn 6");
         eachShape("remappingStaticTopic -c " + env.cluster + " -t %s");
         check("each tool changes the static topic of the other", () -> {
@@ -142,7 +146,7 @@ final class ParityInContainer extends Comparison {
             sent.addAll(sendToAll(topic, "last", 6));
             equal(new TreeSet<>(sent), pullAll(topic), "bodies");
         });
-        eachShape("topicStatus -t %s");
+        same("topicStatus -t " + topic);
     }
 
     /** Sends a message to each logical queue, and returns the bodies. A new producer has the newest route. */

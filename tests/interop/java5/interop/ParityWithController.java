@@ -35,6 +35,7 @@ final class ParityWithController extends Comparison {
         check("parity of electMaster", () -> {
             long first = state().getMasterBrokerId();
             Result theirs = theirs(elect + (3 - first));
+            equal("", theirs.err(), "stderr of mqadmin");
             equal(3 - first, state().getMasterBrokerId(), "master after mqadmin");
             until("two replicas in sync", () -> state().getInSyncReplicas().size() == 2);
             equal(masked(theirs.out(), true), masked(succeeds(elect + first), true), "lines");
@@ -45,7 +46,7 @@ final class ParityWithController extends Comparison {
         same("getBrokerEpoch -c " + env.cluster);
         String clean = "cleanBrokerMetadata" + at + " -c " + env.cluster + " -bn " + env.broker;
         failure(clean + " -b 1");
-        compare(clean + " -l -b ID", clean + " -l -b 1", clean + " -l -b 2", false);
+        check("cleanBrokerMetadata -l", () -> equal("clear broker " + env.broker + " metadata from controller success! \n", succeeds(clean + " -l"), "output"));
         check("the controller has forgotten both brokers", () -> require(state() == null, "still known"));
     }
 

@@ -163,7 +163,7 @@ pub fn forget(call: &Call<'_>) -> CommandResult {
     }
     if !call.has('l') && !call.has('c') {
         return Err(CommandError::usage("-c is needed to check that the brokers are not running")
-            .hint("-l includes running brokers"));
+            .hint("-l forgets all brokers of the name, even running ones"));
     }
     let header = ForgetBrokersHeader {
         cluster: call.get('c').map(Into::into),

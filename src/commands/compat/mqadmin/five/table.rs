@@ -133,7 +133,7 @@ pub static COMMANDS: &[SubCommand] = &[
         value('b', "brokerControllerIdsToClean", "Ids of the brokers, such as 1;2 [default: all]"),
         REPLICA_SET,
         value('c', "clusterName", "Cluster of the brokers; required without -l"),
-        flag('l', "cleanLivingBroker", "Include brokers that are running"),
+        flag('l', "cleanLivingBroker", "Forget all brokers of the name, even running ones; overrides -b"),
     ]),
     command("dumpCompactionLog", "Not supported: print a file of a compacted topic", rocksdb::refuse_compaction_log, &[
         value('f', "file", "The file"),

@@ -23,7 +23,8 @@ use crate::engine::broker::parts::waiting::busy::busy_for;
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::protocol::message::batch::decode_batch;
 use crate::engine::protocol::message::properties::{
-    PROPERTY_SEPARATOR, properties, property, property_values, push_property, with_properties,
+    PROPERTY_SEPARATOR, properties, property, property_value, property_values, push_property,
+    with_properties,
 };
 use crate::engine::protocol::message::recall_handle::RecallHandle;
 use crate::engine::protocol::message::record::Record;
@@ -229,9 +230,14 @@ impl<'b, R> Sends<'b, R> {
     fn encode_batch(&mut self, send: &Accepted<'_>) -> Result<(), Reply> {
         let (mut shared, mut shared_facts) = (String::new(), Facts::default());
         let mut waits = true;
-        for (name, value) in properties(send.header.properties.as_deref().unwrap_or_default()) {
+        let of_batch = send.header.properties.as_deref().unwrap_or_default();
+        // A client of RocketMQ 5 gives the batch an id, and may give it the keys of all its messages.
+        // Each message keeps its own.
+        let has_id = property_value(of_batch, property::UNIQUE_KEY).is_some();
+        for (name, value) in properties(of_batch) {
             waits &= name != property::WAIT || value.eq_ignore_ascii_case("true");
-            if name != property::CLUSTER {
+            let names_batch = has_id && [property::UNIQUE_KEY, property::KEYS].contains(&name);
+            if name != property::CLUSTER && !names_batch {
                 shared_facts.note(&send.topic.topic_name, name, value);
                 push_property(&mut shared, name, value);
             }
