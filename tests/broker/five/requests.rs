@@ -55,6 +55,22 @@ async fn ask_as_5(broker: &TestBroker, code: i32, fields: Value) -> Frame {
     raw.frame().await
 }
 
+/// Without the region, the consumers of RocketMQ 5 write no trace.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_messages_of_producers_of_version_5_get_the_region() {
+    let root = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(root.path(), "").await;
+    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    let short = "a=P b=T c=TBW102 d=1 e=0 f=0 g=1 h=0";
+    let fields = short.split(' ').filter_map(|field| field.split_once('='));
+    assert_eq!(ask_as_5(&broker, 310, fields.collect()).await.code, 0);
+    assert_eq!(Peer::new(&broker.address).call(request(310, short)).await.code, 0);
+    let stored = broker.stored("T", 0);
+    let regions = stored.iter().map(|message| message.property("MSG_REGION"));
+    assert_eq!(Vec::from_iter(regions), [Some("DefaultRegion"), None]);
+    broker.broker.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lite_pull_is_served_like_a_pull() {
     let root = tempfile::tempdir().unwrap();

@@ -147,6 +147,12 @@ final class Transactions {
             TransactionSendResult open = gone.sendMessageInTransaction(message(topic, "orphan"), UNKNOWN);
             gone.shutdown();
             TransactionMQProducer heir = producer(env, group2, asked, m -> COMMIT);
+            // A producer of RocketMQ 5 knows no broker until it has a route.
+            if (Env.FIVE) {
+                var client = heir.getDefaultMQProducerImpl().getmQClientFactory();
+                client.updateTopicRouteInfoFromNameServer(topic);
+                client.sendHeartbeatToAllBrokerWithLock();
+            }
             try (Received r = env.consumer(env.name("heirs"), topic, "*")) {
                 until("the orphan", () -> r.messages.stream().anyMatch(m -> m.getMsgId().equals(open.getMsgId())));
                 equal(1, asked.size(), "checks");

@@ -93,6 +93,7 @@ public final class SpringSuite {
             equal(Arrays.asList("again 0", "again 1"), heard.await("retry", 2), "deliveries");
         });
         check("transaction: committed, rolled back, asked about", this::transaction);
+        if (!Topics.AWAITS_REPLIES) return;
         check("request and reply", () -> {
             String answer = template.sendAndReceive(topic("request"), "question", String.class);
             equal("answer to question", answer, "answer");

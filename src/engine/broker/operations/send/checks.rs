@@ -19,6 +19,7 @@ use crate::engine::protocol::name_rules::{NameError, check_open_to_send, check_t
 use crate::engine::protocol::names::{QueueId, RETRY_TOPIC_PREFIX, dead_letter_topic};
 use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::version::VERSION_5;
 use crate::engine::remoting::frame::Reply;
 use crate::engine::util::clock::TimestampMs;
 
@@ -69,6 +70,9 @@ pub struct Accepted<'f> {
     pub answered_queue: QueueId,
     pub body: &'f [u8],
     pub is_batch: bool,
+    /// Whether the message gets the property `MSG_REGION`. Without it, the Java consumers of RocketMQ 5
+    /// write no trace. Messages of other producers do not pay for these bytes.
+    pub has_region: bool,
     pub producer: SocketAddr,
 }
 
@@ -143,6 +147,7 @@ fn check<'f>(
         sys_flag |= sys_flag::MULTI_TAGS;
     }
     Ok(Accepted {
+        has_region: send.retrying_version.is_some_and(|version| version >= VERSION_5),
         header: send.header,
         topic,
         queue_id,

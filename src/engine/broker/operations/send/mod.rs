@@ -152,9 +152,14 @@ impl<'b, R> Sends<'b, R> {
         self.text.reserve(text.len() + ROOM_FOR_CLUSTER);
         for (name, value) in properties(text) {
             facts.note(&send.topic.topic_name, name, value);
-            if name != property::WAIT && name != property::CLUSTER {
+            let is_replaced =
+                name == property::CLUSTER || (send.has_region && name == property::MSG_REGION);
+            if name != property::WAIT && !is_replaced {
                 push_property(&mut self.text, name, value);
             }
+        }
+        if send.has_region {
+            push_property(&mut self.text, property::MSG_REGION, &self.config.region_id);
         }
         push_property(&mut self.text, property::CLUSTER, &self.config.broker_cluster_name);
         let part = Part { body: send.body, flag: send.header.flag, joined: false };
@@ -170,9 +175,11 @@ impl<'b, R> Sends<'b, R> {
     /// message goes to its own topic.
     fn detour(&self, send: &Accepted<'_>, facts: &Facts) -> Result<Option<Detour>, Reply> {
         let cluster = self.config.broker_cluster_name.as_str();
+        let region = self.config.region_id.as_str();
         let sent = send.header.properties.as_deref().unwrap_or_default();
         // Like Apache, keeps the property `WAIT` here.
-        let text = with_properties(sent, &[(property::CLUSTER, Some(cluster))]);
+        let added = [(property::CLUSTER, Some(cluster)), (property::MSG_REGION, Some(region))];
+        let text = with_properties(sent, if send.has_region { &added } else { &added[..1] });
         let real_place = (send.topic.topic_name.as_str(), send.queue_id);
         if facts.is_half() {
             return half_messages::detour(&self.config, real_place, &text).map(Some);

@@ -8,6 +8,8 @@ import org.apache.rocketmq.spring.core.RocketMQTemplate;
 
 /** How the client of this starter (4.7.1) makes a topic and pulls from it. */
 final class Topics {
+    static final boolean AWAITS_REPLIES = true;
+
     static void make(DefaultMQProducer maker, String topic) throws Exception {
         maker.createTopic("TBW102", topic, 4);
     }

@@ -9,6 +9,8 @@ import org.apache.rocketmq.spring.core.RocketMQTemplate;
 
 /** How the client of this starter (5.0.0) makes a topic and pulls from it. */
 final class Topics {
+    static final boolean AWAITS_REPLIES = true;
+
     static void make(DefaultMQProducer maker, String topic) throws Exception {
         maker.createTopic("TBW102", topic, 4, Collections.emptyMap());
     }

@@ -9,6 +9,9 @@ import org.apache.rocketmq.spring.core.RocketMQTemplate;
 
 /** How the client of this starter (5.3.2) makes a topic and pulls from it. */
 final class Topics {
+    /** This client stops waiting for a reply as soon as the broker has accepted the request. */
+    static final boolean AWAITS_REPLIES = false;
+
     static void make(DefaultMQProducer maker, String topic) throws Exception {
         maker.createTopic("TBW102", topic, 4, Collections.emptyMap());
     }
