@@ -55,6 +55,22 @@ async fn ask_as_5(broker: &TestBroker, code: i32, fields: Value) -> Frame {
     raw.frame().await
 }
 
+/// Without the region, the consumers of RocketMQ 5 write no trace.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_messages_of_producers_of_version_5_get_the_region() {
+    let root = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(root.path(), "").await;
+    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    let short = "a=P b=T c=TBW102 d=1 e=0 f=0 g=1 h=0";
+    let fields = short.split(' ').filter_map(|field| field.split_once('='));
+    assert_eq!(ask_as_5(&broker, 310, fields.collect()).await.code, 0);
+    assert_eq!(Peer::new(&broker.address).call(request(310, short)).await.code, 0);
+    let stored = broker.stored("T", 0);
+    let regions = stored.iter().map(|message| message.property("MSG_REGION"));
+    assert_eq!(Vec::from_iter(regions), [Some("DefaultRegion"), None]);
+    broker.broker.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lite_pull_is_served_like_a_pull() {
     let root = tempfile::tempdir().unwrap();
@@ -188,6 +204,20 @@ async fn the_newest_messages_with_a_tag_are_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_search_by_time_with_a_boundary_does_not_cross_it() {
+    let root = tempfile::tempdir().unwrap();
+    let (broker, peer) = broker_with_messages(root.path()).await;
+    for (time, lower, upper) in [(0, "0", "0"), (i64::MAX, "5", "4")] {
+        for (boundary, offset) in [("LOWER", lower), ("UPPER", upper)] {
+            let search = format!("topic=T queueId=0 timestamp={time} boundaryType={boundary}");
+            let found = field(&peer.call(request(29, &search)).await, "offset");
+            assert_eq!(found.as_deref(), Some(offset), "{search}");
+        }
+    }
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_master_lists_its_slaves() {
     let [root, copy] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let (master, peer) = broker_with_messages(root.path()).await;
@@ -204,7 +234,12 @@ async fn a_master_lists_its_slaves() {
             wait.sleep(status).await;
         }
     };
-    until_listed(json!([1, master.broker.store.max_physical_offset().0])).await;
+    let end = master.broker.store.max_physical_offset().0;
+    until_listed(json!([1, end])).await;
+    let status = json(&Peer::new(&slave.address).call(request(907, "")).await);
+    let link = &status["haClientRuntimeInfo"];
+    assert_eq!(json!([status["master"], link["maxOffset"]]), json!([false, end]));
+    assert_eq!(link["masterAddr"], master.replication_address());
     slave.broker.stop().await;
     until_listed(json!([0, null])).await;
     master.broker.stop().await;
