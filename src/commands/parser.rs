@@ -237,7 +237,9 @@ impl Table {
                     .display_order(998),
             )
             // `augment_args` replaces the help text by that of `GlobalArgs`.
-            .about("Apache RocketMQ 4.9 as one fast binary: servers, clients and admin commands");
+            .about(
+                "Apache RocketMQ 4.9 and 5 as one fast binary: servers, clients and admin commands",
+            );
         for row in self.rows() {
             root = self.with_row(root, row, row.path, "", help);
         }

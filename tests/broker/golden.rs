@@ -191,10 +191,11 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
     let defaults = config("");
     let text = format!(
         "namesrvAddr=127.0.0.1:9\nwaitTimeMillsInSendQueue={}\nosPageCacheBusyTimeOutMills={}\n\
-         waitTimeMillsInTransactionQueue={}\n",
+         waitTimeMillsInTransactionQueue={}\nserverChannelMaxIdleTimeSeconds={}\n",
         defaults.wait_time_mills_in_send_queue,
         defaults.os_page_cache_busy_time_out_mills,
-        defaults.wait_time_mills_in_transaction_queue
+        defaults.wait_time_mills_in_transaction_queue,
+        defaults.server_channel_max_idle_time_seconds
     );
     let broker = TestBroker::start(root.path(), &text).await;
     let exchange = &exchanges("frames.jsonl", 26)[0];
@@ -207,6 +208,7 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
     assert_eq!(ours.remove("monitorEnable").as_deref(), Some("true"));
     assert_eq!(ours.remove("drainSeconds").as_deref(), Some("0"));
     assert_eq!(ours.remove("groupDrainSeconds").as_deref(), Some("35"));
+    assert_eq!(ours.remove("groupHeartbeatMillis").as_deref(), Some("70"));
     assert_eq!(ours.remove("groupListenPort").as_deref(), Some("0"));
     // Keys of Apache 5; in 4.9 they are system properties.
     assert_eq!(ours.remove("diskSpaceWarningLevelRatio").as_deref(), Some("90"));
@@ -241,6 +243,20 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
     assert_eq!(ours.remove("priorityOrderAsc").as_deref(), Some("true"));
     assert_eq!(ours.remove("timerPrecisionMs").as_deref(), Some("1000"));
     assert_eq!(ours.remove("mappedFileSizeTimerLog").as_deref(), Some("104857600"));
+    for (key, default) in [
+        ("grpcServerPort", "0"),
+        ("remotingListenPort", "0"),
+        ("metricsExporterType", "DISABLE"),
+        ("metricsPromExporterPort", "5557"),
+        ("enableTopicMessageTypeCheck", "true"),
+        ("authenticationEnabled", "false"),
+        ("authorizationEnabled", "false"),
+        ("migrateAuthFromV1Enabled", "false"),
+    ] {
+        assert_eq!(ours.remove(key).as_deref(), Some(default), "{key}");
+    }
+    let caches = ["userCache", "aclCache", "statefulAuth"];
+    ours.retain(|key, _| !caches.iter().any(|cache| key.starts_with(cache)));
     ours.remove("rocketmqHome");
     theirs.remove("rocketmqHome");
     assert_eq!(ours, theirs);

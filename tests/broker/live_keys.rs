@@ -33,6 +33,7 @@ const SEEN_ELSEWHERE: &[(&str, &str)] = &[
     ("preferredLeaderId", include_str!("../processes/group_members.rs")),
     ("slaveAllowList", include_str!("slave_admission.rs")),
     ("storeReplyMessageEnable", include_str!("relays.rs")),
+    ("timerMaxDelaySec", include_str!("timers.rs")),
     ("timerWheelEnable", include_str!("timers.rs")),
     ("transactionCheckInterval", include_str!("clocks.rs")),
     ("transactionTimeOut", include_str!("transactions.rs")),

@@ -92,11 +92,12 @@ impl TestBroker {
         properties: &str,
         file: Option<&Path>,
     ) -> Result<Self, StartError> {
+        // On a busy machine, a test can leave a connection unused for minutes.
         let text = format!(
             "brokerName=broker-a\nbrokerIP1=127.0.0.1\nbrokerIP2=127.0.0.1\nbindAddress=127.0.0.1\n\
              listenPort={port}\nstorePathRootDir={}\nmappedFileSizeCommitLog=1048576\n\
              mappedFileSizeConsumeQueue=6000\nmaxHashSlotNum=500\nmaxIndexNum=2000\n\
-             {PATIENT}{properties}",
+             serverChannelMaxIdleTimeSeconds=3600\n{PATIENT}{properties}",
             root.display()
         );
         let broker = Broker::start_on(disk, config(&text), file.map(Path::to_owned)).await?;

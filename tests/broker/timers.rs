@@ -68,6 +68,10 @@ async fn messages_are_delivered_in_the_order_of_their_times() {
     for text in ["TIMER_DELAY_SEC\u{1}soon", "TIMER_DELAY_MS\u{1}9223372036854775807"] {
         assert_eq!(raw.ask(&message(text), 2).await.code, 13);
     }
+    let limit = Request::bare(RequestCode::UpdateBrokerConfig).with_body("timerMaxDelaySec=60");
+    assert_eq!(raw.ask(&limit, 3).await.code, 0);
+    assert_eq!(raw.ask(&message("TIMER_DELAY_SEC\u{1}60"), 3).await.code, 0);
+    assert_eq!(raw.ask(&message("TIMER_DELAY_SEC\u{1}61"), 3).await.code, 13);
     let off = Request::bare(RequestCode::UpdateBrokerConfig).with_body("timerWheelEnable=false");
     assert_eq!(raw.ask(&off, 3).await.code, 0);
     assert_eq!(raw.ask(&message("TIMER_DELAY_SEC\u{1}1"), 4).await.code, 1);

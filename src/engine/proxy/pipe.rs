@@ -11,12 +11,13 @@ use tokio::time::timeout;
 
 use super::brokers::{Brokers, PATIENCE};
 use super::directory::Place;
+use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::remoting::passing::upstream::{
-    BEGIN_PROXY, MAX_UNSENT, PROXIED_CLIENT, Upstream, answer_of,
+    BEGIN_PROXY, MAX_UNSENT, PROXIED_CLIENT, Upstream, answer_of, request_in,
 };
 use crate::engine::util::generics::spawn;
 
@@ -57,7 +58,8 @@ impl Pipe {
         let (sender, requests) = mpsc::unbounded_channel();
         let pipe =
             Self { address: place.address.clone(), requests: sender, client: client.clone() };
-        let mut task = Task { client, requests, open: HashMap::new() };
+        let mut task =
+            Task { client, broker: place.broker.clone(), requests, open: HashMap::new() };
         spawn(async move {
             let connecting =
                 timeout(PATIENCE, connect(&brokers, &task.client, &place.address, heartbeat));
@@ -121,6 +123,7 @@ fn refuse(client: &Connection, request: &Frame, answer: &Answer, reason: &str) {
 
 struct Task {
     client: Arc<Connection>,
+    broker: BrokerName,
     requests: mpsc::UnboundedReceiver<Passed>,
     /// The requests without an answer, by their opaque numbers.
     open: HashMap<i32, (Frame, Answer)>,
@@ -167,6 +170,11 @@ impl Task {
                 None | Some((_, Answer::Dropped)) => {}
                 Some(_) => self.client.pass_on(frame),
             }
+        } else if frame.request_code() == RequestCode::CheckTransactionState {
+            // The producer copies this field into its decision, which then finds the broker.
+            let Some(mut check) = request_in(&frame) else { return };
+            check.fields.set("bname", self.broker.as_str());
+            self.client.send_oneway(&check);
         } else if frame.is_oneway() {
             self.client.pass_on(frame);
         } else {

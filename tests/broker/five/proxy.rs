@@ -128,6 +128,25 @@ async fn remoting_clients_reach_each_broker_by_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_check_of_a_transaction_names_its_broker() {
+    let cluster = Cluster::start("", "transactionCheckInterval=50\ntransactionTimeOut=0").await;
+    let mut producer = Peer::new(&cluster.proxy);
+    let half = || {
+        let mut half = send("broker-b");
+        half.fields.set("sysFlag", "4");
+        half.fields.set("properties", "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}P\u{2}");
+        half
+    };
+    until_answered(&producer, half, 0).await;
+    let groups = r#"{"clientID":"p","producerDataSet":[{"groupName":"P"}]}"#;
+    assert_eq!(producer.call(request(34, "").with_body(groups)).await.code, 0);
+    let check = producer.pushed().await;
+    assert_eq!((check.code, check.is_oneway()), (39, true));
+    assert_eq!(check.fields().get("bname").unwrap().as_deref(), Some("broker-b"));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn grpc_clients_use_all_brokers_through_the_proxy() {
     let cluster = Cluster::start("", "").await;
     let client = grpc_client(&cluster.proxy, None).await;

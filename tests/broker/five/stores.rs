@@ -163,6 +163,8 @@ async fn a_setting_for_a_missing_feature_is_refused() {
         ("timerRocksDBEnable", "true", "false"),
         ("popConsumerKVServiceEnable", "true", "false"),
         ("enableLmq", "true", "false"),
+        ("inSyncReplicas", "3", "2"),
+        ("enableSlaveActingMaster", "true", "false"),
     ] {
         let error = load(&[(key, on)]).unwrap_err();
         assert!(error.starts_with(&format!("`{key}={on}` is not supported")), "{error}");

@@ -293,6 +293,9 @@ config_keys! {
     "haSlaveFallbehindMax" ha_slave_fallbehind_max: i32 = 268_435_456, Bytes, Live, "A slave further behind does not count.";
     "slaveAllowList" slave_allow_list: Option<AddressList> = None, None, Live, "Addresses of slaves that need no signature (rmq only). Default: all; with aclEnable=true, those of globalWhiteRemoteAddresses.";
     "offsetCheckInSlave" offset_check_in_slave: bool = false, None, Live, "A slave corrects offsets too.";
+    "inSyncReplicas" in_sync_replicas: Option<i32> = None, Count, Never, "Copies that a send waits for in Apache 5. A SYNC_MASTER of rmq always waits for one slave; a broker does not start with more than 2.";
+    "totalReplicas" total_replicas: Option<i32> = None, Count, Never, "Number of brokers with this name (Apache 5 only).";
+    "minInSyncReplicas" min_in_sync_replicas: Option<i32> = None, Count, Never, "Fewest copies if slaves are missing (Apache 5 only); a broker does not start with more than 2.";
     "enableDLegerCommitLog" enable_dleger_commit_log: bool = false, None, Start, "The broker belongs to a group with automatic failover.";
     "dLegerGroup" dleger_group: Option<String> = None, None, Never, "Group: its name in Apache; rmq uses brokerName.";
     "dLegerPeers" dleger_peers: Option<String> = None, None, Start, "Group: its members, such as n0-10.0.0.1:40911;n1-10.0.0.2:40911;n2-10.0.0.3:40911.";
@@ -308,6 +311,7 @@ config_keys! {
     "scheduleAsyncDeliverMaxPendingLimit" schedule_async_deliver_max_pending_limit: i32 = 2000, Count, Never, "Deliveries under way (Apache only).";
     "scheduleAsyncDeliverMaxResendNum2Blocked" schedule_async_deliver_max_resend_num_to_blocked: i32 = 3, Count, Never, "Attempts before a delivery blocks (Apache only).";
     "timerWheelEnable" timer_wheel_enable: bool = true, None, Live, "Deliver messages at any time that their producer sets (a key of Apache 5).";
+    "timerMaxDelaySec" timer_max_delay_sec: Option<i32> = None, Seconds, Live, "Longest delay of a message. Without a value, and at most, a year (a key of Apache 5).";
     "timerPrecisionMs" timer_precision_ms: i32 = 1000, Milliseconds, Start, "Precision of the timers of Apache 5, for which a stopping master lists the waiting messages.";
     "mappedFileSizeTimerLog" mapped_file_size_timer_log: i32 = 104_857_600, Bytes, Start, "Size of the files of that list.";
     "enableLmq" enable_lmq: bool = false, None, Never, "Light message queues; a broker does not start with `true`.";

@@ -5,9 +5,13 @@ const ROCKSDB_TABLES: &str = "rmq has no RocksDB store. While Apache runs, expor
     `mqadmin rocksDBConfigToJson -c CLUSTER`, and remove the setting";
 const LIGHT_QUEUES: &str = "rmq has no light or lite queues. With Apache, consume them to their end, \
     and remove the setting";
+const MORE_SLAVES: &str = "a master of rmq waits for one slave at most. Set 2, or use a group of five \
+    brokers (enableDLegerCommitLog=true), which stores each message three times before it answers";
+const ACTING_MASTER: &str = "a slave of rmq does not act as a master. Remove the setting; a group \
+    (enableDLegerCommitLog=true) replaces a failed master";
 
-/// The key, the only value that rmq supports, and the way out.
-const SETTINGS: [(&str, &str, &str); 9] = [
+/// The key, the values that rmq supports with `|` between them, and the way out.
+const SETTINGS: [(&str, &str, &str); 13] = [
     ("storeType", "default", ROCKSDB_TABLES),
     ("configManagerVersion", "v1", ROCKSDB_TABLES),
     (
@@ -39,6 +43,10 @@ const SETTINGS: [(&str, &str, &str); 9] = [
         "rmq has no controller mode. Remove the setting, and set brokerRole and brokerId; or set \
          enableDLegerCommitLog=true for a group with automatic failover",
     ),
+    ("inSyncReplicas", "1|2", MORE_SLAVES),
+    ("minInSyncReplicas", "1|2", MORE_SLAVES),
+    ("enableSlaveActingMaster", "false", ACTING_MASTER),
+    ("enableRemoteEscape", "false", ACTING_MASTER),
     ("enableLmq", "false", LIGHT_QUEUES),
     ("enableMultiDispatch", "false", LIGHT_QUEUES),
 ];
@@ -63,7 +71,8 @@ pub(crate) fn check_settings<'s>(
         let value = value.trim();
         // Apache reads every text except `true` as false.
         let is_off = supported == "false" && !value.eq_ignore_ascii_case("true");
-        if !is_off && !value.is_empty() && !value.eq_ignore_ascii_case(supported) {
+        let is_supported = supported.split('|').any(|known| value.eq_ignore_ascii_case(known));
+        if !is_off && !value.is_empty() && !is_supported {
             return Err(Unsupported { key, found: value.to_owned(), way_out });
         }
     }

@@ -109,12 +109,21 @@ impl Upstream {
 /// Asks `client` a `question` of the broker. Returns the encoded answer. Without one, the broker reports
 /// its own timeout.
 pub async fn answer_of(client: &Connection, question: &Frame) -> Option<Vec<u8>> {
-    let (code, language) = (question.request_code(), question.language);
-    let fields = question.fields().to_list().ok()?;
-    let request = Request { code, fields, body: question.body_bytes(), language };
+    let request = request_in(question)?;
     let mut encoded = Vec::new();
     verbatim(&client.call(&request, QUESTION).await.ok()?).encode(question, &mut encoded);
     Some(encoded)
+}
+
+/// The request in `frame`, to be sent on. `None` if its fields cannot be read.
+pub fn request_in(frame: &Frame) -> Option<Request> {
+    let (code, language) = (frame.request_code(), frame.language);
+    Some(Request {
+        code,
+        fields: frame.fields().to_list().ok()?,
+        body: frame.body_bytes(),
+        language,
+    })
 }
 
 /// The answer of another node, for the client that sent the request.

@@ -18,6 +18,7 @@ public final class Suite {
         areas.put("retrying", Retrying::run);
         areas.put("transactions", Transactions::run);
         areas.put("relaying", Relaying::run);
+        areas.put("proxied", Proxied::run);
         areas.put("mqadmin", MqAdmin::run);
         areas.put("access", AccessControl::run);
         areas.put("parity", Parity::run);

@@ -17,6 +17,7 @@ public final class Suite {
         areas.put("transactions", Transactions::run);
         areas.put("popping", Popping::run);
         areas.put("timing", Timing::run);
+        areas.put("proxied", Proxied::run);
         areas.put("parity", Parity::run);
         areas.put("parity-new", ParityOfNew::run);
         areas.put("parity-users", ParityOfNew::runUsers);

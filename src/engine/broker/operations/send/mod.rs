@@ -199,10 +199,12 @@ impl<'b, R> Sends<'b, R> {
             let remark = "messages with a time are refused: timerWheelEnable is false";
             return Err(Reply::refuse(ResponseCode::SystemError, remark));
         }
-        let timed = timers::detour(real_place, &text, self.broker.store.now());
+        let now = self.broker.store.now();
+        let timed = timers::detour(real_place, &text, now);
         let timed = timed
             .map_err(|error| Reply::refuse(ResponseCode::MessageIllegal, error.to_string()))?;
         if timed.is_some() {
+            timers::check_delay(&text, now, self.config.timer_max_delay_sec)?;
             self.broker.timers.check_room()?;
         }
         Ok(timed)

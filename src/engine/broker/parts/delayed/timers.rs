@@ -165,6 +165,22 @@ pub fn due(properties: &str, now: TimestampMs) -> Result<Option<TimestampMs>, Il
     if due.since(now) > LONGEST_DELAY_MS { Err(IllegalTime) } else { Ok(Some(due)) }
 }
 
+/// Refuses a message with these `properties` if it would wait longer than `timerMaxDelaySec`.
+pub(crate) fn check_delay(
+    properties: &str,
+    now: TimestampMs,
+    longest_seconds: Option<i32>,
+) -> Result<(), Reply> {
+    let Some(longest) = longest_seconds else { return Ok(()) };
+    match due(properties, now) {
+        Ok(Some(due)) if due.since(now) > i64::from(longest) * 1000 => Err(Reply::refuse(
+            ResponseCode::MessageIllegal,
+            format!("the message is due in more than {longest} s (timerMaxDelaySec)"),
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Where to store a message until it is due. `None` if it has no time, or this time has passed.
 pub fn detour(
     real_place: (&str, QueueId),
