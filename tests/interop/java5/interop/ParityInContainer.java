@@ -133,9 +133,9 @@ final class ParityInContainer extends Comparison {
         same("topicRoute -t " + topic);
         check("a static topic that was moved has its old and new messages", () -> equal(new TreeSet<>(sent), pullAll(topic), "bodies"));
         // Apache's command reports a negative number of messages in flight.
-        shape("consumerProgress -g " + env.name("static") + " -t " + topic);
-        check("a group at the end of a static topic has no lag", () ->
-            require(succeeds("consumerProgress -g " + env.name("static") + " -t " + topic).contains("Diff Total: 0\n"), "a lag"));
+        String progress = "consumerProgress -g " + env.name("static") + " -t " + topic;
+        shape(progress);
+        check("parity of the lag in a static topic", () -> equal(totalLag(theirs(progress).out()), totalLag(succeeds(progress)), "line"));
         eachShape("updateStaticTopic -c " + env.cluster + " -t %s -qn 6");
         eachShape("remappingStaticTopic -c " + env.cluster + " -t %s");
         check("each tool changes the static topic of the other", () -> {
@@ -147,6 +147,10 @@ final class ParityInContainer extends Comparison {
             equal(new TreeSet<>(sent), pullAll(topic), "bodies");
         });
         same("topicStatus -t " + topic);
+    }
+
+    private static String totalLag(String progress) {
+        return progress.lines().filter(line -> line.contains("Diff Total")).findAny().orElseThrow();
     }
 
     /** Sends a message to each logical queue, and returns the bodies. A new producer has the newest route. */
