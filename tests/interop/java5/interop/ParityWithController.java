@@ -32,14 +32,13 @@ final class ParityWithController extends Comparison {
         shape("haStatus -b " + state().getInSyncReplicas().stream().filter(r -> !r.getBrokerAddress().equals(env.address)).findAny().get().getBrokerAddress());
         shape("setCommitLogReadAheadMode -c " + env.cluster + " -m 0");
         String elect = "electMaster" + at + " -c " + env.cluster + " -bn " + env.broker + " -b ";
-        check("parity of electMaster", () -> {
-            long first = state().getMasterBrokerId();
-            Result theirs = theirs(elect + (3 - first));
-            equal("", theirs.err(), "stderr of mqadmin");
-            equal(3 - first, state().getMasterBrokerId(), "master after mqadmin");
-            until("two replicas in sync", () -> state().getInSyncReplicas().size() == 2);
-            equal(masked(theirs.out(), true), masked(succeeds(elect + first), true), "lines");
-            equal(first, state().getMasterBrokerId(), "master after rmq");
+        // Apache's command fails to read the answer of the controller.
+        check("electMaster makes the other broker the master", () -> {
+            long other = 3 - state().getMasterBrokerId();
+            String printed = succeeds(elect + other);
+            ReplicasInfo after = state();
+            equal(other, after.getMasterBrokerId(), "master");
+            require(printed.contains("#BrokerMasterAddr\t" + after.getMasterAddress() + "\n#MasterEpoch\t" + after.getMasterEpoch() + "\n"), printed);
         });
         until("two replicas in sync", () -> state().getInSyncReplicas().size() == 2);
         same("getBrokerEpoch -b " + env.broker);
