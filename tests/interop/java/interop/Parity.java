@@ -173,8 +173,6 @@ final class Parity extends Comparison {
     private void offsets(String topic, String gone, MessageExt stored) throws Exception {
         // A broker of RocketMQ 5 moves only groups that exist.
         if (FIVE) each("updateSubGroup -c " + env.cluster + " -g %s");
-        // Apache 5 accepts offsets only for groups that exist.
-        if (FIVE) each("updateSubGroup -b " + env.address + " -g %s");
         each("cloneGroupOffset -s " + gone + " -d %s -t " + topic);
         each("resetOffsetByTime -g %s -t " + topic + " -s now -f false");
         each("resetOffsetByTime -g %s -t " + topic + " -s 0");
@@ -258,6 +256,8 @@ final class Parity extends Comparison {
         same("consumerProgress");
         same("consumerProgress -g " + online);
         same("consumerProgress -g " + gone);
+        // Apache 5 accepts offsets only for groups that exist.
+        if (FIVE) each("updateSubGroup -b " + env.address + " -g %s");
         each("cloneGroupOffset -s " + gone + " -d %s -t " + topic);
         same("queryCq -t " + topic + " -q 1 -i 0");
         same("queryCq -t " + topic + " -q 1 -i 1 -c 1 -b " + env.address);
