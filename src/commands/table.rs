@@ -157,7 +157,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         view::<AclShow>                    ("acl show",                 "getAclConfig"),
         command::<AclSet>                  ("acl set",                  "updateAclConfig"),
         command::<AclDelete>               ("acl delete",               "deleteAclConfig"),
-        command::<AclCopy>                 ("acl copy",                 "copyUser"),
+        command::<AclCopy>                 ("acl copy",                 ""),
         view::<WhiteListGet>               ("acl white-list get",       "getAclConfig"),
         command::<WhiteListSet>            ("acl white-list set",       "updateGlobalWhiteAddr"),
         view::<AclVersions>                ("acl versions",             "clusterAclConfigVersion"),
