@@ -27,7 +27,9 @@ use crate::support::waiting::in_task::until;
 const SEEN_ELSEWHERE: &[(&str, &str)] = &[
     ("advertise", include_str!("registration.rs")),
     ("drainSeconds", include_str!("registration.rs")),
+    ("enableTopicMessageTypeCheck", include_str!("five/grpc.rs")),
     ("filterSupportRetry", include_str!("filters.rs")),
+    ("metricsLabel", include_str!("monitor.rs")),
     ("monitorEnable", include_str!("monitor.rs")),
     ("osPageCacheBusyTimeOutMills", include_str!("flow_control.rs")),
     ("preferredLeaderId", include_str!("../processes/group_members.rs")),

@@ -201,6 +201,9 @@ async fn the_exporter_of_rocketmq_5_shows_what_clients_have_done() {
     let waiting: serde_json::Value = serde_json::from_slice(ask(61, "", 0).await.body()).unwrap();
     assert_eq!(waiting["timingCount"]["T"]["count"], 1);
     assert_eq!(ask(60, "", 0).await.body().len(), 56);
+    assert_eq!(client.call(request(25, "").with_body("metricsLabel=zone:south")).await.code, 0);
+    let (_, text) = get(&format!("127.0.0.1:{port}"), "/metrics", "*/*").await;
+    assert_eq!(sum(&text, "timing_messages", "topic=T zone=south"), 1.0);
     broker.broker.stop().await;
 }
 

@@ -70,7 +70,8 @@ fn a_file_that_asks_for_protection_starts_no_open_broker() {
         "aclEnable=yes",
         "aclEnable＝true",
         "aclenable=true",
-        "authenticationEnabled=true",
+        "authenticationEnabled=yes",
+        "authorizationenabled=true",
         "storePathRootDir=/store\\\naclEnable=true",
         "tls.server.Mode=enforcing",
     ] {

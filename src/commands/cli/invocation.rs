@@ -39,6 +39,19 @@ impl Cli {
         Self { global, out: out.with_view(view) }
     }
 
+    /// For a command that uses two clusters: the same options for the context `name`. If the context has
+    /// an account, it signs, whatever the options and the environment say.
+    pub(crate) fn in_context(&self, name: &str) -> CommandResult<Self> {
+        let mut global =
+            GlobalArgs { context: Some(name.to_owned()), namesrv: None, ..self.global.clone() };
+        let contexts = Contexts::load()?;
+        let Context { access_key, secret_key, .. } = contexts.named(name)?;
+        if access_key.is_some() {
+            (global.access_key, global.secret_key) = (access_key.clone(), secret_key.clone());
+        }
+        Ok(Self::new(global))
+    }
+
     /// Returns the client settings for the selected cluster.
     pub fn client_config(&self) -> CommandResult<ClientConfig> {
         self.client_config_for(self.name_servers()?)

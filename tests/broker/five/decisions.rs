@@ -136,8 +136,12 @@ fn sample(code: i32) -> Request {
         200_151 => json!({"acks": [{"c": "G", "t": "T", "r": "0", "b": "AQ=="}]}),
         _ => Value::Null,
     };
-    // Without a body, a send stores nothing.
-    request(code, FIELDS).with_body(if body.is_null() { String::new() } else { body.to_string() })
+    let mut request = request(code, FIELDS);
+    if code == 36 {
+        // No message is there. rmq would also check the topic of the message.
+        request.fields.set("offset", "1");
+    }
+    request.with_body(if body.is_null() { String::new() } else { body.to_string() })
 }
 
 async fn is_allowed(user: &Peer, request: Request) -> bool {

@@ -149,6 +149,9 @@ async fn priorities_need_their_type_of_topic_and_lite_topics_are_refused() {
     let received = receive(&client, resource("P"), resource("G")).await.into_iter();
     let priorities = received.map(|message| message.system_properties.unwrap().priority);
     assert_eq!(Vec::from_iter(priorities), [Some(2), Some(0)]);
+    let unchecked = request(25, "").with_body("enableTopicMessageTypeCheck=false");
+    assert_eq!(Peer::new(&broker.address).call(unchecked).await.code, 0);
+    assert_eq!(client.send(vec![message("P")]).await, Code::Ok);
     broker.broker.stop().await;
 }
 

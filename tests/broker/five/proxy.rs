@@ -129,7 +129,9 @@ async fn remoting_clients_reach_each_broker_by_its_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_check_of_a_transaction_names_its_broker() {
-    let cluster = Cluster::start("", "transactionCheckInterval=50\ntransactionTimeOut=0").await;
+    let checks = "fileReservedTime=1000000\ntransactionCheckInterval=50\ntransactionTimeOut=0\n\
+                  transactionCheckMax=1000000";
+    let cluster = Cluster::start("", checks).await;
     let mut producer = Peer::new(&cluster.proxy);
     let half = || {
         let mut half = send("broker-b");

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use super::users::{before_and_after, summary};
 use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
@@ -75,10 +74,7 @@ impl AclCopy {
             return cli
                 .with_admin(async |admin| self.users_of(&admin, vec![self.from.clone()]).await);
         }
-        let context = Some(self.from.clone());
-        let (namesrv, access_key, secret_key) = (None, None, None);
-        let there = GlobalArgs { context, namesrv, access_key, secret_key, ..cli.global.clone() };
-        Cli::new(there).with_admin(async |admin| {
+        cli.in_context(&self.from)?.with_admin(async |admin| {
             let masters = admin.all_masters().await?.into_iter().map(|master| master.address);
             self.users_of(&admin, masters.collect()).await
         })
