@@ -19,9 +19,6 @@ pub mod broker;
 
 pub mod client;
 
-#[doc(hidden)]
-pub mod proxy;
-
 pub mod admin;
 
 pub mod doctor;

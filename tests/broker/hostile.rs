@@ -297,6 +297,10 @@ async fn the_subscriptions_of_online_groups_are_bounded() {
     let mut answers = Vec::new();
     for group in 0..20 {
         answers.push(join(&peer, group).await.code);
+        // On a busy machine, the first groups would expire meanwhile. They keep their subscriptions.
+        for group in (0..=group).filter(|group| answers[*group] == 0) {
+            peer.heartbeat(&consumer("long", &format!("G-{group}"), &["T"])).await;
+        }
     }
     assert_eq!((answers[0], answers[19]), (0, 2), "{answers:?}");
     assert!(broker.broker.consumers.len() < 20);

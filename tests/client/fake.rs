@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rmq::engine::client::produce::producer::ProducerConfig;
 use rmq::engine::client::session::config::{ClientConfig, NamesrvAddrs};
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::lists::ConsumerList;
@@ -22,6 +23,7 @@ use rmq::engine::remoting::server::Server;
 use rmq::engine::util::clock::TimestampMs;
 use tokio::net::TcpSocket;
 
+use crate::support::waiting::PATIENCE;
 use crate::support::waiting::in_task::eventually;
 
 /// Returns the response to a request, or `None` for no response.
@@ -125,6 +127,13 @@ impl Fake {
 /// Returns the settings of a client with name servers at `addresses`.
 pub(crate) fn config(addresses: &[String]) -> ClientConfig {
     ClientConfig::new(NamesrvAddrs::parse(&addresses.join(";")).unwrap())
+}
+
+/// Builds the settings of the producer group P, which waits long enough for a busy machine.
+pub(crate) fn producer_config(addresses: &[String]) -> ProducerConfig {
+    let mut client = config(addresses);
+    client.call_timeout = PATIENCE;
+    ProducerConfig { send_timeout: PATIENCE, ..ProducerConfig::new(client, "P") }
 }
 
 /// Builds the route of a topic with `queues` queues on each of `brokers` (name, address).

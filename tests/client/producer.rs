@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rmq::engine::client::error::ClientError;
 use rmq::engine::client::produce::outgoing::Message;
-use rmq::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice, SendStatus};
+use rmq::engine::client::produce::producer::{Producer, QueueChoice, SendStatus};
 use rmq::engine::protocol::message::compression::Compression;
 use rmq::engine::protocol::message::properties::{property, property_value};
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
@@ -16,7 +16,7 @@ use rmq::engine::remoting::connection::CallError;
 use rmq::engine::remoting::frame::Reply;
 use tokio::task::JoinSet;
 
-use crate::client::fake::{ClosedPort, Fake, config, field, name_server, route, stored};
+use crate::client::fake::{ClosedPort, Fake, field, name_server, producer_config, route, stored};
 
 const SEND: RequestCode = RequestCode::SendMessageV2;
 
@@ -36,7 +36,7 @@ async fn refusing(code: ResponseCode) -> Fake {
 
 async fn producer_of(brokers: &[(&str, String)], queues: i32) -> (Producer, Fake) {
     let namesrv = name_server(vec![("T", route(brokers, queues))]).await;
-    let settings = ProducerConfig::new(config(&[namesrv.address()]), "P");
+    let settings = producer_config(&[namesrv.address()]);
     (Producer::start(settings), namesrv)
 }
 
@@ -144,9 +144,10 @@ async fn every_attempt_is_reported() {
 async fn a_send_to_a_silent_broker_times_out() {
     let broker = Fake::start(|_| None).await;
     let namesrv = name_server(vec![("T", route(&[("a", broker.address())], 1))]).await;
-    let mut settings = ProducerConfig::new(config(&[namesrv.address()]), "P");
+    let mut settings = producer_config(&[namesrv.address()]);
     settings.send_timeout = Duration::from_millis(200);
     let producer = Producer::start(settings);
+    producer.queues(&"T".into()).await.unwrap();
     let error = producer.send(&Message::new("T", "x")).await.unwrap_err();
     let ClientError::SendFailed { attempts, .. } = &error else { panic!("{error}") };
     let last = &attempts.last().unwrap().error;
@@ -168,7 +169,7 @@ async fn an_unknown_topic_uses_the_route_of_tbw102() {
     let broker = taking().await;
     let by_default = route(&[("a", broker.address())], 8);
     let namesrv = name_server(vec![("TBW102", by_default)]).await;
-    let producer = Producer::start(ProducerConfig::new(config(&[namesrv.address()]), "P"));
+    let producer = Producer::start(producer_config(&[namesrv.address()]));
     let queues = producer.queues(&"New".into()).await.unwrap();
     assert_eq!(queues.len(), 4, "no more than the topic will have");
     assert!(queues.iter().all(|queue| queue.topic.as_str() == "New"));
@@ -178,7 +179,7 @@ async fn an_unknown_topic_uses_the_route_of_tbw102() {
 #[tokio::test]
 async fn the_error_for_a_topic_without_a_route_names_the_topic() {
     let namesrv = name_server(vec![]).await;
-    let producer = Producer::start(ProducerConfig::new(config(&[namesrv.address()]), "P"));
+    let producer = Producer::start(producer_config(&[namesrv.address()]));
     let error = producer.send(&Message::new("New", "x")).await.unwrap_err();
     assert!(matches!(error, ClientError::NoRoute { .. }), "{error}");
     assert!(error.to_string().contains("New") && error.to_string().contains(&namesrv.address()));
@@ -191,11 +192,11 @@ async fn the_next_name_server_is_asked_when_one_is_unreachable() {
     let broker = taking().await;
     let namesrv = name_server(vec![("T", route(&[("a", broker.address())], 1))]).await;
     for addresses in [[dead.clone(), namesrv.address()], [namesrv.address(), dead.clone()]] {
-        let producer = Producer::start(ProducerConfig::new(config(&addresses), "P"));
+        let producer = Producer::start(producer_config(&addresses));
         producer.send(&Message::new("T", "x")).await.unwrap();
     }
     let addresses = [dead.clone(), also_dead.clone()];
-    let producer = Producer::start(ProducerConfig::new(config(&addresses), "P"));
+    let producer = Producer::start(producer_config(&addresses));
     let error = producer.send(&Message::new("T", "x")).await.unwrap_err().to_string();
     assert!(error.contains(&dead) && error.contains(&also_dead), "{error}");
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use rmq::engine::client::error::ClientError;
 use rmq::engine::client::produce::outgoing::Message;
-use rmq::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice};
+use rmq::engine::client::produce::producer::{Producer, QueueChoice};
 use rmq::engine::protocol::headers::messages::reply_message::ReplyMessageHeader;
 use rmq::engine::protocol::message::properties::{property, property_value};
 use rmq::engine::protocol::message::received::ReceivedMessage;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Reply, Request};
 
-use crate::client::fake::{Fake, config, field, name_server, record, route, stored};
+use crate::client::fake::{Fake, field, name_server, producer_config, record, route, stored};
 
 async fn cluster() -> (Arc<Fake>, Producer, Fake) {
     let broker = Fake::start(|request| {
@@ -25,7 +25,7 @@ async fn cluster() -> (Arc<Fake>, Producer, Fake) {
     .await;
     let topics = route(&[("a", broker.address())], 1);
     let namesrv = name_server(vec![("T", topics.clone()), ("C_REPLY_TOPIC", topics)]).await;
-    let producer = Producer::start(ProducerConfig::new(config(&[namesrv.address()]), "P"));
+    let producer = Producer::start(producer_config(&[namesrv.address()]));
     (Arc::new(broker), producer, namesrv)
 }
 

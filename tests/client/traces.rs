@@ -6,7 +6,7 @@ use std::time::Duration;
 use rmq::engine::client::consume::push::{PushConfig, PushConsumer};
 use rmq::engine::client::consume::subscription::Filter;
 use rmq::engine::client::produce::outgoing::Message;
-use rmq::engine::client::produce::producer::{Producer, ProducerConfig};
+use rmq::engine::client::produce::producer::Producer;
 use rmq::engine::client::trace::encode::{Consumed, Line, Published, Subject, TransactionEnd};
 use rmq::engine::protocol::headers::messages::send::SendMessageReply;
 use rmq::engine::protocol::message::properties::{property, property_value};
@@ -16,7 +16,9 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Reply};
 use rmq::engine::util::clock::TimestampMs;
 
-use crate::client::fake::{Fake, broker, config, field, name_server, pulled, record, route};
+use crate::client::fake::{
+    Fake, broker, config, field, name_server, producer_config, pulled, record, route,
+};
 
 /// Output of `TraceDataEncoder` of 4.9.7, with `|` for 0x01 and `;` for 0x02. The first four have
 /// all fields, the others as few as possible.
@@ -104,7 +106,7 @@ async fn the_trace_of_a_send_is_sent_before_the_producer_ends() {
     let broker = Fake::start(|_| Some(stored_in_a_region())).await;
     let topics = route(&[("a", broker.address())], 1);
     let namesrv = name_server(vec![("T", topics.clone()), (TRACES, topics)]).await;
-    let mut settings = ProducerConfig::new(config(&[namesrv.address()]), "P");
+    let mut settings = producer_config(&[namesrv.address()]);
     settings.trace = Some(TopicName::from(TRACES));
     let producer = Producer::start(settings);
     let message = Message::new("T", "hello").with_tag("A").with_keys(["k1", "k2"]);

@@ -2,7 +2,6 @@
 //! checks the transaction.
 
 use rmq::engine::client::produce::outgoing::Message;
-use rmq::engine::client::produce::producer::ProducerConfig;
 use rmq::engine::client::produce::transaction::{LocalState, TransactionProducer};
 use rmq::engine::protocol::headers::messages::transaction::CheckTransactionStateHeader;
 use rmq::engine::protocol::message::properties::{property, property_value};
@@ -11,7 +10,7 @@ use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Reply, Request};
 
-use crate::client::fake::{Fake, config, field, name_server, record, route, stored};
+use crate::client::fake::{Fake, field, name_server, producer_config, record, route, stored};
 
 const END: RequestCode = RequestCode::EndTransaction;
 
@@ -29,7 +28,7 @@ async fn broker_that(answers: impl Fn(&Frame) -> Option<Reply> + Send + Sync + '
 
 async fn producer_of(broker: &Fake) -> (TransactionProducer, Fake) {
     let namesrv = name_server(vec![("T", route(&[("a", broker.address())], 1))]).await;
-    let settings = ProducerConfig::new(config(&[namesrv.address()]), "P");
+    let settings = producer_config(&[namesrv.address()]);
     let check = |message: rmq::engine::protocol::message::received::ReceivedMessage| async move {
         match &message.body[..] {
             b"committed" => LocalState::Commit,

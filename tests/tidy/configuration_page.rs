@@ -2,7 +2,7 @@
 
 use rmq::engine::broker::config::BrokerConfig;
 use rmq::engine::namesrv::config::NamesrvConfig;
-use rmq::engine::proxy::config::ProxyConfig;
+use rmq::engine::node::proxy::config::ProxyConfig;
 use rmq::engine::util::config_keys::{Key, Unit, When};
 
 const INTRODUCTION: &str = "\

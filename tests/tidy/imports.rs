@@ -16,7 +16,6 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("namesrv", &["util", "protocol", "remoting"]),
     ("broker", &["util", "protocol", "store", "remoting", "replication", "consensus"]),
     ("client", &["util", "protocol", "remoting"]),
-    ("proxy", &["util", "protocol", "remoting", "client"]),
     ("admin", &["util", "protocol", "remoting", "client"]),
     ("bench", &["util", "protocol", "client"]),
     ("doctor", &["util", "protocol", "remoting", "client", "admin"]),
@@ -24,7 +23,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
         "node",
         &[
             "util", "protocol", "store", "remoting", "namesrv", "broker", "client", "admin",
-            "doctor", "proxy",
+            "doctor",
         ],
     ),
     (

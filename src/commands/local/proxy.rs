@@ -7,7 +7,7 @@ use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::pair;
-use crate::engine::node::proxy::{ProxyNode, ProxyOptions};
+use crate::engine::node::proxy::process::{ProxyNode, ProxyOptions};
 
 /// Run a proxy: one address for clients that cannot reach the brokers
 ///

@@ -19,8 +19,11 @@ use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
+/// A prepared change of an account or a user, for [`Admin::in_turn`].
+pub(crate) type AccessChange = Request;
+
 /// The request that creates or changes an account.
-pub(crate) fn account_change(account: &PlainAccessConfig) -> Request {
+pub(crate) fn account_change(account: &PlainAccessConfig) -> AccessChange {
     let list = |rights: &Option<Vec<String>>| rights.as_ref().map(|rights| rights.join(","));
     let header = UpdateAclConfigHeader {
         access_key: account.access_key.clone().unwrap_or_default(),

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::host::signals::StopSignals;
+use super::proxy::{Proxy, process};
 use super::run_dir::{self, Announcement, Registration};
 use super::settings::Warning;
 use super::settings::broker_options::Loaded;
-use super::{BrokerOptions, Role, StartError, introduction, proxy};
+use super::{BrokerOptions, Role, StartError, introduction};
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::{self, Broker};
-use crate::engine::proxy::Proxy;
 use crate::engine::store::StoreError;
 use crate::engine::util::holder::{self, Holder};
 
@@ -32,7 +32,7 @@ impl BrokerNode {
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         refuse_used_store(config.root())?;
         let broker = start_broker(config, options.config.clone()).await?;
-        let proxy = proxy::beside(&broker).await?;
+        let proxy = process::beside(&broker).await?;
         let config = broker.config();
         let record = run_dir::announce(Announcement {
             role: Role::Broker,

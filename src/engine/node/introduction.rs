@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use super::proxy::port_lines;
+use super::proxy::process::port_lines;
 use super::settings::Warning;
 use super::settings::provenance::{Setting, Source};
 use crate::engine::broker::config::{self, BrokerConfig};

@@ -7,7 +7,8 @@ pub mod host;
 mod introduction;
 pub mod namesrv;
 pub mod offline_store;
-pub(crate) mod proxy;
+#[doc(hidden)]
+pub mod proxy;
 pub mod run_dir;
 pub mod settings;
 pub mod standalone;

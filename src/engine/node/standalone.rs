@@ -17,16 +17,16 @@ use tokio::task::JoinHandle;
 use super::broker::{explain, refuse_used_store};
 use super::host::container;
 use super::host::signals::StopSignals;
+use super::proxy::{Proxy, process};
 use super::run_dir::{self, Announcement, Registration};
 use super::settings::Warning;
 use super::settings::broker_options::Loaded;
-use super::{BrokerOptions, NamesrvOptions, Role, StartError, proxy};
+use super::{BrokerOptions, NamesrvOptions, Role, StartError};
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::start::error::listen_address;
 use crate::engine::namesrv::NameServer;
 use crate::engine::namesrv::config::NamesrvConfig;
-use crate::engine::proxy::Proxy;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::Frame;
 use crate::engine::remoting::http::{Answering, HttpService};
@@ -189,7 +189,7 @@ impl Prepared {
         };
         let broker = Broker::start_on_one_port(self.broker.clone(), self.file.clone(), &share);
         let broker = broker.await.map_err(explain)?;
-        let proxy = proxy::beside(&broker).await?;
+        let proxy = process::beside(&broker).await?;
         Ok((broker, Beside { expiry: name_server.expire(), proxy }))
     }
 }

@@ -7,7 +7,6 @@ pub mod config_keys;
 pub mod cursor;
 pub mod file_lock;
 pub(crate) mod generics;
-pub(crate) mod histogram;
 pub mod holder;
 pub mod java_hash;
 pub mod monitor;

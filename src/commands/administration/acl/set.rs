@@ -7,13 +7,12 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::messages::lines::first_line_of;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
-use crate::engine::admin::acl::account_change;
+use crate::engine::admin::acl::{AccessChange, account_change};
 use crate::engine::admin::users::{Access, UserChange};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 use crate::engine::protocol::bodies::users::{
     CUSTOM, DEFAULT, DENY, DISABLED, ENABLED, EntryInfo, NORMAL, SUPER, UserInfo, UserRecord,
 };
-use crate::engine::remoting::frame::Request;
 
 /// Value of `--secret` that stands for a line of standard input.
 const FROM_INPUT: &str = "-";
@@ -110,7 +109,7 @@ impl Command for AclSet {
 impl AclSet {
     /// The change on one broker, and the requests for it. If the broker has an account and a user with the
     /// name, the options apply to both as far as they can.
-    fn plan(&self, access: &Access) -> CommandResult<(ChangeRow, Vec<Request>)> {
+    fn plan(&self, access: &Access) -> CommandResult<(ChangeRow, Vec<AccessChange>)> {
         let broker = &access.accounts.broker;
         let (old_account, old_user) =
             (account(&access.accounts, &self.account), access.user(&self.account));

@@ -18,7 +18,7 @@ use crate::commands::local::shutdown;
 use crate::commands::local::shutdown::Nodes;
 use crate::commands::local::up::{FAST_TRY, Up};
 use crate::engine::node::BrokerOptions;
-use crate::engine::node::proxy::ProxyOptions;
+use crate::engine::node::proxy::process::ProxyOptions;
 use crate::engine::node::settings::java_properties;
 
 const ENABLE_PROXY: &str = "--enable-proxy";

@@ -2,6 +2,7 @@
 
 pub mod acl;
 
+pub(super) mod census;
 pub mod cleaning;
 
 pub mod config;

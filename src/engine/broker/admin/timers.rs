@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::BufMut;
 use serde_json::json;
 
+use super::census;
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::census;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};

@@ -293,7 +293,7 @@ config_keys! {
     "haSlaveFallbehindMax" ha_slave_fallbehind_max: i32 = 268_435_456, Bytes, Live, "A slave further behind does not count.";
     "slaveAllowList" slave_allow_list: Option<AddressList> = None, None, Live, "Addresses of slaves that need no signature (rmq only). Default: all; with aclEnable=true, those of globalWhiteRemoteAddresses.";
     "offsetCheckInSlave" offset_check_in_slave: bool = false, None, Live, "A slave corrects offsets too.";
-    "inSyncReplicas" in_sync_replicas: Option<i32> = None, Count, Never, "Copies that a send waits for in Apache 5. A SYNC_MASTER of rmq always waits for one slave; a broker does not start with more than 2.";
+    "inSyncReplicas" copies_in_sync: Option<i32> = None, Count, Never, "Copies that a send waits for in Apache 5. A SYNC_MASTER of rmq always waits for one slave; a broker does not start with more than 2.";
     "totalReplicas" total_replicas: Option<i32> = None, Count, Never, "Number of brokers with this name (Apache 5 only).";
     "minInSyncReplicas" min_in_sync_replicas: Option<i32> = None, Count, Never, "Fewest copies if slaves are missing (Apache 5 only); a broker does not start with more than 2.";
     "enableDLegerCommitLog" enable_dleger_commit_log: bool = false, None, Start, "The broker belongs to a group with automatic failover.";

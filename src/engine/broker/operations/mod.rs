@@ -5,7 +5,6 @@ pub mod acknowledge;
 pub mod apache;
 pub mod blocking;
 pub mod caller;
-pub mod census;
 pub mod half_messages;
 pub mod lifecycle;
 pub mod presence;

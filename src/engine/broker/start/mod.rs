@@ -243,10 +243,7 @@ impl Broker {
         let users = Users::open(&config)?;
         let acl = access_control(&config, users.as_ref())?;
         let tls = if config.use_tls { Some(ClientTls::open(&config.tls)?) } else { None };
-        let table_error = |file: &str| {
-            let path = config.config_file(file);
-            move |source| StartError::Table { path, source }
-        };
+        let table_error = |file| table_error(&config, file);
         let wake = Wake::default();
         let topics = Topics::open(&config, wake.clone()).map_err(table_error("topics.json"))?;
         let groups = Groups::open(&config).map_err(table_error("subscriptionGroup.json"))?;
@@ -479,6 +476,15 @@ impl Broker {
         }
         closed.is_ok()
     }
+}
+
+/// Turns an error of the table in `file` into one that names its path.
+fn table_error(
+    config: &BrokerConfig,
+    file: &str,
+) -> impl FnOnce(std::io::Error) -> StartError + use<> {
+    let path = config.config_file(file);
+    move |source| StartError::Table { path, source }
 }
 
 fn open_store(

@@ -13,7 +13,7 @@ use parking_lot::{Mutex, RwLock};
 use super::counter::{Count, Counter, Measure, Period};
 use crate::engine::protocol::bodies::stats::BrokerStatsData;
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::util::histogram::Histogram;
+use crate::engine::util::monitor::histogram::Histogram;
 
 /// Bounds of the buckets for the sizes of messages in bytes, as in Apache.
 pub(in crate::engine::broker) const SIZE_BOUNDS: [f64; 6] =

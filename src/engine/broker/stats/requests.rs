@@ -8,7 +8,7 @@ use crate::engine::protocol::grpc::definition::Code;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::AnswerLog;
-use crate::engine::util::histogram::Histogram;
+use crate::engine::util::monitor::histogram::Histogram;
 
 /// Bounds of the buckets in ms, as in Apache.
 pub const BOUNDS_MS: [f64; 9] = [1.0, 3.0, 5.0, 7.0, 10.0, 100.0, 1000.0, 2000.0, 3000.0];

@@ -2,7 +2,7 @@
 
 use super::of_storage;
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::census;
+use crate::engine::broker::admin::census;
 use crate::engine::broker::stats::events::{DELAY_BOUNDS_S, OfTopic};
 use crate::engine::protocol::names::TopicName;
 use crate::engine::util::monitor::{Labels, Metrics};

@@ -9,6 +9,7 @@ mod calls;
 pub mod config;
 mod directory;
 mod pipe;
+pub(crate) mod process;
 mod requests;
 
 use std::io;

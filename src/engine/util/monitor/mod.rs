@@ -1,6 +1,8 @@
 //! Pages for monitoring, on the port for clients: `/metrics` has the figures of a server for Prometheus,
 //! `/healthz` answers as long as the server runs, and `/readyz` tells whether it can serve clients.
 
+pub(crate) mod histogram;
+
 use std::borrow::Cow;
 use std::sync::{Arc, Weak};
 
@@ -18,8 +20,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::sync::Mutex;
 
+use self::histogram::Histogram;
 use super::config_keys::ConfigValue;
-use super::histogram::Histogram;
 use super::platform;
 use crate::engine::util::generics::spawn_blocking;
 

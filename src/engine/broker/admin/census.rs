@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use super::apache::timers::without_dropped;
-use super::half_messages::{HALF_QUEUE, check_progress};
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::apache::timers::without_dropped;
+use crate::engine::broker::operations::half_messages::{HALF_QUEUE, check_progress};
 use crate::engine::broker::parts::appends::hidden_messages::{real_topic, units_from};
 use crate::engine::broker::parts::delayed::timer_records::entries_of;
 use crate::engine::broker::parts::delayed::timer_state::QUEUE;

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use super::host::signals::StopSignals;
-use super::run_dir::{self, Announcement, Registration};
-use super::settings::java_properties::Pairs;
-use super::settings::{self, Given, Origin, Warning};
-use super::{BrokerOptions, Role, StartError};
+use super::config::ProxyConfig;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
+use crate::engine::node::host::signals::StopSignals;
+use crate::engine::node::proxy::{self, Proxy};
+use crate::engine::node::run_dir::{self, Announcement, Registration};
+use crate::engine::node::settings::java_properties::Pairs;
+use crate::engine::node::settings::{self, Given, Origin, Warning};
+use crate::engine::node::{BrokerOptions, Role, StartError};
 use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::proxy::config::ProxyConfig;
-use crate::engine::proxy::{self, Proxy};
 use crate::engine::util::config_keys::protection;
 use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 
@@ -195,7 +195,7 @@ impl ProxyNode {
 }
 
 /// Describes the two ports, as far as they are open.
-pub(super) fn port_lines(grpc: u16, remoting: u16) -> Vec<String> {
+pub(in crate::engine::node) fn port_lines(grpc: u16, remoting: u16) -> Vec<String> {
     let ports = [
         (grpc, "gRPC clients: grpcServerPort"),
         (remoting, "clients of a proxy: remotingListenPort"),
@@ -206,7 +206,9 @@ pub(super) fn port_lines(grpc: u16, remoting: u16) -> Vec<String> {
 
 /// Starts the proxy for the `remotingListenPort` of `broker`, if that is set. Stops the broker if the
 /// proxy cannot start.
-pub(super) async fn beside(broker: &Arc<Broker>) -> Result<Option<Proxy>, StartError> {
+pub(in crate::engine::node) async fn beside(
+    broker: &Arc<Broker>,
+) -> Result<Option<Proxy>, StartError> {
     let own = BrokerConfig::clone(&broker.config());
     if own.remoting_listen_port == 0 {
         return Ok(None);
