@@ -110,8 +110,8 @@ async fn waiting_on(admin: &Admin, broker: &BrokerAt) -> Result<Vec<WaitingRow>>
         });
     }
     rows.order_by_key(|row| row.level);
-    let timers = figures.get("timerMessages").and_then(|count| count.parse().ok());
-    rows.extend(timers.filter(|count| *count > 0).map(|count| row(Cause::Timer, count, None)));
+    let timers = admin.timers(&broker.address, &figures).await?;
+    rows.extend((timers > 0).then(|| row(Cause::Timer, timers, None)));
     let half = admin.half_messages(&broker.address).await;
     rows.extend(half.map(|half| row(Cause::Transaction, half.waiting, Some(half.born))));
     Ok(rows)
