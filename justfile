@@ -25,6 +25,7 @@ gen:
     target/debug/rmq completions zsh > completions/_rmq
     target/debug/rmq man man
     target/debug/rmq man --json-keys > docs/json.md
+    target/debug/rmq apply --schema > docs/cluster-file.schema.json
     RMQ_GENERATE=1 cargo test --test tidy configuration
 
 # Rewrite the snapshots of the command line; look at the difference before you commit it

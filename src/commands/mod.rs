@@ -8,6 +8,7 @@ pub mod administration;
 pub mod cli;
 pub mod compat;
 pub mod console;
+pub(crate) mod content;
 pub mod diagnosis;
 pub mod local;
 pub mod messages;
@@ -15,6 +16,7 @@ pub mod output;
 pub mod parser;
 pub mod shell;
 pub mod table;
+pub(crate) mod toolkit;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

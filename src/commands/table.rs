@@ -5,13 +5,13 @@
 //! this table.
 
 use super::administration::acl::{
-    copy::AclCopy, delete::AclDelete, list::AclList, set::AclSet, show::AclShow, versions::AclVersions,
-    white_list::get::WhiteListGet, white_list::set::WhiteListSet,
+    copy::AclCopy, delete::AclDelete, list::AclList, set::AclSet, show::AclShow,
+    versions::AclVersions, white_list::get::WhiteListGet, white_list::set::WhiteListSet,
 };
 use super::administration::broker::{
     Broker, clean::BrokerClean, config_get::BrokerConfigGet, config_set::BrokerConfigSet,
-    consume_stats::BrokerConsumeStats, list::BrokerList, producers::BrokerProducers,
-    status::BrokerStatus, write_perm::AddWrite, write_perm::WipeWrite,
+    consume_stats::BrokerConsumeStats, drain::BrokerDrain, list::BrokerList,
+    producers::BrokerProducers, status::BrokerStatus, write_perm::AddWrite, write_perm::WipeWrite,
 };
 use super::administration::clients::ClientList;
 use super::administration::cluster::{
@@ -23,7 +23,8 @@ use super::administration::context::{
     switch::ContextUse,
 };
 use super::administration::export::{
-    configs::ExportConfigs, metadata::ExportMetadata, metrics::ExportMetrics,
+    cluster::ExportCluster, configs::ExportConfigs, metadata::ExportMetadata,
+    metrics::ExportMetrics,
 };
 use super::administration::find::Find;
 use super::administration::group::{
@@ -56,18 +57,22 @@ use super::diagnosis::store::{
     verify::StoreVerify,
 };
 use super::local::{
-    down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, ps::Ps, ready::Ready, shutdown::Shutdown,
-    standalone::Standalone, start::Start, up::Up,
+    down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, ps::Ps, ready::Ready, run::Run,
+    shutdown::Shutdown, standalone::Standalone, start::Start, up::Up,
 };
-use super::messages::dlq::{export::DlqExport, list::DlqList, resend::DlqResend};
+use super::messages::dlq::{
+    discard::DlqDiscard, export::DlqExport, list::DlqList, resend::DlqResend,
+};
 use super::messages::message::{
     by_key::MessageByKey, by_offset::MessageByOffset, consume_directly::MessageConsumeDirectly,
-    get::MessageGet, list::MessageList, resend::MessageResend, trace::MessageTrace,
-    waiting::MessageWaiting,
+    get::MessageGet, list::MessageList, recall::MessageRecall, resend::MessageResend,
+    trace::MessageTrace, waiting::MessageWaiting,
 };
 use super::messages::{consume::Consume, produce::Produce};
 use super::parser::{Row, Table, command, view};
 use super::shell::{completions::Completions, man::Man};
+use super::toolkit::backup::{create::BackupCreate, restore::BackupRestore, show::BackupShow};
+use super::toolkit::{apply::Apply, mirror::Mirror};
 
 /// All commands.
 pub static COMMANDS: Table = Table { sections: SECTIONS, groups: GROUPS };
@@ -84,6 +89,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<Logs>                    ("logs",                     ""),
         command::<Kill>                    ("kill",                     ""),
         command::<Start>                   ("start",                    ""),
+        command::<Run>                     ("run",                      ""),
     ]),
     ("Servers", &[
         command::<Standalone>              ("standalone",               ""),
@@ -99,6 +105,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         view::<BrokerProducers>            ("broker producers",         "producer, producerConnection"),
         command::<WipeWrite>               ("broker wipe-write",        "wipeWritePerm"),
         command::<AddWrite>                ("broker add-write",         "addWritePerm"),
+        command::<BrokerDrain>             ("broker drain",             ""),
         command::<BrokerClean>             ("broker clean",             "cleanExpiredCQ, deleteExpiredCommitLog, cleanUnusedTopic"),
         command::<Ready>                   ("ready",                    ""),
         command::<Shutdown>                ("shutdown",                 ""),
@@ -114,8 +121,10 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<MessageConsumeDirectly>  ("message consume-directly", "queryMsgById"),
         view::<MessageTrace>               ("message trace",            "queryMsgTraceById"),
         view::<MessageWaiting>             ("message waiting",          ""),
+        command::<MessageRecall>           ("message recall",           ""),
         view::<DlqList>                    ("dlq list",                 ""),
         command::<DlqResend>               ("dlq resend",               ""),
+        command::<DlqDiscard>              ("dlq discard",              ""),
         command::<DlqExport>               ("dlq export",               ""),
     ]),
     ("Administration", &[
@@ -164,9 +173,15 @@ const SECTIONS: &[(&str, &[Row])] = &[
         view::<KvGet>                      ("kv get",                   ""),
         command::<KvPut>                   ("kv put",                   "updateKvConfig"),
         command::<KvDelete>                ("kv delete",                "deleteKvConfig"),
+        command::<ExportCluster>           ("export cluster",           ""),
         command::<ExportMetadata>          ("export metadata",          "exportMetadata"),
         command::<ExportConfigs>           ("export configs",           "exportConfigs"),
         command::<ExportMetrics>           ("export metrics",           "exportMetrics"),
+        command::<Apply>                   ("apply",                    ""),
+        command::<BackupCreate>            ("backup create",            ""),
+        command::<BackupShow>              ("backup show",              ""),
+        command::<BackupRestore>           ("backup restore",           ""),
+        command::<Mirror>                  ("mirror",                   ""),
     ]),
     ("Diagnosis", &[
         view::<Doctor>                     ("doctor",                   ""),
@@ -202,17 +217,18 @@ const SECTIONS: &[(&str, &[Row])] = &[
 const GROUPS: &[(&str, &str)] = &[
     ("acl",            "Manage the accounts of access control"),
     ("acl white-list", "Show and set the addresses that need no account"),
+    ("backup",         "Create, check and restore backups of a running cluster"),
     ("bench",          "Measure the throughput and latency of a cluster"),
     ("broker config",  "Show and change the settings of running brokers"),
     ("client",         "Show the clients of a cluster"),
     ("cluster",        "Show the brokers of a cluster, and manage groups with failover"),
     ("cluster node",   "Add, remove and replace the members of a group with failover"),
     ("context",        "Name clusters, and select the one that commands use"),
-    ("dlq",            "List, export and resend dead-letter messages"),
-    ("export",         "Export metadata, settings and metrics of a cluster"),
+    ("dlq",            "List, export, resend and discard dead-letter messages"),
+    ("export",         "Export a cluster file, or the metadata, settings and metrics of a cluster"),
     ("group",          "Manage consumer groups"),
     ("kv",             "Manage the key-value configuration of the name servers"),
-    ("message",        "Find, trace and resend stored messages"),
+    ("message",        "Find, trace, resend and recall messages"),
     ("namesrv-config", "Show and change the settings of running name servers"),
     ("offset",         "Show, reset, skip and copy offsets of consumer groups"),
     ("store",          "Check, dump and repair a store directory without a broker"),

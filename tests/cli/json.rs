@@ -62,6 +62,7 @@ const OF_CLUSTERS: &[Use] = &[
     plain("message by-offset", "Busy broker-a 0 0"),
     plain("message list", "Busy"),
     plain("message waiting", ""),
+    with("message waiting", "with --list", "--list"),
     plain("message trace", "k1"),
     plain("dlq list", ""),
     with("dlq list", "with a group", "busy"),

@@ -4,7 +4,7 @@
 //! The folders differ in the servers that their snapshots need:
 //!
 //! - none: `help/`, `plain/`, `unreachable/`, `context/`
-//! - a cluster that the test starts on free ports: `cluster/`, `doctor/`
+//! - a cluster that the test starts on free ports: `cluster/`, `doctor/`, `toolkit/`
 //! - a cluster with access control, called with an account (`accounts/`) and without one
 //!   (`refused/`)
 //! - a name server without brokers: `empty/`
@@ -41,6 +41,7 @@ mod store;
 mod support;
 mod terminal;
 mod tls;
+mod toolkit;
 mod unreadable;
 mod world;
 
@@ -82,6 +83,12 @@ fn cluster() {
 fn ill_and_well() {
     let world = World::with_cluster();
     cases(&world).case("tests/cli/doctor/*.trycmd").run();
+}
+
+#[test]
+fn files_and_backups() {
+    let world = World::with_cluster();
+    cases(&world).case("tests/cli/toolkit/*.trycmd").run();
 }
 
 #[test]

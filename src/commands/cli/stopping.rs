@@ -3,6 +3,7 @@
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::error::{CommandError, CommandResult};
+use super::invocation::interrupted;
 
 /// Receives the signals that ask the command to end.
 pub struct Stopping {
@@ -18,6 +19,18 @@ impl Stopping {
             interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
             terminate: signal(SignalKind::terminate()).map_err(failed)?,
         })
+    }
+
+    /// Runs `work` until it ends or a signal arrives.
+    pub(crate) async fn or<T>(
+        &mut self,
+        work: impl Future<Output = CommandResult<T>>,
+    ) -> CommandResult<T> {
+        tokio::select! {
+            biased;
+            () = self.asked() => Err(interrupted()),
+            outcome = work => outcome,
+        }
     }
 
     /// Waits for a signal. If the future is dropped, no signal is lost.

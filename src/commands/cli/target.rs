@@ -19,6 +19,11 @@ pub struct TargetArgs {
 }
 
 impl TargetArgs {
+    /// Selects `cluster`, for commands that apply to whole clusters only.
+    pub(crate) fn of_cluster(cluster: Option<String>) -> Self {
+        Self { cluster, broker: None }
+    }
+
     /// Returns the selected cluster or broker. Without a selection, returns the only cluster.
     ///
     /// # Errors

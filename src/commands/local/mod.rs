@@ -7,6 +7,7 @@ pub mod namesrv;
 pub mod nodes;
 pub mod ps;
 pub mod ready;
+pub(crate) mod run;
 pub mod shutdown;
 pub mod standalone;
 pub mod start;

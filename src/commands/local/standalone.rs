@@ -9,6 +9,7 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::pair;
 use crate::commands::console::SharedConsole;
 use crate::commands::parser::Table;
+use crate::commands::toolkit::apply::SetupArgs;
 use crate::engine::node::StandaloneOptions;
 
 /// Run a name server and a broker in one process, on one port
@@ -34,6 +35,8 @@ pub struct Standalone {
     /// Setting that overrides the configuration file; can be repeated
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = pair)]
     settings: Vec<(String, String)>,
+    #[command(flatten)]
+    setup: SetupArgs,
     /// Refuse to start if a key is unknown or a value has no effect
     #[arg(long)]
     strict_config: bool,
@@ -49,6 +52,7 @@ impl Standalone {
             let error = "a standalone server is its own name server";
             return Err(CommandError::usage(error).hint("rmq broker -n ADDRS joins other ones"));
         }
+        let setup = self.setup.read()?;
         let options = StandaloneOptions {
             port: self.port,
             bind: self.bind,
@@ -64,7 +68,7 @@ impl Standalone {
             ..GlobalArgs::without_options()
         };
         cli.serve(async {
-            let address = prepared.address();
+            let (address, needs_tls) = (prepared.address(), prepared.insists_on_tls());
             let console = match self.no_console {
                 true => None,
                 false => {
@@ -74,6 +78,9 @@ impl Standalone {
             };
             let node = prepared.start(console.as_ref().map(SharedConsole::service)).await?;
             warn(cli, node.warnings());
+            if let Some(setup) = &setup {
+                setup.apply(cli, &address.to_string(), needs_tls).await?;
+            }
             cli.out.text(&format!(
                 "rmq is ready on {address}, with its data in {}",
                 node.directory().display()

@@ -10,6 +10,7 @@ use crate::commands::cli::invocation::{Cli, interrupted};
 use crate::commands::cli::values::pair;
 use crate::commands::output::progress;
 use crate::commands::output::view::{Column, View};
+use crate::commands::toolkit::apply::{Setup, SetupArgs};
 use crate::engine::cluster::conf_dir;
 use crate::engine::cluster::state::UpRequest;
 use crate::engine::cluster::{ClusterView, Clusters, Place, TailFrom, Topology, UpView};
@@ -34,6 +35,24 @@ pub struct Up {
     /// Directory of the local cluster [default: in the user's state directory]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
+    #[command(flatten)]
+    layout: LayoutArgs,
+    #[command(flatten)]
+    setup: SetupArgs,
+    /// Port of the first broker, which also uses port + 1 and port - 2 [default: 10911]
+    #[arg(long, value_name = "PORT", env = "RMQ_BASE_PORT", hide_env_values = true)]
+    base_port: Option<u16>,
+    /// Port of the first name server [default: 9876]
+    #[arg(long, value_name = "PORT", env = "RMQ_NAMESRV_PORT", hide_env_values = true)]
+    namesrv_port: Option<u16>,
+    /// Stay in the foreground, show the logs of the nodes, and stop them on Ctrl-C
+    #[arg(long)]
+    foreground: bool,
+}
+
+/// Options for the nodes of a local cluster.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct LayoutArgs {
     /// Layout, named after Apache's conf/ folders: single, 2m-noslave, 2m-2s-async, 2m-2s-sync
     /// or dledger (a group of brokers with automatic failover)
     #[arg(long, value_name = "NAME")]
@@ -44,21 +63,34 @@ pub struct Up {
     /// Folder with a .properties file for each broker, such as Apache's conf/2m-2s-sync
     #[arg(long, value_name = "DIR", conflicts_with = "topology")]
     conf: Option<PathBuf>,
-    /// Port of the first broker, which also uses port + 1 and port - 2 [default: 10911]
-    #[arg(long, value_name = "PORT", env = "RMQ_BASE_PORT", hide_env_values = true)]
-    base_port: Option<u16>,
-    /// Port of the first name server [default: 9876]
-    #[arg(long, value_name = "PORT", env = "RMQ_NAMESRV_PORT", hide_env_values = true)]
-    namesrv_port: Option<u16>,
     /// Number of name servers [default: 1]
     #[arg(long, value_name = "N")]
     namesrvs: Option<usize>,
     /// Setting of all nodes, as in Apache's .properties files; can be repeated
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = pair)]
     settings: Vec<(String, String)>,
-    /// Stay in the foreground, show the logs of the nodes, and stop them on Ctrl-C
-    #[arg(long)]
-    foreground: bool,
+}
+
+impl LayoutArgs {
+    /// Returns the request for the default cluster with these options.
+    pub(super) fn request(&self) -> CommandResult<UpRequest> {
+        Ok(UpRequest {
+            topology: self.topology,
+            conf: self.conf.as_deref().map(conf_dir::read).transpose()?,
+            namesrvs: self.namesrvs,
+            nodes: self.nodes,
+            settings: self.settings.clone(),
+            ..UpRequest::default()
+        })
+    }
+}
+
+/// Applies `setup` to a cluster that has just started.
+pub(super) async fn set_up(cli: &Cli, view: &UpView, setup: Option<&Setup>) -> CommandResult {
+    match setup {
+        Some(setup) => setup.apply(cli, &view.cluster.namesrv, view.insists_on_tls).await,
+        None => Ok(()),
+    }
 }
 
 impl Up {
@@ -67,13 +99,10 @@ impl Up {
         Self {
             name: Some(FAST_TRY.to_owned()),
             dir: None,
-            topology: Some(Topology::Group),
-            nodes: None,
-            conf: None,
+            layout: LayoutArgs { topology: Some(Topology::Group), ..LayoutArgs::default() },
+            setup: SetupArgs::default(),
             base_port: Some(30911),
             namesrv_port: None,
-            namesrvs: None,
-            settings: Vec::new(),
             foreground: false,
         }
     }
@@ -81,7 +110,7 @@ impl Up {
 
 impl Command for Up {
     const EXAMPLES: &'static [&'static str] = &[
-        "rmq up",
+        "rmq up --topic Orders",
         "rmq up --name pair --topology 2m-2s-sync --namesrvs 2 --base-port 12911 --namesrv-port 29876",
         "rmq up --foreground --set flushDiskType=SYNC_FLUSH",
     ];
@@ -89,16 +118,12 @@ impl Command for Up {
     const JSON: &'static [JsonForm] = &[JsonForm::one::<UpView>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let conf = self.conf.as_deref().map(conf_dir::read).transpose()?;
+        let setup = self.setup.read()?;
         let request = UpRequest {
             place: Place { name: self.name, dir: self.dir },
-            topology: self.topology,
-            conf,
             base_port: self.base_port,
             namesrv_port: self.namesrv_port,
-            namesrvs: self.namesrvs,
-            nodes: self.nodes,
-            settings: self.settings,
+            ..self.layout.request()?
         };
         // Before the name server starts, which would print the passwords to its log.
         let passwords = crate::commands::console::passwords_beside()?;
@@ -122,6 +147,7 @@ impl Command for Up {
             contexts.set_current(&view.cluster.name, context);
             Ok(())
         })?;
+        cli.block_on(set_up(cli, &view, setup.as_ref()))?;
         match cli.out.is_table() {
             true => cli.out.list(&NodeRow::all_of(&view.cluster))?,
             false => cli.out.item(&view, String::new)?,

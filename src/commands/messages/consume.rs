@@ -12,7 +12,8 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::{Cli, interrupted};
 use crate::commands::cli::stopping::Stopping;
-use crate::commands::cli::values::{Start, end, start};
+use crate::commands::cli::values::{Start, duration, end, start};
+use crate::commands::content::{Content, ContentArgs};
 use crate::commands::output::Format;
 use crate::commands::output::stream::Stream;
 use crate::engine::client::consume::pull::PullConsumer;
@@ -42,10 +43,14 @@ const WIDE: &str = "%d{iso}  %t  %b:%q@%o  %m  [%g]  [%k]  %v";
 /// offset. There is one exception, as with Java clients: if no messages of a queue have been
 /// deleted yet, a new group starts at the oldest message of the queue, whatever --from says.
 ///
+/// --where and --select take jq expressions. Their input has the keys of -o json; a body that is
+/// JSON, or protobuf with --proto, is a value: .body.amount. A consumer group also consumes the
+/// messages that do not match.
+///
 /// With --reply, the command answers requests of `rmq produce --request` and of other clients.
 ///
-/// After Ctrl-C, the command stores the offsets and ends with exit code 0. With --count, --to or
-/// --exit-at-end, the exit code is 130, because the end was not reached. A message whose body
+/// After Ctrl-C, the command stores the offsets and ends with exit code 0. With --count, --idle,
+/// --to or --exit-at-end, the exit code is 130, because the end was not reached. A message whose body
 /// cannot be decompressed is reported and skipped, and the exit code is 1.
 #[derive(Debug, clap::Args)]
 pub struct Consume {
@@ -65,6 +70,11 @@ pub struct Consume {
     /// SQL92 expression that selects messages by their properties: "a > 5 AND b = 'x'"
     #[arg(long, value_name = "EXPR", conflicts_with = "tag")]
     sql: Option<String>,
+    #[command(flatten)]
+    content: ContentArgs,
+    /// Exit when no message has arrived for this time, such as 5s
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    idle: Option<Duration>,
     /// Exit after this number of messages
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
@@ -103,7 +113,7 @@ pub struct Consume {
     #[arg(long)]
     no_commit: bool,
     /// Output format of a message, see below
-    #[arg(short, long, value_name = "FORMAT")]
+    #[arg(short, long, value_name = "FORMAT", conflicts_with = "select")]
     format: Option<MessageFormat>,
 }
 
@@ -111,7 +121,7 @@ impl Command for Consume {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq consume TopicTest --exit-at-end",
         "rmq consume TopicTest --group my-group --tag 'TagA || TagB' -o jsonl",
-        "rmq consume TopicTest --from @100 --to @200 -f '%v{base64}'",
+        "rmq consume TopicTest --where '.body.amount > 100' --select .body.id --idle 5s",
     ];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused, Kind::Interrupted];
@@ -124,7 +134,8 @@ impl Command for Consume {
             (Some(tags), None) => Filter::tags(tags)?,
             (None, None) => Filter::All,
         };
-        let mut shown = Shown::new(cli, self.format.clone(), self.count)?;
+        let mut shown =
+            Shown::new(cli, self.format.clone(), self.count, self.content.compile(cli)?)?;
         cli.run_to_end(async {
             let outcome = match self.joins() {
                 Some(group) => self.join(cli, group, filter, &mut shown).await,
@@ -152,7 +163,15 @@ enum Ended {
 impl Consume {
     /// Whether an option makes the command end without Ctrl-C.
     fn has_an_end(&self) -> bool {
-        self.count.is_some() || self.exit_at_end || self.to.is_some()
+        self.count.is_some() || self.exit_at_end || self.to.is_some() || self.idle.is_some()
+    }
+
+    /// Waits until no message has arrived for `--idle` since `last`.
+    async fn until_idle(&self, last: Instant) {
+        match self.idle {
+            Some(idle) => tokio::time::sleep(idle.saturating_sub(last.elapsed())).await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Returns the group to join as a member. Returns `None` if the queues are read without joining
@@ -212,13 +231,13 @@ impl Consume {
                 biased;
                 () = stopping.asked() => break Ok(Ended::Interrupted),
                 delivery = consumer.next() => delivery,
+                () = self.until_idle(Instant::now()) => None,
             };
             let Some(delivery) = delivery else { break Ok(Ended::Enough) };
-            if let Err(error) = shown.show(&delivery.message, delivery.queue()) {
-                break Err(error);
-            }
-            if let Some(answering) = &answering {
-                answering.answer(cli, &delivery, shown.shown).await;
+            match (shown.show(&mut delivery.message.clone(), delivery.queue()), &answering) {
+                (Err(error), _) => break Err(error),
+                (Ok(true), Some(answering)) => answering.answer(cli, &delivery, shown.shown).await,
+                (Ok(_), _) => {}
             }
             delivery.ack();
             if shown.is_enough() {
@@ -256,12 +275,15 @@ impl Consume {
             () = stopping.asked() => return Ok(Ended::Interrupted),
             reader = Reader::start(consumer.clone(), &reading) => reader?,
         };
+        let mut last = Instant::now();
         let outcome = loop {
             let batch = tokio::select! {
                 biased;
                 () = stopping.asked() => break Ok(Ended::Interrupted),
                 batch = reader.next() => batch,
+                () = self.until_idle(last) => None,
             };
+            let has_news = matches!(&batch, Some(Ok(batch)) if !batch.messages.is_empty());
             match batch {
                 None => break Ok(Ended::Enough),
                 Some(Err(error)) => break Err(error.into()),
@@ -271,6 +293,8 @@ impl Consume {
                     Ok(()) => progress.store_sometimes().await?,
                 },
             }
+            // The time for which a slow reader has blocked the output is not idle.
+            last = if has_news { Instant::now() } else { last };
         };
         shown.skipped = consumer.unreadable();
         progress.store().await?;
@@ -278,15 +302,18 @@ impl Consume {
     }
 }
 
-fn take(batch: Batch, shown: &mut Shown<'_>, progress: &mut Progress<'_>) -> CommandResult {
-    for message in &batch.messages {
-        shown.show(message, &batch.queue)?;
-        progress.reached(&batch.queue, message.queue_offset.plus(1));
-        if shown.is_enough() {
-            return Ok(());
+/// Prints `batch`. Messages count as consumed only after they were written.
+fn take(mut batch: Batch, shown: &mut Shown<'_>, progress: &mut Progress<'_>) -> CommandResult {
+    let next = shown.cli.out.together(|| {
+        for message in &mut batch.messages {
+            shown.show(message, &batch.queue)?;
+            if shown.is_enough() {
+                return Ok(message.queue_offset.plus(1));
+            }
         }
-    }
-    progress.reached(&batch.queue, batch.next);
+        Ok(batch.next)
+    })?;
+    progress.reached(&batch.queue, next);
     Ok(())
 }
 
@@ -325,9 +352,9 @@ impl<'c> Progress<'c> {
 /// Prints messages and counts them.
 struct Shown<'c> {
     stream: Stream<'c>,
-    is_table: bool,
     format: MessageFormat,
     formatted: bool,
+    content: Content,
     cli: &'c Cli,
     shown: u64,
     wanted: Option<u64>,
@@ -340,24 +367,35 @@ impl<'c> Shown<'c> {
         cli: &'c Cli,
         format: Option<MessageFormat>,
         wanted: Option<u64>,
+        content: Content,
     ) -> CommandResult<Self> {
         let formatted = format.is_some();
         let text = if cli.out.format() == Format::Wide { WIDE } else { "%v" };
         let format = format.map_or_else(|| text.parse(), Ok).map_err(CommandError::failed)?;
-        let (stream, is_table) = (Stream::new(&cli.out), cli.out.is_table());
-        Ok(Self { stream, is_table, format, formatted, cli, shown: 0, wanted, skipped: 0 })
+        let stream = Stream::new(&cli.out);
+        Ok(Self { stream, format, formatted, content, cli, shown: 0, wanted, skipped: 0 })
     }
 
-    fn show(&mut self, message: &ReceivedMessage, queue: &MessageQueue) -> CommandResult {
+    /// Prints `message` if it matches. Returns whether it does.
+    fn show(&mut self, message: &mut ReceivedMessage, queue: &MessageQueue) -> CommandResult<bool> {
+        if !self.content.accept(message, queue) {
+            return Ok(false);
+        }
         self.shown += 1;
-        let mut text = Vec::new();
-        if self.formatted || self.is_table {
-            with_fields(message, queue, self.shown, |fields| self.format.write(fields, &mut text));
+        let text = || match self.format.is_body() {
+            true => [&message.body[..], b"\n"].concat(),
+            false => with_fields(message, queue, self.shown, |fields| {
+                let mut text = Vec::new();
+                self.format.write(fields, &mut text);
+                text
+            }),
+        };
+        match (self.content.has_select(), self.formatted) {
+            (true, _) => self.content.print_selected(&mut self.stream, message, queue)?,
+            (_, true) => self.cli.out.raw(&text())?,
+            _ => self.stream.push(|| MessageView::new(message, queue), text)?,
         }
-        if self.formatted {
-            return self.cli.out.raw(&text);
-        }
-        self.stream.push(|| MessageView::new(message, queue), || text)
+        Ok(true)
     }
 
     fn is_enough(&self) -> bool {
@@ -365,6 +403,7 @@ impl<'c> Shown<'c> {
     }
 
     fn finish(self) -> CommandResult {
+        self.content.report(self.cli);
         if !self.formatted {
             self.stream.finish()?;
         }

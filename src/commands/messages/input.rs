@@ -1,41 +1,207 @@
 //! Reads the messages of `rmq produce` on a separate thread. While this thread waits for input, the
 //! command can still finish sends in progress and react to Ctrl-C.
+//!
+//! The command takes all messages that were read at once, so that the threads seldom wake each other.
 
-use tokio::sync::mpsc;
+use std::collections::VecDeque;
+use std::io::Read;
+use std::sync::Arc;
 
+use parking_lot::{Condvar, Mutex};
+use tokio::sync::Notify;
+
+use super::lines::Lines;
 use super::message_format::Record;
 use super::payload::Payload;
-use crate::commands::cli::error::CommandResult;
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::content::jsonl::{self, Incoming};
+use crate::commands::content::protobuf::Schema;
+use crate::commands::content::spreadsheet::Sheet;
 use crate::engine::util::generics::spawn_blocking;
 
-/// Maximum number of messages that are read before they are sent.
-const AHEAD: usize = 64;
+/// Most messages that wait for the command.
+const AHEAD: usize = 2048;
+/// No further message is read while the waiting bodies have this many bytes.
+const AHEAD_LEN: usize = 8 << 20;
+
+/// A structured format of the input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum InputFormat {
+    /// One JSON object per line
+    Jsonl,
+    /// A table with a header row
+    Csv,
+}
+
+/// Returns the message with a number, and sets a line of the input for errors about this message.
+type Next = Box<dyn FnMut(u64, &mut u64) -> CommandResult<Option<Incoming>> + Send>;
+
+/// Where messages come from.
+pub(crate) struct Source {
+    next: Next,
+    /// The number of messages, if it is known.
+    pub(crate) total: Option<u64>,
+}
+
+impl From<Payload> for Source {
+    fn from(mut payload: Payload) -> Self {
+        let (total, mut line) = (payload.total(), 1);
+        let next =
+            move |number, _: &mut u64| Ok(payload.next_at(number, &mut line)?.map(Into::into));
+        Self { next: Box::new(next), total }
+    }
+}
+
+impl Source {
+    /// Reads `input`, which errors call `name`.
+    pub(crate) fn structured(
+        format: InputFormat,
+        input: Box<dyn Read + Send>,
+        name: String,
+    ) -> Self {
+        let failed = move |number: u64, line: u64, problem: String| {
+            CommandError::failed(format!("cannot read message {number} from {name}"))
+                .because(format!("line {}: {problem}", line.max(1)))
+        };
+        let next: Next = match format {
+            InputFormat::Jsonl => {
+                let mut lines = Lines::new(input);
+                Box::new(move |number, line| {
+                    jsonl::read(&mut lines, line).map_err(|problem| failed(number, *line, problem))
+                })
+            }
+            InputFormat::Csv => {
+                // Opening reads, so it is left to the thread.
+                let (mut input, mut sheet) = (Some(input), None);
+                Box::new(move |number, line| {
+                    let mut read = || {
+                        if let Some(input) = input.take() {
+                            sheet = Some(Sheet::open(input, line)?);
+                        }
+                        sheet.as_mut().map_or(Ok(None), |sheet| sheet.read(line))
+                    };
+                    read().map_err(|problem| failed(number, *line, problem))
+                })
+            }
+        };
+        Self { next, total: None }
+    }
+
+    /// Converts the bodies from JSON to protobuf.
+    pub(crate) fn encoded(mut self, schema: Schema) -> Self {
+        let next = move |number, line: &mut u64| {
+            let Some(mut message) = (self.next)(number, line)? else { return Ok(None) };
+            if !message.is_binary {
+                message.record.body = schema.encode(&message.record.body).map_err(|problem| {
+                    let place = if *line > 0 { format!("line {line}: ") } else { String::new() };
+                    CommandError::failed(format!("cannot encode message {number}"))
+                        .because(place + &problem)
+                })?;
+            }
+            Ok(Some(message))
+        };
+        Self { next: Box::new(next), total: self.total }
+    }
+}
 
 /// Messages that are read from a [`Payload`].
 pub struct Input {
-    records: mpsc::Receiver<CommandResult<Record>>,
+    shared: Arc<Shared>,
+    taken: VecDeque<Incoming>,
+}
+
+#[derive(Default)]
+struct Shared {
+    state: Mutex<State>,
+    has_room: Condvar,
+    has_news: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    messages: VecDeque<Incoming>,
+    len: usize,
+    /// Set by the thread at the end of the input, or by the command when it needs no more.
+    end: Option<CommandResult>,
 }
 
 impl Input {
     /// Starts reading `payload`, until its end or the first error.
-    pub fn start(mut payload: Payload) -> Self {
-        let (sender, records) = mpsc::channel(AHEAD);
+    pub fn start(payload: Payload) -> Self {
+        Self::of(payload.into())
+    }
+
+    pub(crate) fn of(mut source: Source) -> Self {
+        let shared = Arc::new(Shared::default());
+        let own = shared.clone();
         spawn_blocking(move || {
-            let mut line = 1;
+            let mut line = 0;
             for number in 1.. {
-                let Some(next) = payload.next_at(number, &mut line).transpose() else { return };
-                let is_last = next.is_err();
-                if sender.blocking_send(next).is_err() || is_last {
+                if !own.put((source.next)(number, &mut line)) {
                     return;
                 }
             }
         });
-        Self { records }
+        Self { shared, taken: VecDeque::new() }
     }
 
     /// Returns the next message, or `None` at the end. If the future is dropped, no message is
     /// lost.
     pub async fn next(&mut self) -> CommandResult<Option<Record>> {
-        self.records.recv().await.transpose()
+        Ok(self.incoming().await?.map(|message| message.record))
+    }
+
+    /// Like [`Input::next`], with the queue that the input names.
+    pub(crate) async fn incoming(&mut self) -> CommandResult<Option<Incoming>> {
+        while self.taken.is_empty() {
+            let news = self.shared.has_news.notified();
+            {
+                let mut state = self.shared.state.lock();
+                if !state.messages.is_empty() {
+                    std::mem::swap(&mut state.messages, &mut self.taken);
+                    state.len = 0;
+                    self.shared.has_room.notify_one();
+                    break;
+                }
+                if let Some(end) = &mut state.end {
+                    return std::mem::replace(end, Ok(())).map(|()| None);
+                }
+            }
+            news.await;
+        }
+        Ok(self.taken.pop_front())
+    }
+
+    /// Returns the next message if that needs no waiting.
+    pub(crate) fn ready(&mut self) -> Option<Incoming> {
+        self.taken.pop_front()
+    }
+}
+
+impl Drop for Input {
+    fn drop(&mut self) {
+        self.shared.state.lock().end = Some(Ok(()));
+        self.shared.has_room.notify_one();
+    }
+}
+
+impl Shared {
+    /// Passes the result of a read to the command, and waits for room. Returns whether to read on.
+    fn put(&self, read: CommandResult<Option<Incoming>>) -> bool {
+        let mut state = self.state.lock();
+        if state.messages.is_empty() {
+            self.has_news.notify_one();
+        }
+        match read {
+            Ok(Some(message)) => {
+                state.len += message.record.body.len();
+                state.messages.push_back(message);
+            }
+            end => state.end = Some(end.map(drop)),
+        }
+        self.has_room.wait_while(&mut state, |state| {
+            state.end.is_none() && (state.messages.len() >= AHEAD || state.len >= AHEAD_LEN)
+        });
+        state.end.is_none()
     }
 }

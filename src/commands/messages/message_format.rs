@@ -157,6 +157,11 @@ impl MessageFormat {
         Ok(())
     }
 
+    /// Whether the format is the body and a line end.
+    pub(crate) fn is_body(&self) -> bool {
+        matches!(&self.parts[..], [Part::Field(Field::Body(BodyText::Plain)), Part::Literal(end)] if end == b"\n")
+    }
+
     /// Whether each message is one line of text.
     pub(crate) fn is_one_line(&self) -> bool {
         let literals = self.parts.iter().flat_map(|part| match part {

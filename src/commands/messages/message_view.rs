@@ -23,9 +23,9 @@ const BODY_START: usize = 60;
 #[serde(rename_all = "camelCase")]
 pub struct MessageView {
     /// The topic.
-    topic: TopicName,
+    pub(super) topic: TopicName,
     /// Name of the broker.
-    broker_name: BrokerName,
+    pub(super) broker_name: BrokerName,
     /// Id of the queue.
     queue_id: QueueId,
     /// Offset in the queue.
@@ -35,7 +35,7 @@ pub struct MessageView {
     /// Offset id: the broker's address and the offset in its commit log.
     offset_msg_id: String,
     /// The tag.
-    tag: Option<String>,
+    pub(super) tag: Option<String>,
     /// The message keys.
     keys: Vec<String>,
     /// Properties that the sender set, except tag and keys.
@@ -62,7 +62,8 @@ pub struct MessageView {
 
 /// Returns the properties that the sender set, except tag and keys.
 fn own_properties(message: &ReceivedMessage) -> impl Iterator<Item = (&str, &str)> {
-    message.properties().filter(|(name, _)| !property::RESERVED.contains(name))
+    let is_own = |name: &str| name != property::COPY_ORIGIN && !property::RESERVED.contains(&name);
+    message.properties().filter(move |(name, _)| is_own(name))
 }
 
 impl MessageView {
@@ -96,8 +97,12 @@ impl MessageView {
 }
 
 impl MessageView {
+    pub(super) fn keys_text(&self) -> String {
+        or_dash(Some(self.keys.join(" ")).filter(|keys| !keys.is_empty()))
+    }
+
     /// The start of the body, on one line.
-    fn body_start(&self) -> String {
+    pub(super) fn body_start(&self) -> String {
         let Some(body) = &self.body else { return format!("{} bytes", self.body_size) };
         // Each word has a character, so more words are not needed.
         let words: Vec<&str> = body.split_whitespace().take(BODY_START).collect();
@@ -145,9 +150,7 @@ impl View for MessageView {
             Column::number("OFFSET", |v| v.queue_offset.to_string()),
             Column::text("ID", |v| v.msg_id.clone()),
             Column::text("TAG", |v: &Self| or_dash(v.tag.as_ref())),
-            Column::text("KEYS", |v: &Self| {
-                or_dash(Some(v.keys.join(" ")).filter(|keys| !keys.is_empty()))
-            }),
+            Column::text("KEYS", Self::keys_text),
             Column::text("BODY", Self::body_start),
         ]
     }

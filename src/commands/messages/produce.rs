@@ -1,8 +1,10 @@
 //! `rmq produce`: send messages from the command line, a file or standard input.
 
+use std::fs::File;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::input::{InputFormat, Source};
 use super::message_format::{FORMAT_HELP, MessageFormat};
 use super::payload::Payload;
 use super::sending::Sending;
@@ -11,6 +13,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{delay_level, duration, future_time, pair};
+use crate::commands::content::protobuf::ProtoArgs;
 use crate::commands::messages::send_view::SendView;
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::{BrokerAt, brokers_in};
@@ -48,6 +51,10 @@ impl From<End> for LocalState {
 /// order of the messages, and sending stops at the first failure. On a terminal, more than 20
 /// results are summarized; -o wide prints all of them. A body has at most 4 MiB.
 ///
+/// --input jsonl reads what `consume -o jsonl` and `dlq export` write: body or bodyHex, tag, keys,
+/// properties and queueId. --input csv reads a table with a header row. With a column `body`, the
+/// other columns are tag, keys or properties; without one, each row is sent as a JSON object.
+///
 /// With --transaction, each message is first stored as a half message, which consumers cannot see,
 /// and then committed or rolled back. With `unknown`, the command does neither, and the broker
 /// later asks the producers of --group to decide. While the command runs, it also answers such
@@ -64,7 +71,7 @@ pub struct Produce {
     /// Number of messages
     #[arg(long, value_name = "N")]
     count: Option<u64>,
-    /// File to send as one message; with -f, file that contains the messages
+    /// File to send as one message; with -f or --input, file that contains the messages
     #[arg(long, value_name = "FILE", conflicts_with_all = ["body", "count"])]
     file: Option<PathBuf>,
     /// Size of the body in bytes; the text is cut or padded
@@ -73,6 +80,12 @@ pub struct Produce {
     /// Format of the messages in the input, see below
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "body")]
     format: Option<MessageFormat>,
+    /// Structured format of the input: jsonl or csv
+    #[arg(long, value_name = "FORMAT", value_enum, hide_possible_values = true)]
+    #[arg(conflicts_with_all = ["body", "format", "count", "size", "batch"])]
+    input: Option<InputFormat>,
+    #[command(flatten)]
+    proto: ProtoArgs,
     /// Tag of the messages
     #[arg(long)]
     tag: Option<String>,
@@ -127,7 +140,7 @@ pub struct Produce {
 impl Command for Produce {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq produce TopicTest 'hello %i' --count 10 --tag TagA --key order-%i",
-        "rmq consume TopicTest --exit-at-end -f '%g %v' | rmq produce Copy -f '%g %v'",
+        "rmq consume TopicTest --exit-at-end -o jsonl | rmq produce Copy --input jsonl",
         "rmq produce TopicTest 'reminder' --delay 90s",
     ];
     const EXITS: &'static [Kind] = &[
@@ -142,7 +155,7 @@ impl Command for Produce {
     const MORE_HELP: &'static str = FORMAT_HELP;
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let payload = self.payload(cli)?;
+        let source = self.source(cli)?;
         if self.at.is_some_and(|at| at < TimestampMs::now()) {
             cli.out.warn("--at is in the past, so the messages are delivered at once");
         }
@@ -155,7 +168,7 @@ impl Command for Produce {
             if self.delivery().needs_timers() {
                 check_timers(cli).await?;
             }
-            let mut sending = Sending::start(cli, self.template(), payload)?;
+            let mut sending = Sending::of(cli, self.template(), source)?;
             if let Some(end) = self.transaction {
                 let state = LocalState::from(end);
                 let producer = TransactionProducer::start(config, move |_| async move { state });
@@ -177,6 +190,26 @@ impl Command for Produce {
 }
 
 impl Produce {
+    fn source(&self, cli: &Cli) -> CommandResult<Source> {
+        let schema = self.proto.load()?;
+        let source = match (self.input, &self.file) {
+            (None, _) => self.payload(cli)?.into(),
+            (Some(format), None) => {
+                Source::structured(format, Box::new(std::io::stdin()), "standard input".to_owned())
+            }
+            (Some(format), Some(path)) => {
+                let name = path.display().to_string();
+                let file = File::open(path)
+                    .map_err(|error| CommandError::io(format!("reading {name}"), &error))?;
+                Source::structured(format, Box::new(file), name)
+            }
+        };
+        Ok(match schema {
+            Some(schema) => source.encoded(schema),
+            None => source,
+        })
+    }
+
     fn payload(&self, cli: &Cli) -> CommandResult<Payload> {
         let format = self.format.clone();
         if let Some(format) = &format {

@@ -1,13 +1,9 @@
 //! Sends the messages of `rmq produce`, and shows the results.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::Instant;
 
-use tokio::sync::Mutex;
-use tokio::task::JoinSet;
-
-use super::input::Input;
+use super::input::{Input, Source};
 use super::message_view::MessageView;
 use super::payload::Payload;
 use super::send_view::SendView;
@@ -16,22 +12,17 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::{Cli, interrupted};
 use crate::commands::cli::stopping::Stopping;
 use crate::commands::cli::values::counted;
+use crate::commands::content::jsonl::Incoming;
 use crate::commands::output::progress::Bar;
 use crate::commands::output::stream::Stream;
-use crate::engine::client::error::ClientError;
 use crate::engine::client::produce::outgoing::{MAX_BODY_LEN, Message};
-use crate::engine::client::produce::producer::{Producer, QueueChoice, SendResult};
+use crate::engine::client::produce::pipeline::Pipeline;
+use crate::engine::client::produce::producer::{Producer, QueueChoice, SendResult, choose};
 use crate::engine::client::produce::transaction::{LocalState, TransactionProducer};
+use crate::engine::client::session::route::TopicRoute;
 use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{MessageQueue, TopicName};
-use crate::engine::util::generics::boxed;
+use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId};
 
-/// Maximum number of messages in flight.
-const WINDOW: usize = 256;
-/// No further message is sent while the bodies in flight have this many bytes.
-const WINDOW_LEN: usize = 64 << 20;
-/// When there are this many locks, those without a message in flight are removed.
-const MAX_LOCKS: usize = 1024;
 /// On a terminal, results of more messages than this are summarized.
 const SHOWN_ON_TERMINAL: u64 = 20;
 
@@ -57,18 +48,15 @@ pub struct Sending<'c> {
     began: Instant,
 }
 
-/// Keeps messages to the same queue, or with the same hash key, in order: only one of them is in
-/// flight, because a broker can process several requests of a connection at once.
-#[derive(Default)]
-struct QueueLocks(HashMap<QueueChoice, Arc<Mutex<()>>>);
+/// The broker and the queue from which a message of the input was read.
+type Origin = (Option<BrokerName>, QueueId);
 
-impl QueueLocks {
-    fn lock_of(&mut self, queue: &QueueChoice) -> Arc<Mutex<()>> {
-        if self.0.len() >= MAX_LOCKS {
-            self.0.retain(|_, lock| Arc::strong_count(lock) > 1);
-        }
-        self.0.entry(queue.clone()).or_default().clone()
-    }
+/// A message of the input.
+struct Numbered {
+    message: Message,
+    /// Counted from 1.
+    number: u64,
+    origin: Option<Origin>,
 }
 
 /// Results of finished sends, which are shown in the order of the messages.
@@ -82,13 +70,17 @@ struct Ended {
 impl<'c> Sending<'c> {
     /// Starts to read `payload`. Must be called within the Tokio runtime.
     pub fn start(cli: &'c Cli, template: Template, payload: Payload) -> CommandResult<Self> {
-        let total = payload.total();
+        Self::of(cli, template, payload.into())
+    }
+
+    pub(crate) fn of(cli: &'c Cli, template: Template, source: Source) -> CommandResult<Self> {
+        let total = source.total;
         let many = total.is_none_or(|total| total > SHOWN_ON_TERMINAL);
         let shown = !(many && cli.out.sums_up());
         Ok(Self {
             cli,
             template,
-            input: Input::start(payload),
+            input: Input::of(source),
             stopping: Stopping::listen()?,
             stopped: false,
             is_answered: true,
@@ -102,9 +94,9 @@ impl<'c> Sending<'c> {
         })
     }
 
-    /// Returns the next message and its number. Returns `None` at the end of the input, or after
+    /// Returns the next message. Returns `None` at the end of the input, or after
     /// the user has stopped the command.
-    async fn next(&mut self) -> CommandResult<Option<(Message, u64)>> {
+    async fn next(&mut self) -> CommandResult<Option<Numbered>> {
         if self.stopped {
             return Ok(None);
         }
@@ -114,11 +106,24 @@ impl<'c> Sending<'c> {
                 self.stopped = true;
                 None
             }
-            record = self.input.next() => record?,
+            record = self.input.incoming() => record?,
         };
-        let Some(record) = record else { return Ok(None) };
+        record.map(|record| self.numbered(record)).transpose()
+    }
+
+    fn numbered(&mut self, incoming: Incoming) -> CommandResult<Numbered> {
         self.taken += 1;
-        Ok(Some((self.template.message(record, self.taken)?, self.taken)))
+        let message = self.template.message(incoming.record, self.taken)?;
+        let origin = incoming.queue.map(|id| (incoming.broker, id));
+        Ok(Numbered { message, number: self.taken, origin })
+    }
+
+    /// Returns the queue that the options or the input choose for a message.
+    async fn choice(&self, producer: &Producer, next: &Numbered) -> CommandResult<QueueChoice> {
+        let choice = self.template.choice(next.number);
+        let (QueueChoice::Any, Some(origin)) = (&choice, &next.origin) else { return Ok(choice) };
+        let route = producer.route_for_sending(&self.template.topic).await?;
+        Ok(like(&route, origin).cloned().map_or(choice, QueueChoice::Queue))
     }
 
     fn show(&mut self, view: SendView, messages: u64) -> CommandResult {
@@ -144,46 +149,22 @@ impl<'c> Sending<'c> {
 
     /// Sends messages without waiting for the answer to the previous one.
     pub async fn pipelined(&mut self, producer: &Producer) -> CommandResult {
-        let topic = self.template.topic.clone();
-        let mut locks = QueueLocks::default();
-        let mut sends: JoinSet<(u64, usize, Result<SendResult, ClientError>)> = JoinSet::new();
-        let mut ended = Ended::default();
-        let (mut is_more, mut in_flight) = (true, 0);
+        let (mut pipeline, mut ended) = (Pipeline::new(producer.clone()), Ended::default());
+        let mut is_more = true;
         loop {
-            let takes = is_more
-                && ended.failure.is_none()
-                && sends.len() < WINDOW
-                && in_flight < WINDOW_LEN;
+            let takes = is_more && ended.failure.is_none() && pipeline.has_room();
             tokio::select! {
                 biased;
-                Some(outcome) = sends.join_next(), if !sends.is_empty() => {
-                    in_flight -= outcome.as_ref().map_or(0, |(_, len, _)| *len);
-                    match outcome {
-                        Ok((number, _, Ok(result))) => drop(ended.early.insert(number, result)),
-                        Ok((_, _, Err(error))) => ended.fail(error.into()),
-                        Err(error) => {
-                            ended.fail(CommandError::failed("a message could not be sent").because(error));
-                        }
-                    }
-                    self.show_due(&mut ended)?;
+                Some(answered) = pipeline.answer(), if !pipeline.is_empty() => {
+                    ended.early.extend(answered.stored);
+                    answered.error.into_iter().for_each(|error| ended.fail(error.into()));
+                    let printed = self.cli.out.together(|| self.show_due(&mut ended));
+                    self.despite_closed_output(printed)?;
                 }
                 next = self.next(), if takes => match next {
-                    Ok(Some((message, number))) => {
-                        let choice = self.template.choice(number);
-                        let may_move = choice == QueueChoice::Any;
-                        let queue = match choice {
-                            QueueChoice::Any => round_robin(producer, &topic, number).await?,
-                            chosen => chosen,
-                        };
-                        let (lock, producer) = (locks.lock_of(&queue), producer.clone());
-                        let len = message.body.len();
-                        in_flight += len;
-                        sends.spawn(boxed(async move {
-                            // Tasks start in the order of the messages, and the lock is granted in
-                            // the order of requests.
-                            let _guard = lock.lock().await;
-                            (number, len, send(&producer, &message, &queue, may_move).await)
-                        }));
+                    Ok(Some(first)) => {
+                        let added = self.add_ready(producer, first, &mut pipeline).await;
+                        added.unwrap_or_else(|error| ended.fail(error));
                     }
                     Ok(None) => is_more = false,
                     Err(error) => ended.fail(error),
@@ -198,6 +179,38 @@ impl<'c> Sending<'c> {
         ended.failure.map_or(Ok(()), Err)
     }
 
+    /// Adds `first` to the pipeline, and the further messages that have been read.
+    async fn add_ready(
+        &mut self,
+        producer: &Producer,
+        first: Numbered,
+        pipeline: &mut Pipeline,
+    ) -> CommandResult {
+        first.message.check()?;
+        let route = producer.route_for_sending(&self.template.topic).await?;
+        let mut next = Some(first);
+        while let Some(Numbered { message, number, origin }) = next {
+            message.check()?;
+            let choice = self.template.choice(number);
+            let in_turn = || route.writable.get(number as usize % route.writable.len().max(1));
+            let (queue, may_move) = match (&choice, &origin) {
+                (QueueChoice::Any, Some(origin)) => (like(&route, origin), false),
+                (QueueChoice::Any, None) => (in_turn(), true),
+                _ => (None, false),
+            };
+            match queue {
+                Some(queue) => pipeline.push(number, message, queue, may_move),
+                None => {
+                    let queue = choose(&route, &self.template.topic, &choice, None)?;
+                    pipeline.push(number, message, &queue, false);
+                }
+            }
+            let ready = pipeline.has_room().then(|| self.input.ready()).flatten();
+            next = ready.map(|incoming| self.numbered(incoming)).transpose()?;
+        }
+        Ok(())
+    }
+
     fn show_due(&mut self, ended: &mut Ended) -> CommandResult {
         while let Some(result) = ended.early.remove(&(ended.shown + 1)) {
             self.show(result.into(), 1)?;
@@ -210,20 +223,22 @@ impl<'c> Sending<'c> {
     pub async fn batches(&mut self, producer: &Producer, size: usize) -> CommandResult {
         loop {
             let mut batch = Vec::with_capacity(size);
-            let (mut first, mut len) = (0, 0);
+            let (mut choice, mut len) = (QueueChoice::Any, 0);
             // The producer refuses a batch with more bytes.
             while batch.len() < size
                 && len <= MAX_BODY_LEN
-                && let Some((message, number)) = self.next().await?
+                && let Some(next) = self.next().await?
             {
-                first = if batch.is_empty() { number } else { first };
-                len += message.body.len();
-                batch.push(message);
+                if batch.is_empty() {
+                    choice = self.template.choice(next.number);
+                }
+                len += next.message.body.len();
+                batch.push(next.message);
             }
             if batch.is_empty() {
                 return Ok(());
             }
-            let result = producer.send_batch(&batch, &self.template.choice(first)).await?;
+            let result = producer.send_batch(&batch, &choice).await?;
             self.show(result.into(), u64::try_from(batch.len()).unwrap_or(u64::MAX))?;
         }
     }
@@ -231,9 +246,9 @@ impl<'c> Sending<'c> {
     /// Sends messages without waiting for an answer.
     pub async fn oneway(&mut self, producer: &Producer) -> CommandResult {
         self.is_answered = false;
-        while let Some((message, number)) = self.next().await? {
-            producer.send_oneway(&message, &self.template.choice(number)).await?;
-            self.bar.set(number);
+        while let Some(next) = self.next().await? {
+            producer.send_oneway(&next.message, &self.choice(producer, &next).await?).await?;
+            self.bar.set(next.number);
         }
         Ok(())
     }
@@ -247,7 +262,7 @@ impl<'c> Sending<'c> {
         // Registers the producer. Brokers can then ask about other half messages of the group
         // before the first message is sent.
         producer.producer().announce(&self.template.topic).await?;
-        while let Some((message, _)) = self.next().await? {
+        while let Some(Numbered { message, .. }) = self.next().await? {
             let sent = producer.send(&message, |_| async move { state }).await?;
             self.show(SendView::in_transaction(sent.half, sent.state), 1)?;
             sent.ended?;
@@ -262,11 +277,11 @@ impl<'c> Sending<'c> {
 
     /// Sends each message and waits for the reply to it.
     pub async fn requests(&mut self, producer: &Producer) -> CommandResult {
-        while let Some((message, number)) = self.next().await? {
-            let choice = self.template.choice(number);
+        while let Some(next) = self.next().await? {
+            let choice = self.choice(producer, &next).await?;
             let timeout = self.cli.global.timeout;
             let reply = tokio::select! {
-                reply = producer.request(&message, &choice, timeout) => reply?,
+                reply = producer.request(&next.message, &choice, timeout) => reply?,
                 () = self.stopping.asked() => {
                     self.stopped = true;
                     return Ok(());
@@ -311,7 +326,9 @@ impl<'c> Sending<'c> {
                 .finish()
                 .or_else(|e| if e.kind == Kind::OutputClosed { Ok(()) } else { Err(e) })?;
         }
-        let outcome = if self.stopped { outcome.and(Err(interrupted())) } else { outcome };
+        let rest = format!("the first {} messages were sent; continue after them", self.taken);
+        let outcome =
+            if self.stopped { outcome.and(Err(interrupted().hint(rest))) } else { outcome };
         outcome.map_err(|error| match (error.kind, self.stored) {
             (Kind::OutputClosed | Kind::Interrupted, _) | (_, 0) => error,
             (_, stored) => {
@@ -329,29 +346,10 @@ impl Ended {
     }
 }
 
-/// Returns the queue for the message with this number, one queue after another.
-async fn round_robin(
-    producer: &Producer,
-    topic: &TopicName,
-    number: u64,
-) -> CommandResult<QueueChoice> {
-    let queues = producer.queues(topic).await?;
-    let count = u64::try_from(queues.len()).unwrap_or(u64::MAX);
-    let at = number.checked_rem(count).and_then(|at| usize::try_from(at).ok());
-    Ok(at.and_then(|at| queues.into_iter().nth(at)).map_or(QueueChoice::Any, QueueChoice::Queue))
-}
-
-/// Sends to `queue`. If that fails and `may_move` is set, sends to another queue.
-async fn send(
-    producer: &Producer,
-    message: &Message,
-    queue: &QueueChoice,
-    may_move: bool,
-) -> Result<SendResult, ClientError> {
-    match producer.send_to(message, queue).await {
-        Err(ClientError::SendFailed { .. } | ClientError::NoQueue { .. }) if may_move => {
-            producer.send(message).await
-        }
-        outcome => outcome,
-    }
+/// Returns the queue of `route` that is most like `origin`. Messages of one origin get one queue.
+fn like<'r>(route: &'r TopicRoute, (broker, id): &Origin) -> Option<&'r MessageQueue> {
+    let mut with_id = route.writable.iter().filter(|queue| queue.queue_id == *id);
+    let same = with_id.clone().find(|queue| Some(&queue.broker_name) == broker.as_ref());
+    let by_position = || route.writable.get((id.0 as usize).checked_rem(route.writable.len())?);
+    same.or_else(|| with_id.next()).or_else(by_position)
 }

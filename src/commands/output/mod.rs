@@ -10,7 +10,7 @@ pub mod html;
 pub mod language;
 pub mod progress;
 pub mod selection;
-mod spreadsheet;
+pub(crate) mod spreadsheet;
 pub mod stream;
 pub mod view;
 pub mod watch;
@@ -131,6 +131,17 @@ impl Printer {
         }
         let drawn = frame.drawn(every, usize::from(lines), self.coloured());
         write_out(&[drawn.as_bytes()])
+    }
+
+    /// Runs `print`, and writes its results to a pipe or a file with one system call.
+    pub(crate) fn together<T>(&self, print: impl FnOnce() -> CommandResult<T>) -> CommandResult<T> {
+        if !self.is_piped() || self.frame.lock().text.is_some() {
+            return print();
+        }
+        self.begin_frame();
+        let printed = print();
+        let text = self.frame.lock().text.take().unwrap_or_default();
+        write_out(&[&text]).and(printed)
     }
 
     /// Returns the format of results.
@@ -461,6 +472,11 @@ fn report_text(error: &CommandError, colour: Colour) -> Option<String> {
 fn say(text: &str) {
     let mut err = io::stderr().lock();
     let _ = err.write_all(text.as_bytes()).and_then(|()| err.write_all(b"\n"));
+}
+
+/// Returns standard output, for a command whose only result is binary data.
+pub(crate) fn data_stream() -> Box<dyn Write + Send> {
+    Box::new(io::stdout())
 }
 
 /// Returns the stream for log lines.

@@ -33,6 +33,35 @@ pub fn spinner(out: &Printer, what: &'static str) -> Progress {
     }))
 }
 
+/// The state of a long wait: a spinner on a terminal, and otherwise a line now and then.
+pub(crate) struct Status<'p> {
+    out: &'p Printer,
+    spinner: Progress,
+    /// The last line, and when it was printed.
+    printed: Option<(String, Instant)>,
+}
+
+impl<'p> Status<'p> {
+    /// Shortest time between two lines.
+    const EVERY: Duration = Duration::from_secs(10);
+
+    pub(crate) fn new(out: &'p Printer) -> Self {
+        Self { out, spinner: spinner(out, ""), printed: None }
+    }
+
+    pub(crate) fn set(&mut self, text: String) {
+        let is_due = |(last, at): &(String, Instant)| *last != text && at.elapsed() >= Self::EVERY;
+        match &self.spinner.0 {
+            Some(spinner) => spinner.set_message(text),
+            None if self.printed.as_ref().is_none_or(is_due) => {
+                self.out.note(&text);
+                self.printed = Some((text, Instant::now()));
+            }
+            None => {}
+        }
+    }
+}
+
 /// A progress bar, or a counter if the total is not known. It is not shown for work that is done
 /// quickly.
 pub struct Bar<'p> {

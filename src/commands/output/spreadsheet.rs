@@ -39,6 +39,12 @@ fn marked(text: String) -> String {
     if is_formula { format!("'{text}") } else { text }
 }
 
+/// Reverts [`marked`].
+pub(crate) fn unmarked(cell: String) -> String {
+    let text = cell.strip_prefix('\'').filter(|text| marked((*text).to_owned()) == cell);
+    text.map(str::to_owned).unwrap_or(cell)
+}
+
 #[cfg(test)]
 mod tests {
     use super::marked;
@@ -47,6 +53,7 @@ mod tests {
     fn only_formulas_are_marked() {
         for text in ["=1+1", "@SUM(1)", "-1+1", "+inf", "\t=1", "'=1", "''-5"] {
             assert_eq!(marked(text.to_owned()), format!("'{text}"));
+            assert_eq!(super::unmarked(format!("'{text}")), text);
         }
         for text in ["-5", "+1.5e3", "-", "'quoted'", "a=b", ""] {
             assert_eq!(marked(text.to_owned()), text);

@@ -32,6 +32,7 @@ impl<'p> Stream<'p> {
                 let json = json(&view())?;
                 self.out.raw(format!("{}\n  {json}", if first { '[' } else { ',' }).as_bytes())
             }
+            Format::Jsonl if self.out.view.columns.is_empty() => self.out.text(&json(&view())?),
             Format::Csv if !first => {
                 // Only the first row has a header.
                 let both = self.out.csv(&[view()])?;
@@ -39,6 +40,21 @@ impl<'p> Stream<'p> {
             }
             _ => self.out.list(&[view()]),
         }
+    }
+
+    /// Whether results are lines of text.
+    pub(crate) fn is_text(&self) -> bool {
+        self.out.is_table()
+    }
+
+    /// Prints a JSON value that is no view, or a line of text.
+    pub(crate) fn push_json(&mut self, json: &[u8]) -> CommandResult {
+        self.written += 1;
+        self.out.raw(&match (self.out.format(), self.written) {
+            (Format::Json, 1) => [b"[\n  ", json].concat(),
+            (Format::Json, _) => [b",\n  ", json].concat(),
+            _ => [json, b"\n"].concat(),
+        })
     }
 
     /// Ends the document.

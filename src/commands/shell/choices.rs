@@ -15,8 +15,8 @@ pub(super) type Choices = fn(&str) -> Vec<String>;
 /// type is an enum or `bool` need no entry.
 pub(super) fn of(path: &str, id: &str) -> Option<Choices> {
     Some(match (path, id) {
-        ("up", "topology") => |_| owned(Topology::NAMES),
-        ("up", "nodes") => |_| owned(&["1", "3", "5", "7"]),
+        ("up" | "run", "topology") => |_| owned(Topology::NAMES),
+        ("up" | "run", "nodes") => |_| owned(&["1", "3", "5", "7"]),
         ("kill", "signal") => |_| owned(&["KILL", "TERM", "INT", "STOP", "CONT"]),
         (_, "perm") => |_| owned(&["rw", "r", "w"]),
         ("topic create", "kind") => {
@@ -32,7 +32,7 @@ pub(super) fn of(path: &str, id: &str) -> Option<Choices> {
         ("doctor", "rules") => |_| RULES.iter().map(|rule| rule.code.to_owned()).collect(),
         ("broker config get", "keys") => |_| owned(&broker_keys()),
         ("namesrv-config get", "keys") => |_| owned(&namesrv_keys()),
-        ("up" | "standalone", "settings") => {
+        ("up" | "run" | "standalone", "settings") => {
             |typed| settings(typed, [broker_keys(), namesrv_keys()].concat())
         }
         (_, "setting" | "settings") if path.starts_with("namesrv") => {

@@ -74,6 +74,7 @@ fn kind(path: &str, id: &str) -> Option<Kind> {
     let is_local =
         ["up", "down", "ps", "logs", "kill", "start", "broker", "shutdown"].contains(&path);
     match id {
+        "from" | "to" if path == "mirror" => Some(Kind::Context),
         "context" => Some(Kind::Context),
         "name" if path.starts_with("context ") && path != "context add" => Some(Kind::Context),
         "name" if is_local => Some(Kind::LocalCluster),

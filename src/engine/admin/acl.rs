@@ -21,17 +21,17 @@ use crate::engine::remoting::frame::Request;
 
 /// The request that creates or changes an account.
 pub(crate) fn account_change(account: &PlainAccessConfig) -> Request {
-        let list = |rights: &Option<Vec<String>>| rights.as_ref().map(|rights| rights.join(","));
-        let header = UpdateAclConfigHeader {
-            access_key: account.access_key.clone().unwrap_or_default(),
-            secret_key: account.secret_key.clone(),
-            white_remote_address: account.white_remote_address.clone(),
-            admin: account.admin,
-            default_topic_perm: account.default_topic_perm.clone(),
-            default_group_perm: account.default_group_perm.clone(),
-            topic_perms: list(&account.topic_perms),
-            group_perms: list(&account.group_perms),
-        };
+    let list = |rights: &Option<Vec<String>>| rights.as_ref().map(|rights| rights.join(","));
+    let header = UpdateAclConfigHeader {
+        access_key: account.access_key.clone().unwrap_or_default(),
+        secret_key: account.secret_key.clone(),
+        white_remote_address: account.white_remote_address.clone(),
+        admin: account.admin,
+        default_topic_perm: account.default_topic_perm.clone(),
+        default_group_perm: account.default_group_perm.clone(),
+        topic_perms: list(&account.topic_perms),
+        group_perms: list(&account.group_perms),
+    };
     Request::new(RequestCode::UpdateAndCreateAclConfig, &header)
 }
 

@@ -6,7 +6,9 @@ use super::view::AclConfigRow;
 use super::{Admin, for_all};
 use crate::engine::client::error::{Result, unreadable_body};
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::users::{AclInfo, UserInfo, UserRecord, UserTable, subject_of};
+use crate::engine::protocol::bodies::users::{
+    AclInfo, UserInfo, UserRecord, UserTable, subject_of,
+};
 use crate::engine::protocol::headers::users::{
     ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader,
 };

@@ -179,7 +179,7 @@ fn strand_topics(told: &Told) -> Vec<TopicName> {
     dead.cloned().chain([TopicName::from(CHECK_MAX_TIME_TOPIC)]).collect()
 }
 
-/// Counts the messages in dead-letter topics, and the transactions that were given up.
+/// Counts the pending messages in dead-letter topics, and the transactions that were given up.
 async fn stranded(
     admin: &Admin,
     address: &str,
@@ -189,8 +189,16 @@ async fn stranded(
         let (admin, address) = (admin.clone(), address.to_owned());
         async move {
             let ends = admin.topic_ends_at(&address, &topic).await.ok().flatten();
-            let queues = ends.unwrap_or_default().offset_table.0.into_values();
-            (topic, queues.map(|ends| ends.max_offset.since(ends.min_offset)).sum::<i64>())
+            let mut count = 0;
+            for (queue, ends) in ends.unwrap_or_default().offset_table.0 {
+                let all = ends.max_offset.since(ends.min_offset);
+                let ends = (ends.min_offset, ends.max_offset);
+                count += match topic.starts_with(DEAD_LETTER_TOPIC_PREFIX) {
+                    true => admin.pending_letters(&queue, ends).await.unwrap_or(all),
+                    false => all,
+                };
+            }
+            (topic, count)
         }
     });
     counts.await.into_iter().filter(|(_, messages)| *messages > 0).collect_sorted()

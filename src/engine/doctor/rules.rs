@@ -112,7 +112,7 @@ pub static RULES: &[Rule] = &[
     rule("dead-letters", backlogs::dead_letters,
         "A consumer group has dead-letter messages",
         "Its members failed to consume them more often than the group may retry (16 times by default).",
-        "`rmq dlq list <GROUP>` shows the messages. Correct the consumer, then run `rmq dlq resend <GROUP> --all`"),
+        "`rmq dlq list <GROUP>` shows the messages. Correct the consumer, then run `rmq dlq resend <GROUP> --all`, or `rmq dlq discard <GROUP> --all`"),
     rule("transaction-stuck", backlogs::checks_stuck,
         "The broker has stopped checking transactions",
         "The oldest half message was not checked for several intervals: no producer of its group is online, or the broker cannot write.",

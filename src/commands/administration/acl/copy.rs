@@ -55,7 +55,8 @@ impl Command for AclCopy {
                 ChangeRow { result: if self.dry_run { row.result } else { "done" }, ..row }
             };
             if !self.dry_run {
-                let failed = |error| CommandError::io(format!("writing {}", path.display()), &error);
+                let failed =
+                    |error| CommandError::io(format!("writing {}", path.display()), &error);
                 versioned::save_large(path, &source).map_err(failed)?;
             }
             return cli.out.list(&source.users.iter().map(row).collect::<Vec<_>>());
@@ -71,7 +72,8 @@ impl AclCopy {
     /// The users of all masters of the source.
     fn source(&self, cli: &Cli) -> CommandResult<UserTable> {
         if self.from.contains(':') {
-            return cli.with_admin(async |admin| self.users_of(&admin, vec![self.from.clone()]).await);
+            return cli
+                .with_admin(async |admin| self.users_of(&admin, vec![self.from.clone()]).await);
         }
         let context = Some(self.from.clone());
         let (namesrv, access_key, secret_key) = (None, None, None);
@@ -89,7 +91,9 @@ impl AclCopy {
                 let name = &user.user.username;
                 if user.user.password.is_none() {
                     let headline = format!("{address} does not show the password of `{name}`");
-                    return Err(CommandError::new(Kind::Refused, headline).hint("ask as a super user"));
+                    return Err(
+                        CommandError::new(Kind::Refused, headline).hint("ask as a super user")
+                    );
                 }
                 match all.get(name) {
                     None => all.users.push(user),

@@ -55,7 +55,8 @@ impl Command for AclDelete {
                 let mut outcomes = Vec::new();
                 for access in &brokers {
                     let account = account(&access.accounts, name).map(|_| account_deletion(name));
-                    let user = access.user(name).map(|_| UserChange::Delete(name.clone()).request());
+                    let user =
+                        access.user(name).map(|_| UserChange::Delete(name.clone()).request());
                     let requests = account.into_iter().chain(user);
                     outcomes.push(admin.in_turn(&access.accounts.broker, requests).await);
                 }

@@ -108,8 +108,10 @@ impl AccountRow {
                 let name = entry.resource.strip_prefix(kind);
                 listed.extend(name.map(|name| format!("{name}={}", users::permission(entry))));
             }
-            let entry = |resource: &str| record.entries().find(|(_, entry)| entry.resource == resource);
-            let default = entry(&all).or_else(|| entry("*")).map(|(_, entry)| users::permission(entry));
+            let entry =
+                |resource: &str| record.entries().find(|(_, entry)| entry.resource == resource);
+            let default =
+                entry(&all).or_else(|| entry("*")).map(|(_, entry)| users::permission(entry));
             (default, Some(listed))
         };
         let (default_topic_perm, topic_perms) = rights("Topic:");
@@ -141,7 +143,8 @@ impl View for AccountRow {
             }),
             Column::text("WHITE LIST", |r| or_dash(r.white_remote_address.as_ref())),
             Column::text("ADDRESS", |r: &Self| r.address.clone()).wide(),
-            Column::text("ENABLED", |r: &Self| if r.enabled { "yes" } else { "no" }.to_owned()).wide(),
+            Column::text("ENABLED", |r: &Self| if r.enabled { "yes" } else { "no" }.to_owned())
+                .wide(),
         ]
     }
 

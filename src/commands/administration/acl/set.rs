@@ -113,7 +113,8 @@ impl AclSet {
     /// name, the options apply to both as far as they can.
     fn plan(&self, access: &Access) -> CommandResult<(ChangeRow, Vec<Request>)> {
         let broker = &access.accounts.broker;
-        let (old_account, old_user) = (account(&access.accounts, &self.account), access.user(&self.account));
+        let (old_account, old_user) =
+            (account(&access.accounts, &self.account), access.user(&self.account));
         let needs_user = self.enabled.is_some()
             || self.allow.len() + self.deny.len() + self.source.len() + self.revoke.len() > 0;
         let is_user = needs_user || old_user.is_some() || access.accounts.config.is_none();
@@ -141,7 +142,10 @@ impl AclSet {
         }
         let (before, after): (Vec<_>, Vec<_>) = states.into_iter().unzip();
         let before = before.into_iter().collect::<Option<Vec<_>>>().map(|all| all.join("; "));
-        Ok((ChangeRow::planned(&broker.name, &broker.address, before, Some(after.join("; "))), requests))
+        Ok((
+            ChangeRow::planned(&broker.name, &broker.address, before, Some(after.join("; "))),
+            requests,
+        ))
     }
 
     /// Like [`AclSet::applied_to`], for a user of ACL 2.0.
@@ -150,7 +154,9 @@ impl AclSet {
             return Err(self.no_secret());
         }
         let mut new = old.cloned().unwrap_or_default();
-        let word = |is: Option<bool>, yes: &str, no: &str| is.map(|is| if is { yes } else { no }.to_owned());
+        let word = |is: Option<bool>, yes: &str, no: &str| {
+            is.map(|is| if is { yes } else { no }.to_owned())
+        };
         new.user = UserInfo {
             username: self.account.clone(),
             password: self.secret.clone().or(new.user.password),
@@ -161,7 +167,8 @@ impl AclSet {
             policy.entries.retain(|entry| !self.revoke.contains(&entry.resource));
         }
         let mut entries: Vec<_> = self.allow.iter().map(|entry| (CUSTOM, entry.clone())).collect();
-        let denied = |entry: &EntryInfo| (CUSTOM, EntryInfo { decision: DENY.into(), ..entry.clone() });
+        let denied =
+            |entry: &EntryInfo| (CUSTOM, EntryInfo { decision: DENY.into(), ..entry.clone() });
         entries.extend(self.deny.iter().map(denied));
         for (kind, default, named) in [
             ("Topic", &self.default_topic, &self.topic_rights),
@@ -178,17 +185,25 @@ impl AclSet {
         }
         let source_ips = Some(self.source.clone()).filter(|sources| !sources.is_empty());
         for (at, (policy, entry)) in entries.iter().enumerate() {
-            if entries[..at].iter().any(|(other, old)| other == policy && old.resource == entry.resource) {
+            if entries[..at]
+                .iter()
+                .any(|(other, old)| other == policy && old.resource == entry.resource)
+            {
                 return Err(CommandError::usage(format!("{} is given twice", entry.resource))
                     .because("a user has one entry for each resource, which allows or denies"));
             }
-            users::put(&mut new, policy, EntryInfo { source_ips: source_ips.clone(), ..entry.clone() });
+            users::put(
+                &mut new,
+                policy,
+                EntryInfo { source_ips: source_ips.clone(), ..entry.clone() },
+            );
         }
         Ok(new)
     }
 
     fn no_secret(&self) -> CommandError {
-        CommandError::usage(format!("new account `{}` needs a secret", self.account)).hint("add --secret")
+        CommandError::usage(format!("new account `{}` needs a secret", self.account))
+            .hint("add --secret")
     }
 
     /// Returns the account with the requested changes. `old` is the account as the broker has it

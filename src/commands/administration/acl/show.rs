@@ -52,7 +52,9 @@ impl Command for AclShow {
         let mut rows = Vec::new();
         for access in &brokers {
             let broker = &access.accounts.broker;
-            if let Some(all) = account(&access.accounts, name).map(|account| rights(broker, account)) {
+            if let Some(all) =
+                account(&access.accounts, name).map(|account| rights(broker, account))
+            {
                 match only {
                     Some((resource, name)) => rows.extend(applying(all, resource, name)),
                     None => rows.extend(all),
@@ -124,7 +126,13 @@ struct RightRow {
 }
 
 impl RightRow {
-    fn new(broker: &BrokerAt, account: &str, resource: Resource, name: Option<&str>, right: &str) -> Self {
+    fn new(
+        broker: &BrokerAt,
+        account: &str,
+        resource: Resource,
+        name: Option<&str>,
+        right: &str,
+    ) -> Self {
         Self {
             account: account.to_owned(),
             broker_name: broker.name.clone(),
@@ -140,14 +148,17 @@ impl RightRow {
 
     /// Whether this right of a user concerns the topic or group `name`.
     fn matches(&self, resource: Resource, name: &str) -> bool {
-        let is_named = |own: &str| own.strip_suffix('*').map_or(own == name, |start| name.starts_with(start));
+        let is_named =
+            |own: &str| own.strip_suffix('*').map_or(own == name, |start| name.starts_with(start));
         matches!(self.resource, Resource::Administration | Resource::Everything)
             || (self.resource == resource && self.name.as_deref().is_none_or(is_named))
     }
 }
 
 fn rights_of_user(broker: &BrokerAt, record: &UserRecord) -> Vec<RightRow> {
-    let row = |resource, name, right: &str| RightRow::new(broker, &record.user.username, resource, name, right);
+    let row = |resource, name, right: &str| {
+        RightRow::new(broker, &record.user.username, resource, name, right)
+    };
     let admin = match users::is_super(record) {
         _ if !users::is_enabled(record) => "disabled",
         true => "yes",
@@ -173,7 +184,9 @@ fn rights_of_user(broker: &BrokerAt, record: &UserRecord) -> Vec<RightRow> {
 
 fn rights(broker: &BrokerAt, account: &PlainAccessConfig) -> Vec<RightRow> {
     let owner = account.access_key.as_deref().unwrap_or_default();
-    let row = |resource, name: Option<&str>, right: &str| RightRow::new(broker, owner, resource, name, right);
+    let row = |resource, name: Option<&str>, right: &str| {
+        RightRow::new(broker, owner, resource, name, right)
+    };
     let admin = if account.admin { "yes" } else { "no" };
     let mut rows = vec![row(Resource::Administration, None, admin)];
     let from = account.white_remote_address.as_deref().filter(|from| !from.is_empty());
@@ -222,7 +235,8 @@ impl View for RightRow {
             }),
             Column::text("NAME", |r| or_dash(r.name.as_ref())),
             Column::text("PERMISSION", |r| {
-                let from = (!r.source_ips.is_empty()).then(|| format!(" from {}", r.source_ips.join(",")));
+                let from =
+                    (!r.source_ips.is_empty()).then(|| format!(" from {}", r.source_ips.join(",")));
                 let default = if r.default_policy { " (default)" } else { "" };
                 format!("{}{}{default}", r.right, from.unwrap_or_default())
             }),

@@ -19,7 +19,9 @@ pub fn resource(text: &str) -> Result<String, String> {
     match typed.and_then(|(kind, name)| Some((spelt(&KINDS, kind)?, name))) {
         Some((kind, name)) => Ok(format!("{kind}:{name}")),
         None if text == "*" => Ok(text.to_owned()),
-        None => Err("expected a resource such as Topic:Orders, Group:shop-*, Cluster:* or *".into()),
+        None => {
+            Err("expected a resource such as Topic:Orders, Group:shop-*, Cluster:* or *".into())
+        }
     }
 }
 
@@ -27,10 +29,17 @@ pub fn resource(text: &str) -> Result<String, String> {
 pub fn entry(text: &str) -> Result<EntryInfo, String> {
     let wrong = "expected RESOURCE=ACTIONS, such as Topic:Orders=Pub,Get";
     let (name, actions) = text.split_once('=').ok_or(wrong)?;
-    let actions = actions.split([',', '|']).map(|action| spelt(&ACTIONS, action).map(str::to_owned));
+    let actions =
+        actions.split([',', '|']).map(|action| spelt(&ACTIONS, action).map(str::to_owned));
     let actions = actions.collect::<Option<_>>();
-    let actions = actions.ok_or_else(|| format!("expected actions out of {}", ACTIONS.join(", ")))?;
-    Ok(EntryInfo { actions, decision: ALLOW.to_owned(), resource: resource(name)?, source_ips: None })
+    let actions =
+        actions.ok_or_else(|| format!("expected actions out of {}", ACTIONS.join(", ")))?;
+    Ok(EntryInfo {
+        actions,
+        decision: ALLOW.to_owned(),
+        resource: resource(name)?,
+        source_ips: None,
+    })
 }
 
 pub fn is_super(record: &UserRecord) -> bool {
@@ -46,7 +55,8 @@ pub fn put(record: &mut UserRecord, policy: &str, new: EntryInfo) {
     let policies = &mut record.policies;
     let at = policies.iter().position(|old| old.kind() == policy).unwrap_or_else(|| {
         let at = if policy == CUSTOM { 0 } else { policies.len() };
-        policies.insert(at, PolicyInfo { entries: Vec::new(), policy_type: Some(policy.to_owned()) });
+        policies
+            .insert(at, PolicyInfo { entries: Vec::new(), policy_type: Some(policy.to_owned()) });
         at
     });
     let entries = &mut policies[at].entries;
@@ -93,7 +103,10 @@ mod tests {
     #[test]
     fn entries_are_checked_before_they_are_sent() {
         let parsed = entry("topic:shop-*=pub,GET").unwrap();
-        assert_eq!((parsed.resource.as_str(), permission(&parsed)), ("Topic:shop-*", "PUB|GET".into()));
+        assert_eq!(
+            (parsed.resource.as_str(), permission(&parsed)),
+            ("Topic:shop-*", "PUB|GET".into())
+        );
         for wrong in ["Orders=Pub", "Topic:=Pub", "Topic:a*b=Pub", "Topic:a", "*=", "*=Read"] {
             assert!(entry(wrong).is_err(), "{wrong}");
         }

@@ -1,6 +1,7 @@
 //! `rmq export`: write metadata, settings or metrics of a cluster into a file or to standard
 //! output.
 
+pub(crate) mod cluster;
 pub mod configs;
 pub mod metadata;
 pub mod metrics;

@@ -53,7 +53,13 @@ impl Command for OffsetClone {
                 let headline = format!("consumer group `{from}` has no offsets in topic `{topic}`");
                 return Err(CommandError::not_found(headline).hint("rmq group list"));
             }
-            let plan = Plan { group: &to, topic: &topic, goal: None, dry_run: self.dry_run, moves };
+            let plan = Plan {
+                group: &to,
+                topics: std::slice::from_ref(&topic),
+                goal: None,
+                dry_run: self.dry_run,
+                moves,
+            };
             plan.carry_out(cli, &admin).await
         })
     }

@@ -61,7 +61,7 @@ impl OffsetMove {
         Self { topic, broker_name, queue_id, before, after, by, result: "failed", error, failure }
     }
 
-    fn queue(&self) -> MessageQueue {
+    pub fn queue(&self) -> MessageQueue {
         let (topic, broker_name) = (self.topic.clone(), self.broker_name.clone());
         MessageQueue { topic, broker_name, queue_id: self.queue_id }
     }
@@ -100,13 +100,14 @@ impl View for OffsetMove {
     }
 }
 
-/// A planned change of a group's offsets in a topic.
+/// A planned change of a group's offsets.
 pub struct Plan<'p> {
     /// The group.
     pub group: &'p GroupName,
-    /// The topic.
-    pub topic: &'p TopicName,
-    /// The position to move to. `None` for offsets that were copied from another group.
+    /// The topics.
+    pub topics: &'p [TopicName],
+    /// The position to move to. `None` for offsets that were copied from another group, or that
+    /// change in some queues only.
     pub goal: Option<Goal>,
     /// Whether to show the plan and change nothing.
     pub dry_run: bool,
@@ -132,7 +133,7 @@ impl Plan<'_> {
             return Err(CommandError::failed(headline)
                 .because("online members would overwrite the new offsets with their own")
                 .hint(
-                    "stop them first; --to-time, --to-earliest and --to-latest also work online",
+                    "stop them first; --to-time, --to-earliest and --to-latest also work online, for all queues",
                 ));
         }
         let moves = |row: &OffsetMove| row.result == WOULD_CHANGE;
@@ -140,8 +141,11 @@ impl Plan<'_> {
             cli.out.list(&self.moves)?;
             return self.conclude();
         }
-        let (group, topic) = (self.group, self.topic);
-        cli.confirm(&format!("Change the offsets of consumer group {group} in topic {topic}?"))?;
+        let topics = match self.topics {
+            [topic] => format!("topic {topic}"),
+            topics => counted(topics.len(), "topic"),
+        };
+        cli.confirm(&format!("Change the offsets of consumer group {} in {topics}?", self.group))?;
         if told {
             self.tell(cli, admin).await?;
         } else {
@@ -169,16 +173,22 @@ impl Plan<'_> {
             Some(goal) => goal,
             None => return Ok(()),
         };
-        for outcome in admin.tell_members(self.group, self.topic, goal).await? {
-            let there =
-                |row: &&mut OffsetMove| Some(&row.broker_name) == outcome.broker_name.as_ref();
-            for row in self.moves.iter_mut().filter(there) {
-                row.ended(TOLD, outcome.error.clone());
+        for topic in self.topics {
+            for outcome in admin.tell_members(self.group, topic, goal).await? {
+                let there = |row: &&mut OffsetMove| {
+                    row.topic == *topic && Some(&row.broker_name) == outcome.broker_name.as_ref()
+                };
+                for row in self.moves.iter_mut().filter(there) {
+                    row.ended(TOLD, outcome.error.clone());
+                }
             }
         }
+        let check = match self.topics {
+            [topic] => format!("offset show {} {}", quoted(self.group), quoted(topic)),
+            _ => format!("group progress {}", quoted(self.group)),
+        };
         cli.out.note(&format!(
-            "The online members were asked to change their offsets. Check the result with `rmq offset show {} {}`",
-            quoted(self.group), quoted(self.topic)
+            "The online members were asked to change their offsets. Check the result with `rmq {check}`"
         ));
         Ok(())
     }

@@ -1,13 +1,16 @@
 //! `rmq offset reset`: move a consumer group to another offset, time or position in a topic.
 
+use std::collections::BTreeSet;
+
 use super::moves::OffsetMove;
 use super::moves::{Plan, to_goal};
 use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::time;
+use crate::engine::admin::Admin;
 use crate::engine::admin::groups::offset::Goal;
-use crate::engine::protocol::names::{GroupName, QueueOffset, TopicName};
+use crate::engine::protocol::names::{GroupName, QueueOffset, RETRY_TOPIC_PREFIX, TopicName};
 use crate::engine::util::clock::TimestampMs;
 
 /// Move a consumer group to another offset or time in a topic
@@ -15,17 +18,27 @@ use crate::engine::util::clock::TimestampMs;
 /// If no member is online, the command stores the new offsets on the brokers. Otherwise, it asks
 /// the online members to change their offsets, which Java's push consumers support. Members can be
 /// asked only with --to-time, --to-earliest and --to-latest: stop all members before you use
-/// --to-offset or --shift-by. With --to-time, online members move to the nearest message, which can
+/// --to-offset, --shift-by, --queue or --broker. With --to-time, online members move to the nearest message, which can
 /// be the last one before the time. An offset outside a queue is replaced by the nearer end of the queue.
 /// CHANGE is the number of messages that are skipped or, if negative, consumed again.
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("goal").required(true))]
-#[command(override_usage = "rmq offset reset [OPTIONS] <--to-...|--shift-by <N>> <GROUP> <TOPIC>")]
+#[command(override_usage = "rmq offset reset [OPTIONS] <--to-...|--shift-by <N>> <GROUP> [TOPIC]")]
 pub struct OffsetReset {
     /// Name of the consumer group
     group: String,
     /// Name of the topic
-    topic: String,
+    #[arg(required_unless_present = "all_topics")]
+    topic: Option<String>,
+    /// Move in all topics of the group, except its retry topic
+    #[arg(long, conflicts_with_all = ["topic", "new"])]
+    all_topics: bool,
+    /// Move only in the queues with this id
+    #[arg(long, value_name = "ID")]
+    queue: Option<i32>,
+    /// Move only in the queues of this broker
+    #[arg(short, long, value_name = "NAME")]
+    broker: Option<String>,
     /// Move to the first message stored since this time: 10m (ago), yesterday, '2026-01-31 12:00',
     /// 20260131120000 or epoch ms
     #[arg(long, value_name = "TIME", value_parser = time, group = "goal")]
@@ -53,29 +66,54 @@ pub struct OffsetReset {
 impl Command for OffsetReset {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq offset reset my-group TopicTest --to-time 10m --dry-run",
-        "rmq offset reset my-group TopicTest --to-earliest --yes",
-        "rmq offset reset my-group TopicTest --shift-by -100 --yes",
+        "rmq offset reset my-group --all-topics --to-earliest --yes",
+        "rmq offset reset my-group TopicTest --queue 2 --shift-by -100 --yes",
     ];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<OffsetMove>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let (group, topic) =
-            (GroupName::from(self.group.as_str()), TopicName::from(self.topic.as_str()));
-        let goal = self.goal();
+        let (group, goal) = (GroupName::from(self.group.as_str()), self.goal());
         cli.with_admin(async |admin| {
-            let moves = to_goal(&admin, &group, &topic, goal, self.new).await?;
-            let plan = Plan {
-                group: &group,
-                topic: &topic,
-                goal: Some(goal),
-                dry_run: self.dry_run,
-                moves,
+            let topics = match &self.topic {
+                Some(topic) => vec![TopicName::from(topic.as_str())],
+                None => topics_of(&admin, &group).await?,
             };
+            let mut moves = Vec::new();
+            for topic in &topics {
+                moves.extend(to_goal(&admin, &group, topic, goal, self.new).await?);
+            }
+            let all = moves.len();
+            moves.retain(|row| {
+                self.queue.is_none_or(|id| row.queue().queue_id.0 == id)
+                    && self.broker.as_deref().is_none_or(|name| *row.queue().broker_name == *name)
+            });
+            if moves.is_empty() && all > 0 {
+                return Err(CommandError::not_found("no queue matches --queue and --broker")
+                    .hint("`rmq topic status TOPIC` shows the queues"));
+            }
+            // Brokers of version 4 can only ask members to move in all queues.
+            let goal = (moves.len() == all).then_some(goal);
+            let plan = Plan { group: &group, topics: &topics, goal, dry_run: self.dry_run, moves };
             plan.carry_out(cli, &admin).await
         })
     }
+}
+
+/// Returns the topics in which `group` has offsets.
+async fn topics_of(admin: &Admin, group: &GroupName) -> CommandResult<Vec<TopicName>> {
+    let mut topics = BTreeSet::new();
+    for master in admin.all_masters().await? {
+        let queues = admin.group_stats_at(&master.address, group).await?.offset_table.0.into_keys();
+        topics.extend(queues.map(|queue| queue.topic));
+    }
+    topics.retain(|topic| !topic.starts_with(RETRY_TOPIC_PREFIX));
+    if topics.is_empty() {
+        let headline = format!("consumer group `{group}` has no offsets");
+        return Err(CommandError::not_found(headline).hint("rmq group list"));
+    }
+    Ok(topics.into_iter().collect())
 }
 
 impl OffsetReset {

@@ -1,9 +1,10 @@
 //! `rmq dlq export`: print all dead letters of a consumer group for use in other programs.
 
-use super::nothing_given_up;
+use super::pending::Marks;
 use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::content::{ContentArgs, JQ_HELP};
 use crate::commands::messages::message::scan::Scan;
 use crate::commands::messages::message_view::MessageView;
 use crate::commands::output::Format;
@@ -13,11 +14,16 @@ use crate::engine::protocol::names::{GroupName, dead_letter_topic};
 /// Export the dead-letter messages of a consumer group
 ///
 /// Prints one JSON document per line by default; -o selects json, yaml or csv. The messages stay in
-/// the dead-letter topic.
+/// the dead-letter topic. `rmq produce --input jsonl` reads the result.
 #[derive(Debug, clap::Args)]
 pub struct DlqExport {
     /// Name of the consumer group
     group: String,
+    /// Leave out messages that were resent or discarded
+    #[arg(long)]
+    pending: bool,
+    #[command(flatten)]
+    content: ContentArgs,
 }
 
 impl Command for DlqExport {
@@ -25,8 +31,10 @@ impl Command for DlqExport {
         &["rmq dlq export my-group > dead.jsonl", "rmq dlq export my-group -o csv"];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+    const MORE_HELP: &'static str = JQ_HELP;
 
     fn run(self, cli: &Cli) -> CommandResult {
+        let content = self.content.compile(cli)?;
         let group = GroupName::from(self.group);
         let lines = cli.out.with_format(match cli.out.format() {
             Format::Table | Format::Wide => Format::Jsonl,
@@ -34,10 +42,19 @@ impl Command for DlqExport {
         });
         let mut stream = Stream::new(&lines);
         let scan = Scan::all(dead_letter_topic(&group));
-        let told = cli.block_on(scan.run(cli, |queue, message| {
-            stream.push(|| MessageView::new(&message, &queue), Vec::new)
-        }));
-        told.map_err(|error| nothing_given_up(&group, error))?;
+        cli.with_admin(async |admin| {
+            let marks = Marks::load(&admin, &group).await?;
+            let is_wanted = |queue: &_, message: &mut _| {
+                (!self.pending || marks.is_pending(queue, message))
+                    && content.accept(message, queue)
+            };
+            let mut print = |queue, message| match content.has_select() {
+                true => content.print_selected(&mut stream, &message, &queue),
+                false => stream.push(|| MessageView::new(&message, &queue), Vec::new),
+            };
+            scan.run_where(cli, &is_wanted, &mut print).await
+        })?;
+        content.report(cli);
         stream.finish()
     }
 }

@@ -2,18 +2,19 @@
 
 use serde::Serialize;
 
-use super::nothing_given_up;
+use super::pending::Marks;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{Start, local_time, or_dash};
+use crate::commands::content::{ContentArgs, JQ_HELP};
 use crate::commands::messages::message::scan::Scan;
 use crate::commands::messages::message_view::MessageView;
 use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::protocol::names::{
-    DEAD_LETTER_TOPIC_PREFIX, GroupName, TopicName, dead_letter_topic,
+    DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, TopicName, dead_letter_topic,
 };
 use crate::engine::util::clock::TimestampMs;
 
@@ -22,14 +23,22 @@ use crate::engine::util::clock::TimestampMs;
 /// Without a group, lists the consumer groups that have dead-letter messages. A message becomes a
 /// dead-letter message when a consumer group has failed to consume it as often as its settings
 /// allow. It is then stored in the topic %DLQ%GROUP, where it expires like any other message.
+/// Messages that were resent or discarded are handled; all others are pending.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("reading").multiple(true).requires("group")
+    .args(["condition", "select", "proto"]))]
 pub struct DlqList {
     /// Consumer group whose newest dead-letter messages to list
     group: Option<String>,
-    /// Maximum number of messages from each queue
+    /// Maximum number of messages
     #[arg(long, value_name = "N", default_value_t = 100)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     count: u32,
+    /// Include messages that were resent or discarded
+    #[arg(long)]
+    handled: bool,
+    #[command(flatten)]
+    content: ContentArgs,
 }
 
 impl Command for DlqList {
@@ -38,22 +47,35 @@ impl Command for DlqList {
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] =
         &[JsonForm::rows::<DeadRow>(""), JsonForm::rows::<MessageView>("with a group")];
+    const MORE_HELP: &'static str = JQ_HELP;
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let Some(group) = self.group.as_deref().map(GroupName::from) else { return groups(cli) };
-        let scan = Scan {
-            start: Start::Tail(i64::from(self.count)),
-            ..Scan::all(dead_letter_topic(&group))
+        let Some(group) = self.group.as_deref().map(GroupName::from) else {
+            return groups(cli, self.handled);
         };
-        let found = cli.block_on(scan.list(cli, usize::MAX));
-        let found = found.map_err(|error| nothing_given_up(&group, error))?;
-        let views: Vec<MessageView> =
-            found.into_iter().map(|(queue, message)| MessageView::new(&message, &queue)).collect();
-        cli.out.list(&views)
+        let content = self.content.compile(cli)?;
+        let found = cli.with_admin(async |admin| {
+            let marks = Marks::load(&admin, &group).await?;
+            let is_wanted = |queue: &_, message: &mut _| {
+                (self.handled || marks.is_pending(queue, message)) && content.accept(message, queue)
+            };
+            let (topic, count) = (dead_letter_topic(&group), self.count as usize);
+            let list = async |start| {
+                Scan { start, ..Scan::all(topic.clone()) }.list(cli, count, &is_wanted).await
+            };
+            // The older letters are read only if too few of the newest ones match.
+            let newest = list(Start::Tail(self.count.into())).await?;
+            if newest.len() == count {
+                return Ok(newest);
+            }
+            content.forget_problems();
+            list(if self.handled { Start::First } else { marks.start() }).await
+        })?;
+        content.print_all(cli, &found)
     }
 }
 
-fn groups(cli: &Cli) -> CommandResult {
+fn groups(cli: &Cli, with_handled: bool) -> CommandResult {
     let rows = cli.with_admin(async |admin| {
         let mut rows = Vec::new();
         for topic in admin.topic_names().await? {
@@ -67,9 +89,16 @@ fn groups(cli: &Cli) -> CommandResult {
             };
             match admin.topic_status(&topic).await {
                 Ok(status) => {
-                    let queues = status.queues.iter();
-                    let counts = queues.map(|q| q.max_offset.since(q.min_offset));
-                    row.messages = counts.fold(0, i64::saturating_add);
+                    for own in &status.queues {
+                        let (broker_name, queue_id) = (own.broker_name.clone(), own.queue_id);
+                        let queue = MessageQueue { topic: topic.clone(), broker_name, queue_id };
+                        let all = own.max_offset.since(own.min_offset);
+                        let ends = (own.min_offset, own.max_offset);
+                        row.messages = row.messages.saturating_add(match with_handled {
+                            true => all,
+                            false => admin.pending_letters(&queue, ends).await.unwrap_or(all),
+                        });
+                    }
                     row.last = status.queues.iter().filter_map(|queue| queue.last_updated).max();
                     row.failure = status.failures.into_iter().find_map(|outcome| outcome.error);
                 }
@@ -97,7 +126,7 @@ struct DeadRow {
     group: GroupName,
     /// The dead-letter topic.
     topic: TopicName,
-    /// Number of dead-letter messages.
+    /// Number of pending dead-letter messages; with --handled, of all.
     messages: i64,
     /// Store time of the newest one.
     last: Option<TimestampMs>,

@@ -1,8 +1,10 @@
-//! `rmq dlq`: list, export and resend dead letters. A message becomes a dead letter when a consumer
-//! group has failed to consume it as often as the group allows.
+//! `rmq dlq`: list, export, resend and discard dead letters. A message becomes a dead letter when a
+//! consumer group has failed to consume it as often as the group allows.
 
+pub(crate) mod discard;
 pub mod export;
 pub mod list;
+mod pending;
 pub mod resend;
 
 use crate::commands::cli::error::CommandError;

@@ -1,37 +1,48 @@
 //! `rmq dlq resend`: send dead letters to their consumer group again.
 
-use super::nothing_given_up;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::pending::{Marks, Selection};
 use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::invocation::{Cli, interrupted};
+use crate::commands::cli::stopping::Stopping;
 use crate::commands::cli::values::counted;
-use crate::commands::messages::message::scan::{Found, Scan};
+use crate::commands::content::{Content, JQ_HELP};
+use crate::commands::messages::message::scan::Found;
 use crate::commands::messages::message_view::MessageView;
 use crate::commands::messages::send_view::SendView;
+use crate::commands::output::progress::Bar;
+use crate::engine::admin::Admin;
 use crate::engine::client::produce::outgoing::Message;
 use crate::engine::client::produce::producer::{Producer, ProducerConfig};
-use crate::engine::protocol::names::{GroupName, dead_letter_topic};
-use crate::engine::util::text::escaping::quoted;
+use crate::engine::protocol::names::GroupName;
 
 /// Group of the producer that sends the messages.
 const PRODUCER_GROUP: &str = "rmq-dlq-resend";
+/// Interval at which the resent messages are marked.
+const MARK_EVERY: Duration = Duration::from_secs(1);
 
 /// Send dead-letter messages to their consumer group again
 ///
 /// Sends copies to the retry topic of the consumer group, so that no other group receives them.
-/// Members receive the copies as messages of the original topic. The dead-letter messages stay in
-/// the dead-letter topic: if you resend them twice, the group receives them twice.
+/// Members receive the copies as messages of the original topic. Resent messages stay in the
+/// dead-letter topic, but count as handled: only --id and --handled select them again. After
+/// Ctrl-C, the same command sends the remaining messages.
 #[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("which").required(true))]
 pub struct DlqResend {
     /// Name of the consumer group
     group: String,
-    /// Id of a message to resend; can be repeated
-    #[arg(long = "id", value_name = "ID", group = "which")]
-    ids: Vec<String>,
-    /// Resend all dead-letter messages of the consumer group
-    #[arg(long, group = "which")]
-    all: bool,
+    #[command(flatten)]
+    selection: Selection,
+    /// Include messages that were resent or discarded
+    #[arg(long)]
+    handled: bool,
+    /// Maximum number of messages per second
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    rate: Option<u32>,
     /// Show the messages without sending them
     #[arg(long)]
     dry_run: bool,
@@ -40,63 +51,73 @@ pub struct DlqResend {
 impl Command for DlqResend {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq dlq resend my-group --all --dry-run",
+        "rmq dlq resend my-group --from 2h --where '.body.amount > 100' --rate 50",
         "rmq dlq resend my-group --id C0A800010000137C036125E68AE60570 --yes",
     ];
     const EXITS: &'static [Kind] =
-        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused, Kind::Interrupted];
     const JSON: &'static [JsonForm] =
         &[JsonForm::rows::<SendView>(""), JsonForm::rows::<MessageView>("with --dry-run")];
+    const MORE_HELP: &'static str = JQ_HELP;
 
     fn run(self, cli: &Cli) -> CommandResult {
         let group = GroupName::from(self.group.as_str());
         let config = cli.client_config()?;
-        cli.block_on(async {
-            let found = Scan::all(dead_letter_topic(&group)).collect(cli).await;
-            let found = self.chosen(found.map_err(|error| nothing_given_up(&group, error))?)?;
-            if self.dry_run {
-                let view = |(queue, message): &Found| MessageView::new(message, queue);
-                return cli.out.list(&found.iter().map(view).collect::<Vec<_>>());
+        let admin = Admin::with_config(config.clone());
+        cli.run_to_end(async {
+            let mut stopping = Stopping::listen()?;
+            let finding = self.selection.find(cli, &admin, (&group, self.handled));
+            let (found, mut marks) = stopping.or(finding).await?;
+            if self.dry_run || found.is_empty() {
+                return Content::default().print_all(cli, &found);
             }
             let letters = counted(found.len(), "dead-letter message");
             cli.confirm(&format!("Resend {letters} to consumer group {group}?"))?;
             let producer = Producer::start(ProducerConfig::new(config, PRODUCER_GROUP));
             let mut sent = Vec::new();
-            let mut failed = None;
-            for (_, message) in &found {
-                match producer.send(&Message::retry_of(message, &group)).await {
-                    Ok(result) => sent.push(SendView::from(result)),
-                    Err(error) => {
-                        failed = Some(error);
-                        break;
-                    }
-                }
-            }
+            let work = (&producer, &mut stopping, &mut marks);
+            let outcome = self.send(cli, &found, work, &mut sent).await;
             producer.shutdown().await;
+            let stored = if sent.is_empty() { Ok(()) } else { marks.store().await };
             cli.out.list(&sent)?;
-            failed.map_or(Ok(()), |error| {
+            if outcome.is_err() {
                 cli.out.warn(&format!("{} of {} messages were sent", sent.len(), found.len()));
-                Err(error.into())
-            })
+            }
+            stored.and(outcome)
         })
     }
 }
 
 impl DlqResend {
-    /// Returns the messages that the options select.
-    ///
-    /// # Errors
-    /// The group has no dead letter with one of the given ids.
-    fn chosen(&self, mut found: Vec<Found>) -> CommandResult<Vec<Found>> {
-        let has = |(_, message): &Found, id: &String| {
-            message.message_id() == *id || message.offset_message_id() == *id
-        };
-        if let Some(id) = self.ids.iter().find(|id| !found.iter().any(|found| has(found, id))) {
-            let headline =
-                format!("consumer group `{}` has no dead-letter message `{id}`", self.group);
-            return Err(CommandError::not_found(headline)
-                .hint(format!("rmq dlq list {}", quoted(&self.group))));
+    async fn send(
+        &self,
+        cli: &Cli,
+        found: &[Found],
+        (producer, stopping, marks): (&Producer, &mut Stopping, &mut Marks),
+        sent: &mut Vec<SendView>,
+    ) -> CommandResult {
+        let group = GroupName::from(self.group.as_str());
+        let pause = self.rate.map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate);
+        let mut bar = Bar::new(&cli.out, Some(found.len() as u64), true);
+        let (mut due, mut marked) = (Instant::now(), Instant::now());
+        for letter in found {
+            tokio::select! {
+                biased;
+                () = stopping.asked() => {
+                    return Err(interrupted().hint("the same command sends the remaining messages"));
+                }
+                () = async { if due > Instant::now() { tokio::time::sleep_until(due).await } } => {}
+            }
+            sent.push(producer.send(&Message::retry_of(&letter.1, &group)).await?.into());
+            // A slow broker earns no burst afterwards.
+            due = (due + pause).max(Instant::now() - Duration::from_millis(10));
+            marks.add(letter);
+            bar.set(sent.len() as u64);
+            if marked.elapsed() >= MARK_EVERY {
+                marks.store().await?;
+                marked = Instant::now();
+            }
         }
-        found.retain(|found| self.all || self.ids.iter().any(|id| has(found, id)));
-        Ok(found)
+        Ok(())
     }
 }

@@ -5,6 +5,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{Start, time};
+use crate::commands::content::{ContentArgs, JQ_HELP};
 use crate::commands::messages::message_view::MessageView;
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::protocol::names::{QueueId, TopicName};
@@ -14,6 +15,7 @@ use crate::engine::util::clock::TimestampMs;
 ///
 /// Shows the newest messages or, with --from, the first ones since that time. Joins no consumer
 /// group and stores no offsets. A note on standard error tells if there are more messages.
+/// Without --from, --where searches the whole topic.
 #[derive(Debug, clap::Args)]
 pub struct MessageList {
     /// Name of the topic
@@ -40,22 +42,28 @@ pub struct MessageList {
     /// Show only messages whose body contains this text. Searches at most 1,000,000 messages
     #[arg(long, value_name = "TEXT", requires = "from")]
     body: Option<String>,
+    #[command(flatten)]
+    content: ContentArgs,
 }
 
 impl Command for MessageList {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq message list TopicTest",
         "rmq message list TopicTest --from 10m --tag 'TagA || TagB' --count 100 -o jsonl",
+        "rmq message list TopicTest --where '.body.amount > 100' --select .body.id",
     ];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<MessageView>("")];
+    const MORE_HELP: &'static str = JQ_HELP;
 
     fn run(self, cli: &Cli) -> CommandResult {
+        let content = self.content.compile(cli)?;
         let most = usize::try_from(self.count).unwrap_or(usize::MAX);
         // Reads one more message than it shows, to find out whether there are more.
         let start = match self.from {
             Some(moment) => Start::At(moment),
+            None if content.has_condition() => Start::First,
             None => Start::Tail(i64::from(self.count) + 1),
         };
         let scan = Scan {
@@ -68,19 +76,18 @@ impl Command for MessageList {
             body: self.body,
             start,
             until: self.until,
-            most: most.saturating_add(1),
+            most: if self.from.is_some() { most.saturating_add(1) } else { usize::MAX },
         };
-        let mut found = cli.block_on(scan.list(cli, scan.most))?;
+        let accept = |queue: &_, message: &mut _| content.accept(message, queue);
+        let mut found = cli.block_on(scan.list(cli, most.saturating_add(1), &accept))?;
         let more = found.len() > most;
         if self.from.is_some() {
             found.truncate(most);
         } else {
             found.drain(..found.len().saturating_sub(most));
         }
-        let views: Vec<MessageView> =
-            found.into_iter().map(|(queue, message)| MessageView::new(&message, &queue)).collect();
-        cli.out.list(&views)?;
-        match (views.len(), more, self.from) {
+        content.print_all(cli, &found)?;
+        match (found.len(), more, self.from) {
             (0, _, _) => cli.out.note(&format!("No messages found in topic {}", self.topic)),
             (shown, true, Some(_)) => {
                 cli.out.note(&format!("Showing the first {shown} messages; there are more"))

@@ -5,9 +5,11 @@ pub mod by_offset;
 pub mod consume_directly;
 pub mod get;
 pub mod list;
+pub(crate) mod recall;
 pub mod resend;
 pub mod trace;
 pub mod waiting;
 
+mod delayed;
 mod find;
 pub mod scan;

@@ -39,6 +39,9 @@ pub struct Scan {
 /// A message and its queue.
 pub type Found = (MessageQueue, ReceivedMessage);
 
+/// Decides about a message, and can replace its body.
+pub(crate) type Condition<'c> = &'c dyn Fn(&MessageQueue, &mut ReceivedMessage) -> bool;
+
 impl Scan {
     /// Selects all messages of `topic`.
     pub fn all(topic: TopicName) -> Self {
@@ -52,12 +55,22 @@ impl Scan {
         cli: &Cli,
         mut each: impl FnMut(MessageQueue, ReceivedMessage) -> CommandResult,
     ) -> CommandResult {
+        self.run_where(cli, &|_, _| true, &mut each).await
+    }
+
+    /// Like [`Scan::run`], for the messages that `is_wanted` accepts.
+    pub(crate) async fn run_where(
+        &self,
+        cli: &Cli,
+        is_wanted: Condition<'_>,
+        each: &mut dyn FnMut(MessageQueue, ReceivedMessage) -> CommandResult,
+    ) -> CommandResult {
         let consumer = Arc::new(PullConsumer::start(cli.client_config()?, TOOLS_GROUP));
-        let is_wanted = |queue: &MessageQueue| self.queue.is_none_or(|id| queue.queue_id == id);
+        let is_read = |queue: &MessageQueue| self.queue.is_none_or(|id| queue.queue_id == id);
         let queues = consumer.queues(&self.topic).await?;
         // Number of messages that may still be read from each queue.
         let mut left: HashMap<MessageQueue, usize> =
-            queues.into_iter().filter(is_wanted).map(|queue| (queue, self.most)).collect();
+            queues.into_iter().filter(is_read).map(|queue| (queue, self.most)).collect();
         let reading = Reading {
             queue: self.queue,
             filter: self.filter.clone(),
@@ -74,11 +87,14 @@ impl Scan {
                 break;
             }
             let Some(left_here) = left.get_mut(&batch.queue) else { continue };
-            for message in batch.messages {
+            for mut message in batch.messages {
                 if self.until.is_some_and(|until| message.store_timestamp >= until) {
                     *left_here = 0;
                 }
-                if *left_here > 0 && self.has_text(&message) {
+                if *left_here > 0
+                    && self.has_text(&message)
+                    && is_wanted(&batch.queue, &mut message)
+                {
                     *left_here -= 1;
                     each(batch.queue.clone(), message)?;
                 }
@@ -100,9 +116,14 @@ impl Scan {
     ///
     /// # Errors
     /// Decompressing adds more than [`MAX_LISTED_LEN`] bytes to them.
-    pub(crate) async fn list(&self, cli: &Cli, count: usize) -> CommandResult<Vec<Found>> {
+    pub(crate) async fn list(
+        &self,
+        cli: &Cli,
+        count: usize,
+        is_wanted: Condition<'_>,
+    ) -> CommandResult<Vec<Found>> {
         let (mut found, mut inflated) = (BTreeMap::new(), 0);
-        self.run(cli, |queue, message| {
+        self.run_where(cli, is_wanted, &mut |queue, message| {
             inflated += message.inflated_len();
             found.insert((message.store_timestamp, queue, message.queue_offset), message);
             if found.len() > count {
@@ -124,8 +145,17 @@ impl Scan {
 
     /// Returns the selected messages, sorted by store time.
     pub async fn collect(&self, cli: &Cli) -> CommandResult<Vec<Found>> {
+        self.collect_where(cli, &|_, _| true).await
+    }
+
+    /// Like [`Scan::collect`], for the messages that `is_wanted` accepts.
+    pub(crate) async fn collect_where(
+        &self,
+        cli: &Cli,
+        is_wanted: Condition<'_>,
+    ) -> CommandResult<Vec<Found>> {
         let mut found = Vec::new();
-        self.run(cli, |queue, message| {
+        self.run_where(cli, is_wanted, &mut |queue, message| {
             found.push((queue, message));
             Ok(())
         })

@@ -1,9 +1,11 @@
 //! `rmq message waiting`: show delayed messages and open transactions.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
 
+use super::delayed::{DelayedRow, for_each};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -28,16 +30,33 @@ use crate::engine::util::generics::SortIndirect;
 pub struct MessageWaiting {
     #[command(flatten)]
     target: TargetArgs,
+    /// List the single delayed messages, the next one first
+    #[arg(long)]
+    list: bool,
+    /// List only messages to this topic
+    #[arg(long, value_name = "TOPIC", requires = "list")]
+    topic: Option<String>,
+    /// Maximum number of listed messages
+    #[arg(long, value_name = "N", default_value_t = 20, requires = "list")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    count: u32,
 }
 
 impl Command for MessageWaiting {
-    const EXAMPLES: &'static [&'static str] =
-        &["rmq message waiting", "rmq message waiting --broker broker-a -o json"];
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq message waiting",
+        "rmq message waiting --broker broker-a -o json",
+        "rmq message waiting --list --topic TopicTest",
+    ];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
-    const JSON: &'static [JsonForm] = &[JsonForm::rows::<WaitingRow>("")];
+    const JSON: &'static [JsonForm] =
+        &[JsonForm::rows::<WaitingRow>(""), JsonForm::rows::<DelayedRow>("with --list")];
 
     fn run(self, cli: &Cli) -> CommandResult {
+        if self.list {
+            return self.list(cli);
+        }
         let (rows, asked) = cli.with_admin(async |admin| {
             let (mut rows, mut asked) = (Vec::new(), Vec::new());
             for broker in self.target.masters(&admin).await? {
@@ -53,6 +72,34 @@ impl Command for MessageWaiting {
         cli.out.list(&rows)?;
         let asked = asked.iter().map(|(address, failure)| (address.as_str(), failure.as_ref()));
         conclude("brokers did not answer", asked)
+    }
+}
+
+impl MessageWaiting {
+    fn list(&self, cli: &Cli) -> CommandResult {
+        let (mut first, mut total) = (BTreeMap::new(), 0);
+        cli.with_admin(async |admin| {
+            for_each(&admin, &self.target, |mut waiting| {
+                if self.topic.as_deref().is_none_or(|topic| *topic == *waiting.queue.topic) {
+                    // The record shares its memory with many others.
+                    waiting.record = waiting.record.to_vec().into();
+                    first.insert((waiting.due, total), waiting);
+                    total += 1;
+                }
+                if first.len() > self.count as usize {
+                    first.pop_last();
+                }
+            })
+            .await
+        })?;
+        if total == 0 {
+            cli.out.note("No delayed messages are waiting");
+        }
+        cli.out.list(&first.values().filter_map(DelayedRow::new).collect::<Vec<_>>())?;
+        if total > first.len() {
+            cli.out.note(&format!("Showing the next {} of {total} messages", first.len()));
+        }
+        Ok(())
     }
 }
 

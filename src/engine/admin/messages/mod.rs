@@ -1,8 +1,10 @@
-//! Finds messages, and reads their traces.
+//! Finds and copies messages, and reads their traces.
 
 pub(crate) mod by_id;
+pub(crate) mod dead_letters;
 pub mod find;
 pub mod message;
 pub(crate) mod store_host;
 pub mod trace;
+pub(crate) mod transfer;
 pub mod waiting;

@@ -19,7 +19,7 @@ use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
 
 /// The consumer group of transaction checks (Apache's `TransactionalMessageUtil`).
-const CHECKING_GROUP: &str = "CID_RMQ_SYS_TRANS";
+pub(crate) const CHECKING_GROUP: &str = "CID_RMQ_SYS_TRANS";
 /// Prefix of the runtime figures of delay levels.
 const DELAY_FIGURE: &str = "scheduleMessageOffset_";
 /// GET_TIMER_METRICS of Apache 5.

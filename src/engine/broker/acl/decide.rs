@@ -109,7 +109,9 @@ impl Acl {
         rules: &'r Rules,
         access_key: Option<&str>,
     ) -> Result<Holder<'r>, String> {
-        let Some(guard) = &self.guard else { return rules.account(access_key).map(Holder::Account) };
+        let Some(guard) = &self.guard else {
+            return rules.account(access_key).map(Holder::Account);
+        };
         let name = access_key.filter(|name| !name.is_empty()).ok_or("username cannot be null.")?;
         match (guard.users.get(name), rules.accounts.get(name)) {
             (Some(user), _) if user.is_enabled => Ok(Holder::User(user)),
@@ -197,7 +199,8 @@ impl Acl {
     /// Whether `asker` may see and change super users.
     pub(in crate::engine::broker) fn is_super(&self, asker: Asker<'_>) -> bool {
         let rules = self.rules.read().clone();
-        rules.is_white(asker.peer) || self.holder(&rules, asker.access_key).is_ok_and(|holder| holder.is_admin())
+        rules.is_white(asker.peer)
+            || self.holder(&rules, asker.access_key).is_ok_and(|holder| holder.is_admin())
     }
 
     fn check_holder(

@@ -122,9 +122,13 @@ impl Acl {
     ) -> Result<Option<Self>, AclError> {
         let Some(guard) = Guard::of(config, users)? else { return Ok(accounts) };
         if accounts.is_some() {
-            tracing::warn!("aclEnable=true: accounts and white lists count beside the users of ACL 2.0");
+            tracing::warn!(
+                "aclEnable=true: accounts and white lists count beside the users of ACL 2.0"
+            );
         } else if guard.own_credentials().is_none() {
-            tracing::warn!("ACL 2.0 is enabled, but there is no super user; set initAuthenticationUser");
+            tracing::warn!(
+                "ACL 2.0 is enabled, but there is no super user; set initAuthenticationUser"
+            );
         }
         let accounts = accounts.unwrap_or_else(|| Self::with_rules(None, Rules::default()));
         Ok(Some(Self { guard: Some(guard), ..accounts }))
@@ -226,7 +230,10 @@ impl Acl {
         let rules = self.rules.read();
         let all: Vec<_> = rules.files.iter().map(|f| (f.path.clone(), f.version)).collect();
         let default = self.home.as_deref().map(default_file);
-        let own = all.iter().find(|(path, _)| Some(path) == default.as_ref()).map(|(_, version)| *version);
+        let own = all
+            .iter()
+            .find(|(path, _)| Some(path) == default.as_ref())
+            .map(|(_, version)| *version);
         (own.unwrap_or_default(), all)
     }
 

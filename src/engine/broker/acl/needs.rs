@@ -93,7 +93,8 @@ pub(super) fn retried_topic<'t>(
     group: Option<&str>,
 ) -> Option<&'t str> {
     let code = request.request_code();
-    let is_about_delivery = matches!(code, RequestCode::AckMessage | RequestCode::ChangeInvisibleTime);
+    let is_about_delivery =
+        matches!(code, RequestCode::AckMessage | RequestCode::ChangeInvisibleTime);
     let topic = topic.filter(|_| is_about_delivery)?;
     topic.strip_prefix(&*retry_topic(group?))?.strip_prefix(['_', '+'])
 }

@@ -29,7 +29,8 @@ impl Acl {
         let rules = self.rules.read().clone();
         let verify =
             |known: Holder<'_>| known.credentials().verify(std::iter::empty(), text, signature);
-        self.holder(&rules, Some(access_key)).is_ok_and(verify) && self.may_act_as_broker(access_key)
+        self.holder(&rules, Some(access_key)).is_ok_and(verify)
+            && self.may_act_as_broker(access_key)
     }
 
     /// Checks whether a slave with this signature may replicate the commit log. The log contains

@@ -12,8 +12,8 @@ use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::broker::peers::group::settings::{confirm, share};
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::subscription_group::GroupConfigList;
 use crate::engine::protocol::bodies::groups::retry_policy::GroupRetryPolicy;
+use crate::engine::protocol::bodies::groups::subscription_group::GroupConfigList;
 use crate::engine::protocol::bodies::groups::subscription_group::{
     PRIORITY_FACTOR, SubscriptionGroupConfig,
 };

@@ -13,8 +13,8 @@ use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::broker::peers::group::settings::{confirm, share};
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::topic_config::TopicConfigList;
 use crate::engine::protocol::bodies::lists::TopicList;
+use crate::engine::protocol::bodies::topic_config::TopicConfigList;
 use crate::engine::protocol::bodies::topic_config::{
     MESSAGE_TYPE, TopicConfig, TopicFilterType, TopicType,
 };

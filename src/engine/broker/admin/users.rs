@@ -92,7 +92,11 @@ pub(crate) fn show(
 }
 
 /// AUTH_GET_ACL (3009).
-pub(crate) fn policies(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub(crate) fn policies(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
     let SubjectHeader { subject, .. } = request.header()?;
     let user = users_of(&broker.users)?.get(name_in(&subject)?);
     Ok(answer(acl_of(&*user.ok_or_else(|| refused("The subject is not exist."))?, "")))
@@ -105,7 +109,8 @@ pub(crate) fn all_policies(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let ListAclsHeader { subject_filter, resource_filter } = request.header()?;
-    let (subject, resource) = (subject_filter.unwrap_or_default(), resource_filter.unwrap_or_default());
+    let (subject, resource) =
+        (subject_filter.unwrap_or_default(), resource_filter.unwrap_or_default());
     let users = users_of(&broker.users)?.all();
     let acls = users.iter().filter_map(|user| acl_of(user, &resource));
     Ok(answer(unless_empty(acls.filter(|acl| acl.subject.contains(&subject)).collect())))

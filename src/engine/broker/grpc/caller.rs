@@ -114,7 +114,8 @@ fn verify(acl: &Acl, checks: Checks, headers: &HeaderMap) -> Result<Option<Strin
     let (Some(account), Some(date), Some(signature)) = (account, date, signature) else {
         return Err(status(Code::Unauthorized, "the header authorization is incomplete"));
     };
-    acl.verify_with(checks, account, date, signature).map_err(|reason| status(Code::Unauthorized, reason))?;
+    acl.verify_with(checks, account, date, signature)
+        .map_err(|reason| status(Code::Unauthorized, reason))?;
     Ok(Some(account.to_owned()))
 }
 

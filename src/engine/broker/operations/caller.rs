@@ -65,14 +65,20 @@ pub struct Caller {
 }
 
 impl Caller {
-    pub fn new(acl: &Option<Arc<Acl>>, account: Option<String>, peer: SocketAddr, checks: Checks) -> Self {
+    pub fn new(
+        acl: &Option<Arc<Acl>>,
+        account: Option<String>,
+        peer: SocketAddr,
+        checks: Checks,
+    ) -> Self {
         Self { acl: acl.clone(), account, peer, checks }
     }
 
     /// The sender of a request that [`Acl::check`] has accepted.
     pub fn of(acl: &Option<Arc<Acl>>, connection: &Connection, request: &Frame) -> Self {
         let account = acl.as_ref().and_then(|_| request.fields().get(ACCESS_KEY).ok()?);
-        let checks = acl.as_ref().map_or(Checks::ALL, |acl| acl.checks(&|| request.code.to_string()));
+        let checks =
+            acl.as_ref().map_or(Checks::ALL, |acl| acl.checks(&|| request.code.to_string()));
         Self::new(acl, account.map(Cow::into_owned), connection.peer(), checks)
     }
 

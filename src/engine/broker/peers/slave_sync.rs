@@ -222,7 +222,11 @@ async fn copy_settings(
 }
 
 /// Copies the users of ACL 2.0, if this slave has any.
-async fn copy_users(users: Option<Arc<Users>>, client: &Client, master: &str) -> Result<(), NotCopied> {
+async fn copy_users(
+    users: Option<Arc<Users>>,
+    client: &Client,
+    master: &str,
+) -> Result<(), NotCopied> {
     let Some(users) = users else { return Ok(()) };
     let all = request_list(client, master, RequestCode::ListUsers).await?;
     let table = UserTable::join(all, request_list(client, master, RequestCode::ListAcls).await?);
@@ -232,7 +236,11 @@ async fn copy_users(users: Option<Arc<Users>>, client: &Client, master: &str) ->
 }
 
 /// Requests a list whose answer has no body if it is empty.
-async fn request_list<T>(client: &Client, master: &str, code: RequestCode) -> Result<Vec<T>, NotCopied>
+async fn request_list<T>(
+    client: &Client,
+    master: &str,
+    code: RequestCode,
+) -> Result<Vec<T>, NotCopied>
 where
     Vec<T>: Body,
 {

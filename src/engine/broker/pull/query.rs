@@ -100,7 +100,8 @@ pub fn by_id(
             return Err(Reply::refuse(ResponseCode::SystemError, remark));
         }
     };
-    Caller::of(&broker.acl, connection, request).check_record(&record, Actions::SUB.or(Actions::GET))?;
+    Caller::of(&broker.acl, connection, request)
+        .check_record(&record, Actions::SUB.or(Actions::GET))?;
     Ok(Reply::with_body(record).in_json())
 }
 

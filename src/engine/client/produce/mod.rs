@@ -1,6 +1,7 @@
 //! Sends single messages, batches, transactional messages, and requests that expect a reply.
 
 pub mod outgoing;
+pub(crate) mod pipeline;
 pub mod prepared;
 pub mod producer;
 pub mod request_reply;

@@ -68,7 +68,15 @@ impl Prepared {
 
     /// Encodes a batch of messages.
     pub fn batch(messages: &[Message], namespace: Option<&str>) -> Result<Self> {
-        let Some(first) = messages.first() else {
+        Self::batch_of(messages.iter(), namespace)
+    }
+
+    /// Like [`Prepared::batch`], for messages that are not in a slice.
+    pub(super) fn batch_of<'m>(
+        messages: impl Iterator<Item = &'m Message> + Clone,
+        namespace: Option<&str>,
+    ) -> Result<Self> {
+        let Some(first) = messages.clone().next() else {
             return Err(ClientError::IllegalMessage {
                 topic: String::new(),
                 problem: "a batch needs at least one message".to_owned(),
@@ -78,7 +86,7 @@ impl Prepared {
             topic: first.topic.as_str().to_owned(),
             problem: problem.to_owned(),
         };
-        for message in messages {
+        for message in messages.clone() {
             message.check()?;
             if let Some(obstacle) = message.batch_obstacle() {
                 return Err(illegal(obstacle));
@@ -90,8 +98,8 @@ impl Prepared {
                 return Err(illegal("all messages of a batch must wait alike"));
             }
         }
-        let mut body = Vec::with_capacity(messages.iter().map(|m| m.body.len() + 128).sum());
-        for message in messages {
+        let mut body = Vec::with_capacity(messages.clone().map(|m| m.body.len() + 128).sum());
+        for message in messages.clone() {
             let properties = properties_in(namespace, message);
             let (flag, text) = (message.flag, message.body.as_ref());
             BatchMessage { flag, body: text, properties: &properties }
@@ -108,7 +116,7 @@ impl Prepared {
         if let Some(wait) = first.property(property::WAIT) {
             push_property(&mut properties, property::WAIT, wait);
         }
-        let ids: Vec<&str> = messages.iter().map(Message::unique_id).collect();
+        let ids: Vec<&str> = messages.map(Message::unique_id).collect();
         Ok(Self {
             topic: with_namespace(namespace, &first.topic).into(),
             msg_id: ids.join(","),

@@ -168,6 +168,13 @@ impl Producer {
         Prepared::single(message, self.inner.config.compress_from, self.namespace())
     }
 
+    pub(super) fn prepared_batch<'m>(
+        &self,
+        messages: impl Iterator<Item = &'m Message> + Clone,
+    ) -> Result<Prepared> {
+        Prepared::batch_of(messages, self.namespace())
+    }
+
     /// Sends `message` to the next queue in round-robin order and waits until it is stored.
     pub async fn send(&self, message: &Message) -> Result<SendResult> {
         self.send_to(message, &QueueChoice::Any).await
@@ -386,7 +393,8 @@ fn is_worth_another_try(error: &ClientError) -> bool {
     }
 }
 
-fn choose(
+/// Returns the queue of `route` for `choice`, if possible not on the broker `not_on`.
+pub(crate) fn choose(
     route: &TopicRoute,
     topic: &TopicName,
     choice: &QueueChoice,

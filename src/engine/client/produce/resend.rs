@@ -6,7 +6,8 @@ use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
 
 /// Properties that belong to one stored message and must not be copied to another.
-const NOT_COPIED: [&str; 17] = [
+const NOT_COPIED: [&str; 18] = [
+    property::COPY_ORIGIN,
     property::DELAY,
     property::RETRY_TOPIC,
     property::REAL_TOPIC,

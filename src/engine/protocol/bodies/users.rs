@@ -107,7 +107,9 @@ pub(crate) struct UserRecord {
 impl UserRecord {
     /// The entries, each with the type of its policy.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, &EntryInfo)> {
-        self.policies.iter().flat_map(|policy| policy.entries.iter().map(|entry| (policy.kind(), entry)))
+        self.policies
+            .iter()
+            .flat_map(|policy| policy.entries.iter().map(|entry| (policy.kind(), entry)))
     }
 }
 

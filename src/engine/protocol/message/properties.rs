@@ -86,6 +86,8 @@ pub mod property {
     pub const TIMER_DELETED_KEY: &str = "TIMER_DEL_UNIQKEY";
     /// How often Apache 5 has appended a waiting timer message again.
     pub(crate) const TIMER_ROLL_TIMES: &str = "TIMER_ROLL_TIMES";
+    /// The original of a message that a restore or a mirror has copied.
+    pub(crate) const COPY_ORIGIN: &str = "RMQ_ORIGIN";
     /// Priority of a message (RocketMQ 5).
     pub(crate) const PRIORITY: &str = "_SYS_MSG_PRIORITY_";
     /// Lite topic of a message (RocketMQ 5).

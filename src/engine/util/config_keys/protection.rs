@@ -16,7 +16,9 @@ const OFF: [&str; 8] = ["", "false", "no", "off", "0", "disabled", "permissive",
 
 /// Whether the key `name` decides who can use a server or read its traffic.
 pub(crate) fn protects(name: &str) -> bool {
-    SWITCHES.iter().any(|(_, switch)| *switch == name) || ["useTLS", "slaveAllowList"].contains(&name) || name.starts_with("tls.")
+    SWITCHES.iter().any(|(_, switch)| *switch == name)
+        || ["useTLS", "slaveAllowList"].contains(&name)
+        || name.starts_with("tls.")
 }
 
 /// Whether `value` may be meant to switch protection on, however it is written.
@@ -70,7 +72,14 @@ mod tests {
 
     #[test]
     fn lines_that_ask_for_protection_are_recognized() {
-        let known = ["aclEnable", "authenticationEnabled", "tls.server.mode", "tls.enable", "traceOn", "storePathRootDir"];
+        let known = [
+            "aclEnable",
+            "authenticationEnabled",
+            "tls.server.mode",
+            "tls.enable",
+            "traceOn",
+            "storePathRootDir",
+        ];
         for (key, value, name) in [
             ("authenticationEnable", "true", Some("authenticationEnabled")),
             ("aclenable", "true", Some("aclEnable")),

@@ -3,6 +3,7 @@
 
 pub(crate) mod rewriting;
 pub(crate) mod tree;
+mod typed;
 
 use serde_yaml_ng::Value;
 

@@ -75,7 +75,9 @@ impl Users {
         let path = config.config_file("users.json");
         let unusable = |problem| AclError::File { path: path.clone(), problem };
         let stored = match std::fs::read_to_string(&path) {
-            Ok(text) => versioned::from_text(&text).map_err(|error| unusable(unreadable(&error)))?,
+            Ok(text) => {
+                versioned::from_text(&text).map_err(|error| unusable(unreadable(&error)))?
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 refuse_database(config, &path)?;
                 UserTable::default()
@@ -83,7 +85,8 @@ impl Users {
             Err(source) => return Err(AclError::Read { path, source }),
         };
         let table = ArcSwap::from_pointee(table_of(&stored).map_err(unusable)?);
-        let users = Self { path: path.clone(), table, editing: Mutex::default(), changed: OnceLock::new() };
+        let users =
+            Self { path: path.clone(), table, editing: Mutex::default(), changed: OnceLock::new() };
         let added = users.change(|table| {
             for user in initial {
                 table.entry(user.name().to_owned()).or_insert_with(|| Arc::new(user));
@@ -177,14 +180,18 @@ impl Users {
                 return Err("The acl is not exist.".to_owned());
             }
             let is_default = is_default_policy(policy)?;
-            let pattern = resource.filter(|text| !text.is_empty()).map(Pattern::parse).transpose()?;
+            let pattern =
+                resource.filter(|text| !text.is_empty()).map(Pattern::parse).transpose()?;
             Arc::make_mut(user).remove_entries(pattern.map(|pattern| (is_default, pattern)));
             Ok(())
         })
     }
 
     /// Lets `change` edit a copy of the table, and then saves and uses the copy. Blocks.
-    fn change(&self, change: impl FnOnce(&mut Table) -> Result<(), String>) -> Result<(), Unchanged> {
+    fn change(
+        &self,
+        change: impl FnOnce(&mut Table) -> Result<(), String>,
+    ) -> Result<(), Unchanged> {
         let _editing = self.editing.lock();
         let old = self.table.load_full();
         let mut new = Table::clone(&old);

@@ -5,7 +5,6 @@
 
 use super::policy::{Actions, Kind, Need};
 use crate::engine::broker::acl::needs::{Fields, retried_topic};
-use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::bodies::groups::assignment::ReceiveModeBody;
 use crate::engine::protocol::bodies::groups::batch_ack::BatchAckBody;
 use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
@@ -14,6 +13,7 @@ use crate::engine::protocol::bodies::groups::subscription_group::{
     GroupConfigList, SubscriptionGroupConfig,
 };
 use crate::engine::protocol::bodies::topic_config::TopicConfigList;
+use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
 use crate::engine::protocol::name_rules::is_reply_topic;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
@@ -52,8 +52,12 @@ fn of_apache(code: RequestCode) -> Option<(Actions, &'static [Named])> {
     Some(match code {
         R::SendMessage | R::SendMessageV2 | R::SendBatchMessage => (PUB, &[Named::Destination]),
         R::RecallMessage | R::EndTransaction => (PUB, &[TOPIC]),
-        R::PullMessage | R::PopMessage | R::PeekMessage | R::Notification => (SUB, &[TOPIC, CONSUMER]),
-        R::AckMessage | R::ChangeInvisibleTime | R::ConsumeMessageDirectly => (SUB, &[CONSUMER, TOPIC]),
+        R::PullMessage | R::PopMessage | R::PeekMessage | R::Notification => {
+            (SUB, &[TOPIC, CONSUMER])
+        }
+        R::AckMessage | R::ChangeInvisibleTime | R::ConsumeMessageDirectly => {
+            (SUB, &[CONSUMER, TOPIC])
+        }
         R::HeartBeat | R::LockBatchMq | R::UnlockBatchMq => (SUB, &[Named::Body]),
         R::ConsumerSendMsgBack => (SUB, &[GROUP]),
         R::UnregisterClient => (SUB, &[CONSUMER]),
@@ -118,7 +122,8 @@ pub(in crate::engine::broker::acl) fn for_each_need(
     let code = request.request_code();
     let (actions, places) = of_apache(code).unwrap_or_else(|| stricter(code));
     let check_name = |kind, name: &str| check(Need::new(kind, name, actions));
-    let field = |name: &str| fields.get(name).map(|value| &**value).filter(|value| !value.is_empty());
+    let field =
+        |name: &str| fields.get(name).map(|value| &**value).filter(|value| !value.is_empty());
     places.iter().try_for_each(|place| match *place {
         Named::Field(Kind::Topic, name) => {
             let topic = retried_topic(request, field(name), field("consumerGroup"));
@@ -147,10 +152,7 @@ pub(in crate::engine::broker::acl) fn for_each_need(
 }
 
 /// The topics and groups in the body of a request.
-fn in_body(
-    code: RequestCode,
-    body: &[u8],
-) -> Result<Vec<(Kind, String)>, BodyError> {
+fn in_body(code: RequestCode, body: &[u8]) -> Result<Vec<(Kind, String)>, BodyError> {
     let topic = |name: &str| (Kind::Topic, name.to_owned());
     let group = |name: &str| (Kind::Group, name.to_owned());
     let mut names = Vec::new();

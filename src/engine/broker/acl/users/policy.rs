@@ -115,10 +115,13 @@ impl Pattern {
     /// How specific the pattern is, if it matches.
     fn rank(&self, need: &Need<'_>) -> Option<usize> {
         // These topics contain the messages of other topics, which the user may not be allowed to read.
-        let must_be_named =
-            need.kind == Kind::Topic && need.actions.overlaps(Actions::SUB) && holds_state(need.name);
+        let must_be_named = need.kind == Kind::Topic
+            && need.actions.overlaps(Actions::SUB)
+            && holds_state(need.name);
         match self {
-            Self::Name(kind, name) => (*kind == need.kind && name == need.name).then_some(usize::MAX),
+            Self::Name(kind, name) => {
+                (*kind == need.kind && name == need.name).then_some(usize::MAX)
+            }
             _ if must_be_named => None,
             Self::Prefix(kind, prefix) => {
                 (*kind == need.kind && need.name.starts_with(prefix)).then_some(1 + prefix.len())
@@ -152,7 +155,11 @@ fn named<T: Copy>(
 }
 
 /// Reads an optional word that is `yes` or `no`.
-fn choice(what: &str, [yes, no]: [&'static str; 2], text: Option<&str>) -> Result<Option<bool>, String> {
+fn choice(
+    what: &str,
+    [yes, no]: [&'static str; 2],
+    text: Option<&str>,
+) -> Result<Option<bool>, String> {
     let text = text.filter(|text| !text.trim().is_empty());
     text.map(|text| Ok(named(what, &[(yes, true), (no, false)], text)?.1)).transpose()
 }
@@ -186,7 +193,8 @@ impl Entry {
             Network::parse(text).or_else(|| text.parse::<IpAddr>().ok().map(Network::from))
         });
         let sources = sources.collect::<Option<_>>().ok_or("The source ip is invalid.")?;
-        let (decision, denies) = named("decision", &[(ALLOW, false), (DENY, true)], &given.decision)?;
+        let (decision, denies) =
+            named("decision", &[(ALLOW, false), (DENY, true)], &given.decision)?;
         let info = EntryInfo {
             actions: names.into_iter().map(str::to_owned).collect(),
             decision: decision.to_owned(),
@@ -326,6 +334,8 @@ impl User {
             None => "no matched policies",
         };
         let (user, Need { kind, name, .. }, peer) = (self.name(), need, peer.to_canonical());
-        Err(format!("User:{user} has no permission to access {kind:?}:{name} from {peer}, {cause}."))
+        Err(format!(
+            "User:{user} has no permission to access {kind:?}:{name} from {peer}, {cause}."
+        ))
     }
 }

@@ -64,7 +64,10 @@ impl Guard {
             && users.get(&own.access_key).is_some_and(|user| user.credentials != *own)
         {
             let user = &own.access_key;
-            tracing::warn!(user, "the user exists, and keeps a password other than the configured one");
+            tracing::warn!(
+                user,
+                "the user exists, and keeps a password other than the configured one"
+            );
         }
         // Otherwise anybody could pass as a user, on a broker that demands signatures.
         let authenticates = config.authentication_enabled || config.acl_enable;
@@ -92,7 +95,8 @@ impl Guard {
     pub fn own_credentials(&self) -> Option<Credentials> {
         let may_act = |user: &Arc<User>| user.is_super && user.is_enabled;
         let configured = self.own_user.as_ref().and_then(|name| self.users.get(name));
-        let user = configured.filter(may_act).or_else(|| self.users.all().into_iter().find(may_act));
+        let user =
+            configured.filter(may_act).or_else(|| self.users.all().into_iter().find(may_act));
         user.map(|user| user.credentials.clone())
     }
 }
@@ -107,10 +111,12 @@ fn credentials_in(key: &'static str, json: &Secret) -> Result<Credentials, AclEr
         password: String,
     }
     let pair = serde_json::from_str::<Pair>(json.reveal()).ok();
-    let pair = pair.filter(|pair| !pair.username.trim().is_empty() && !pair.password.trim().is_empty());
+    let pair =
+        pair.filter(|pair| !pair.username.trim().is_empty() && !pair.password.trim().is_empty());
     let problem = "must be JSON with two texts, as {\"username\":\"NAME\",\"password\":\"SECRET\"} \
                    or {\"accessKey\":\"NAME\",\"secretKey\":\"SECRET\"}";
-    let Pair { username, password } = pair.ok_or(AclError::Setting { key, problem: problem.into() })?;
+    let Pair { username, password } =
+        pair.ok_or(AclError::Setting { key, problem: problem.into() })?;
     Ok(Credentials::new(username, password))
 }
 
@@ -160,7 +166,9 @@ fn check_classes(config: &BrokerConfig) -> Result<(), AclError> {
         ("authorizationStrategy", &config.authorization_strategy),
     ];
     for (key, class) in classes {
-        if let Some(class) = class.as_ref().filter(|class| !class.starts_with("org.apache.rocketmq.")) {
+        if let Some(class) =
+            class.as_ref().filter(|class| !class.starts_with("org.apache.rocketmq."))
+        {
             let problem = format!(
                 "names the class {class}, but rmq runs no Java code. Remove the setting, and manage \
                  the users with `rmq acl`"
@@ -191,13 +199,18 @@ fn migrated(account: &PlainAccessConfig) -> UserRecord {
         ("Topic", &account.topic_perms, &account.default_topic_perm),
         ("Group", &account.group_perms, &account.default_group_perm),
     ] {
-        let entry = |name: &str, right: &str| EntryInfo::of_permission(format!("{kind}:{name}"), right);
+        let entry =
+            |name: &str, right: &str| EntryInfo::of_permission(format!("{kind}:{name}"), right);
         let listed = listed.iter().flatten().filter_map(|text| split(text));
         // In an account, `*` is a letter of a name that no topic can have.
-        custom.extend(listed.filter(|(name, _)| !name.contains('*')).map(|(name, right)| entry(name, right)));
-        default.extend(others.iter().filter(|right| !right.is_empty()).map(|right| entry("*", right)));
+        custom.extend(
+            listed.filter(|(name, _)| !name.contains('*')).map(|(name, right)| entry(name, right)),
+        );
+        default
+            .extend(others.iter().filter(|right| !right.is_empty()).map(|right| entry("*", right)));
     }
-    let policy = |(name, entries): (&str, _)| PolicyInfo { entries, policy_type: Some(name.into()) };
+    let policy =
+        |(name, entries): (&str, _)| PolicyInfo { entries, policy_type: Some(name.into()) };
     let (name, secret) = (account.access_key.as_deref(), account.secret_key.as_deref());
     UserRecord {
         user: user(name.unwrap_or_default(), secret.unwrap_or_default(), account.admin),

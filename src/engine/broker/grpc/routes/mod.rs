@@ -45,7 +45,8 @@ pub async fn query_assignment(
     call: Call,
     request: QueryAssignmentRequest,
 ) -> Result<QueryAssignmentResponse, Status> {
-    let (topic, group) = topic_and_group(&call, request.topic.as_ref(), request.group.as_ref()).await;
+    let (topic, group) =
+        topic_and_group(&call, request.topic.as_ref(), request.group.as_ref()).await;
     for name in [&*retry_topic(&group), &topic] {
         call.caller.check_policy(name, Actions::SUB).map_err(refused)?;
     }

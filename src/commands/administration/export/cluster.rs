@@ -1,0 +1,64 @@
+//! `rmq export cluster`: write a cluster file for `rmq apply`.
+
+use std::path::PathBuf;
+
+use crate::commands::cli::command::Command;
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::output::Format;
+use crate::engine::admin::export::cluster_file::export::Export;
+
+/// Export topics, consumer groups and rights as YAML for `rmq apply`
+///
+/// The file is sorted, and has no default values, internal topics or secrets. -o json prints the same
+/// keys as JSON. Name servers cannot list their key-value namespaces, so only that of ordered topics
+/// and those of --kv are exported.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ExportCluster {
+    /// The cluster; only needed when there are several
+    #[arg(short, long, value_name = "NAME")]
+    cluster: Option<String>,
+    /// Namespace of the key-value configuration to export; can be repeated
+    #[arg(long, value_name = "NAMESPACE")]
+    kv: Vec<String>,
+    /// File to write to, instead of standard output
+    #[arg(short, long, value_name = "FILE")]
+    file: Option<PathBuf>,
+}
+
+impl Command for ExportCluster {
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq export cluster > cluster.yaml", "rmq export cluster --kv my-namespace -o json"];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        if matches!(cli.out.format(), Format::Csv | Format::Name) {
+            return Err(CommandError::usage("a cluster file is yaml, json or jsonl"));
+        }
+        let export = cli.with_admin(async |admin| {
+            let target =
+                TargetArgs::of_cluster(self.cluster.clone()).one(&admin.cluster_info().await?)?;
+            Ok(Export::of(&admin, &target, &self.kv).await?)
+        })?;
+        for what in &export.uneven {
+            cli.out.warn(&format!(
+                "{what} differs between brokers; the file has the settings of the first"
+            ));
+        }
+        let document = export.document();
+        let text = match cli.out.format() {
+            Format::Json => format!("{document:#}\n"),
+            Format::Jsonl => format!("{document}\n"),
+            _ => serde_yaml_ng::to_string(&document).map_err(|error| {
+                CommandError::failed("cannot encode the result as YAML").because(error)
+            })?,
+        };
+        let Some(path) = &self.file else { return cli.out.raw(text.as_bytes()) };
+        std::fs::write(path, text)
+            .map_err(|error| CommandError::io(format!("writing {}", path.display()), &error))?;
+        cli.out.note(&format!("Wrote {}", path.display()));
+        Ok(())
+    }
+}

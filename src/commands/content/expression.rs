@@ -1,0 +1,106 @@
+//! Compiles and runs jq expressions.
+
+use jaq_core::data::JustLut;
+use jaq_core::load::{self, Arena, File, Loader};
+use jaq_core::{Compiler, Ctx, Filter, ValT, Vars};
+use jaq_json::Val;
+
+use crate::commands::cli::error::{CommandError, CommandResult};
+
+/// Most characters of an error. Errors quote values, which can be whole bodies.
+const MAX_PROBLEM_CHARS: usize = 120;
+
+/// A compiled jq expression.
+pub(super) struct Expression(Filter<JustLut<Val>>);
+
+impl Expression {
+    /// Compiles the value of `option`.
+    pub(super) fn new(option: &str, code: &str) -> CommandResult<Self> {
+        let wrong = |problem: Option<String>| {
+            CommandError::usage(format!("{option} `{code}` is no valid jq expression"))
+                .because(problem.unwrap_or_default())
+                .hint(r#"example: '.tag == "paid" and .body.amount > 100'"#)
+        };
+        let arena = Arena::default();
+        let definitions = jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs());
+        let modules = Loader::new(definitions)
+            .load(&arena, File { code, path: () })
+            .map_err(|errors| wrong(errors.first().and_then(|(_, error)| syntax_problem(error))))?;
+        let functions = jaq_core::funs().chain(jaq_std::funs()).chain(jaq_json::funs());
+        let compiled = Compiler::default().with_funs(functions).compile(modules);
+        compiled.map(Self).map_err(|errors| {
+            let first = errors.first().and_then(|(_, undefined)| undefined.first());
+            wrong(first.map(|(name, kind)| format!("the {} `{name}` is unknown", kind.as_str())))
+        })
+    }
+
+    /// Returns the results for `input`.
+    pub(super) fn run(&self, input: Val) -> impl Iterator<Item = Result<Val, String>> {
+        let context = Ctx::<JustLut<Val>>::new(&self.0.lut, Vars::new([]));
+        self.0.id.run((context, input)).map(|result| {
+            result.map_err(|exception| match exception.get_err() {
+                Ok(error) => error.to_string().chars().take(MAX_PROBLEM_CHARS).collect(),
+                Err(_) => "the expression has halted".to_owned(),
+            })
+        })
+    }
+
+    /// Whether a result for `input` is neither false nor null.
+    pub(super) fn holds(&self, input: Val) -> Result<bool, String> {
+        let mut truths = self.run(input).map(|result| result.map(|value| value.as_bool()));
+        truths.find(|truth| *truth != Ok(false)).unwrap_or(Ok(false))
+    }
+}
+
+fn syntax_problem(error: &load::Error<&str>) -> Option<String> {
+    let (expected, found) = match error {
+        load::Error::Io(_) => return Some("modules cannot be imported".to_owned()),
+        load::Error::Lex(errors) => errors.first().map(|(what, at)| (what.as_str(), *at))?,
+        load::Error::Parse(errors) => errors.first().map(|(what, at)| (what.as_str(), *at))?,
+    };
+    Some(match found {
+        "" => format!("expected {expected} at the end"),
+        found => format!("expected {expected} at `{found}`"),
+    })
+}
+
+/// Parses JSON and keeps all digits of its numbers. Returns `None` for other bytes.
+pub(super) fn json_value(bytes: &[u8]) -> Option<Val> {
+    // jaq accepts more than JSON, and has no limit for nested values.
+    serde_json::from_slice::<serde_json::Value>(bytes).ok()?;
+    jaq_json::read::parse_single(bytes).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Expression, json_value};
+
+    fn holds(code: &str, input: &str) -> Result<bool, String> {
+        let expression = Expression::new("--where", code).map_err(|error| error.to_string())?;
+        expression.holds(json_value(input.as_bytes()).expect("JSON"))
+    }
+
+    #[test]
+    fn any_true_result_is_a_match() {
+        assert_eq!(holds(r#".keys[] == "b""#, r#"{"keys":["a","b"]}"#), Ok(true));
+        assert_eq!(holds(".missing", "{}"), Ok(false));
+        assert_eq!(holds(".id == 9007199254740993", r#"{"id":9007199254740992}"#), Ok(false));
+        assert!(holds(".a.b", r#"{"a":"text"}"#).is_err());
+        assert_eq!(holds("halt", "1"), Err("the expression has halted".to_owned()));
+    }
+
+    #[test]
+    fn wrong_expressions_name_their_fault() {
+        for (code, fault) in [(".a >", "at the end"), ("nothing(1)", "`nothing` is unknown")] {
+            let error = holds(code, "1").unwrap_err();
+            assert!(error.contains(fault), "{error}");
+        }
+    }
+
+    #[test]
+    fn only_json_is_a_value() {
+        for text in ["1 # one", "NaN", "hello", &"[".repeat(100_000)] {
+            assert!(json_value(text.as_bytes()).is_none());
+        }
+    }
+}

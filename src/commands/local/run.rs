@@ -1,0 +1,190 @@
+//! `rmq run`: run a command with a throwaway cluster.
+
+use std::ffi::OsString;
+use std::io::{self, IsTerminal};
+use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::up::{LayoutArgs, set_up};
+use crate::commands::cli::command::Command;
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::stopping::Stopping;
+use crate::commands::toolkit::apply::SetupArgs;
+use crate::engine::cluster::{ClusterError, Clusters, Place, UpRequest, UpView};
+use crate::engine::node::{Role, RunDir};
+
+/// Ports for clusters: below those that systems give to outgoing connections.
+const PORTS: std::ops::Range<u16> = 12_000..32_000;
+/// Ports of one cluster: one that marks them as taken, nine for name servers, and ten for each broker.
+const BLOCK: u16 = 100;
+/// Blocks of ports that are tried.
+const ATTEMPTS: usize = 100;
+/// Beginning of the name of a cluster's directory.
+const PREFIX: &str = "rmq-run-";
+
+/// Run a command with a throwaway cluster, for tests and CI
+///
+/// Starts a cluster on free ports, runs the command, and removes the cluster with all its files, even
+/// if this process is killed. The command finds the cluster in NAMESRV_ADDR, and gRPC clients find it
+/// in RMQ_GRPC_ENDPOINT. Standard input and output belong to the command. The exit code is that of the
+/// command, 127 if it does not exist, or 128 plus the number of the signal that ended it.
+#[derive(Debug, clap::Args)]
+#[command(override_usage = "rmq run [OPTIONS] -- <COMMAND>...")]
+pub(crate) struct Run {
+    #[command(flatten)]
+    layout: LayoutArgs,
+    #[command(flatten)]
+    setup: SetupArgs,
+    /// The command and its arguments
+    #[arg(last = true, value_name = "COMMAND", required_unless_present = "watch_over")]
+    words: Vec<OsString>,
+    /// Wait until standard input is closed, then remove the cluster in this directory
+    #[arg(long, hide = true, value_name = "DIR")]
+    watch_over: Option<PathBuf>,
+}
+
+impl Command for Run {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq run --topic Orders -- mvn test",
+        "rmq run -f cluster.yaml --topology 2m-noslave -- rmq topic list",
+    ];
+    const EXITS: &'static [Kind] = &[Kind::Failed, Kind::Interrupted];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        if let Some(dir) = &self.watch_over {
+            // An error also means that the other process is gone.
+            drop(io::copy(&mut io::stdin(), &mut io::sink()));
+            return cli.run_to_end(remove(dir));
+        }
+        if cli.global.namesrv.is_some() || cli.global.context.is_some() {
+            return Err(CommandError::usage(
+                "`rmq run` starts its own cluster, and takes no -n or --context",
+            ));
+        }
+        let (setup, request) = (self.setup.read()?, self.layout.request()?);
+        let dir = std::env::temp_dir().join(format!("{PREFIX}{:016x}", rand::random::<u64>()));
+        let dir = std::path::absolute(&dir).unwrap_or(dir);
+        let failed = |error| {
+            CommandError::failed(format!("creating {} failed", dir.display())).because(error)
+        };
+        let mut watcher = start_watcher(&dir).map_err(failed)?;
+        std::fs::DirBuilder::new().mode(0o700).create(&dir).map_err(failed)?;
+        let code = cli.run_to_end(async {
+            let mut stopping = Stopping::listen()?;
+            let starting = async {
+                let (view, claim) = start(&dir, request).await?;
+                set_up(cli, &view, setup.as_ref()).await?;
+                Ok((view, claim))
+            };
+            let outcome = match stopping.or(starting).await {
+                Ok((view, _claim)) => self.execute(cli, &view).await,
+                Err(error) => Err(error),
+            };
+            if let Err(error) = remove(&dir).await {
+                cli.out.warn(&error.to_string());
+            }
+            outcome
+        });
+        // This closes its input. It finds nothing to remove, and ends.
+        drop(watcher.wait());
+        std::process::exit(code?)
+    }
+}
+
+impl Run {
+    /// Runs the command, and returns its exit code.
+    async fn execute(&self, cli: &Cli, view: &UpView) -> CommandResult<i32> {
+        let failed = |error| CommandError::failed("the command cannot be watched").because(error);
+        let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
+        let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
+        let broker = view.cluster.nodes.iter().find(|node| node.role == Role::Broker);
+        let Some((program, arguments)) = self.words.split_first() else { return Ok(0) };
+        let mut command = tokio::process::Command::new(program);
+        command.args(arguments).env("NAMESRV_ADDR", &view.cluster.namesrv);
+        command.envs(broker.map(|broker| ("RMQ_GRPC_ENDPOINT", &broker.address)));
+        let mut child = match command.spawn() {
+            Ok(child) => child,
+            Err(error) => {
+                let code = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
+                cli.out.error(
+                    &CommandError::failed(format!("cannot run `{}`", program.display()))
+                        .because(error),
+                );
+                return Ok(code);
+            }
+        };
+        loop {
+            let received = tokio::select! {
+                status = child.wait() => {
+                    let status = status.map_err(failed)?;
+                    return Ok(status.code().unwrap_or(128 + status.signal().unwrap_or(0)));
+                }
+                _ = terminate.recv() => Signal::SIGTERM,
+                // A terminal sends Ctrl-C to the command too.
+                _ = interrupt.recv(), if !io::stdin().is_terminal() => Signal::SIGINT,
+            };
+            // The command may just have ended.
+            child.id().into_iter().for_each(|pid| _ = kill(Pid::from_raw(pid as i32), received));
+        }
+    }
+}
+
+/// Starts the process that removes the cluster if this one is killed.
+fn start_watcher(dir: &Path) -> io::Result<Child> {
+    let mut watcher = std::process::Command::new(std::env::current_exe()?);
+    watcher.args(["run", "--watch-over"]).arg(dir).process_group(0);
+    watcher.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+}
+
+/// Keeps the cluster apart from the other clusters and nodes of the user.
+fn clusters_in(dir: &Path) -> Clusters {
+    Clusters {
+        home: dir.to_owned(),
+        run_dir: RunDir::at(dir.join(".nodes")),
+        ..Clusters::from_env()
+    }
+}
+
+/// Starts the cluster on free ports. Other runs avoid them while the listener exists.
+async fn start(dir: &Path, mut request: UpRequest) -> CommandResult<(UpView, TcpListener)> {
+    request.settings.insert(0, ("consolePort".to_owned(), "0".to_owned()));
+    let mut problem = CommandError::failed("no ports are free");
+    for _ in 0..ATTEMPTS {
+        let first = rand::random_range(PORTS) / BLOCK * BLOCK;
+        let Ok(claim) = TcpListener::bind((Ipv4Addr::LOCALHOST, first)) else { continue };
+        (request.namesrv_port, request.base_port) = (Some(first + 1), Some(first + 12));
+        match clusters_in(dir).up(&request).await {
+            Ok(view) => return Ok((view, claim)),
+            // A file of --conf can fix a port.
+            Err(error @ ClusterError::PortTaken { port, .. }) if port / BLOCK == first / BLOCK => {
+                problem = error.into();
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(problem)
+}
+
+/// Stops the nodes, and deletes the directory.
+async fn remove(dir: &Path) -> CommandResult {
+    if !dir.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(PREFIX.as_bytes())) {
+        return Err(CommandError::usage(format!("{} is no directory of `rmq run`", dir.display())));
+    }
+    if !dir.exists() {
+        return Ok(());
+    }
+    match clusters_in(dir).down(&Place::default(), false).await {
+        Ok(_) | Err(ClusterError::NoCluster { .. }) => {}
+        Err(error) => return Err(error.into()),
+    }
+    std::fs::remove_dir_all(dir)
+        .map_err(|error| CommandError::io(format!("deleting {}", dir.display()), &error))
+}

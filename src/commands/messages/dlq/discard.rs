@@ -1,0 +1,54 @@
+//! `rmq dlq discard`: mark dead letters as handled without sending them.
+
+use super::pending::Selection;
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::counted;
+use crate::commands::content::{Content, JQ_HELP};
+use crate::commands::messages::message_view::MessageView;
+use crate::engine::protocol::names::GroupName;
+
+/// Mark dead-letter messages as handled, without sending them
+///
+/// Discarded messages no longer count in `rmq dlq list` and `rmq doctor`. They stay in the
+/// dead-letter topic until they expire, and `rmq dlq list GROUP --handled` shows them.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DlqDiscard {
+    /// Name of the consumer group
+    group: String,
+    #[command(flatten)]
+    selection: Selection,
+    /// Show the messages without discarding them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Command for DlqDiscard {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq dlq discard my-group --until yesterday --dry-run",
+        "rmq dlq discard my-group --where '.tag == \"test\"' --yes",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<MessageView>("")];
+    const MORE_HELP: &'static str = JQ_HELP;
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let group = GroupName::from(self.group.as_str());
+        cli.with_admin(async |admin| {
+            let (found, mut marks) = self.selection.find(cli, &admin, (&group, false)).await?;
+            if !self.dry_run && !found.is_empty() {
+                let letters = counted(found.len(), "dead-letter message");
+                cli.confirm(&format!("Discard {letters} of consumer group {group}?"))?;
+                found.iter().for_each(|letter| marks.add(letter));
+                marks.store().await?;
+                cli.out.note(&format!("Discarded {letters}"));
+                if cli.out.sums_up() {
+                    return Ok(());
+                }
+            }
+            Content::default().print_all(cli, &found)
+        })
+    }
+}

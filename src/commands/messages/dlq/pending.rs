@@ -1,0 +1,142 @@
+//! Reads the dead letters of a group, and marks them as handled.
+
+use std::collections::BTreeMap;
+
+use super::nothing_given_up;
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::{Start, time};
+use crate::commands::content::FilterArgs;
+use crate::commands::messages::message::scan::{Found, Scan};
+use crate::engine::admin::Admin;
+use crate::engine::admin::messages::dead_letters::Handled;
+use crate::engine::client::error::Result;
+use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::protocol::names::{GroupName, MessageQueue, dead_letter_topic};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::text::escaping::quoted;
+
+/// Options that select dead letters.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("which").required(true).multiple(true)
+    .args(["ids", "all", "condition", "from", "until"]))]
+pub(super) struct Selection {
+    /// Id of a message; can be repeated
+    #[arg(long = "id", value_name = "ID", conflicts_with_all = ["all", "from", "until"])]
+    ids: Vec<String>,
+    /// All pending dead-letter messages of the consumer group
+    #[arg(long)]
+    all: bool,
+    /// Only messages that became dead letters since this time, such as 2h or yesterday
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    from: Option<TimestampMs>,
+    /// Only messages that became dead letters before this time
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<TimestampMs>,
+    #[command(flatten)]
+    filter: FilterArgs,
+}
+
+/// The handled letters in the queues of a group's dead-letter topic.
+pub(super) struct Marks {
+    admin: Admin,
+    queues: BTreeMap<MessageQueue, Handled>,
+}
+
+impl Marks {
+    pub(super) async fn load(admin: &Admin, group: &GroupName) -> CommandResult<Self> {
+        let session = admin.session();
+        let load = async || -> Result<_> {
+            let route = session.routes.refresh(&session.namesrv, &dead_letter_topic(group)).await?;
+            let mut queues = BTreeMap::new();
+            for queue in &route.readable {
+                let ends = (session.min_offset(queue).await?, session.max_offset(queue).await?);
+                queues.insert(queue.clone(), admin.handled_letters(queue, ends).await?);
+            }
+            Ok(queues)
+        };
+        let queues = load().await.map_err(|error| nothing_given_up(group, error.into()))?;
+        Ok(Self { admin: admin.clone(), queues })
+    }
+
+    pub(super) fn is_pending(&self, queue: &MessageQueue, message: &ReceivedMessage) -> bool {
+        self.queues.get(queue).is_none_or(|handled| !handled.contains(message.queue_offset))
+    }
+
+    /// A position before which no queue has a pending letter.
+    pub(super) fn start(&self) -> Start {
+        let first = self.queues.values().map(Handled::first_pending).min();
+        first.map_or(Start::First, |offset| Start::Offset(offset.0))
+    }
+
+    /// Marks a letter. [`Marks::store`] makes this last.
+    pub(super) fn add(&mut self, (queue, message): &Found) {
+        if let Some(handled) = self.queues.get_mut(queue) {
+            handled.add(message.queue_offset, message.store_timestamp);
+        }
+    }
+
+    pub(super) async fn store(&mut self) -> CommandResult {
+        const HEADLINE: &str = "some of the handled messages still count as pending";
+        for (queue, handled) in &mut self.queues {
+            let stored = self.admin.store_handled(queue, handled).await.map_err(|error| {
+                let error = CommandError::from(error);
+                CommandError { headline: HEADLINE.into(), cause: Some(error.headline), ..error }
+            })?;
+            if let Some(failure) = stored {
+                return Err(CommandError::failed(HEADLINE).because(failure.message));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Selection {
+    /// Returns the selected letters, unchanged and oldest first. `with_handled` adds those that were
+    /// resent or discarded.
+    ///
+    /// # Errors
+    /// The group has no dead letter with one of the given ids.
+    pub(super) async fn find(
+        &self,
+        cli: &Cli,
+        admin: &Admin,
+        (group, with_handled): (&GroupName, bool),
+    ) -> CommandResult<(Vec<Found>, Marks)> {
+        let content = self.filter.compile()?;
+        let marks = Marks::load(admin, group).await?;
+        let has = |message: &ReceivedMessage, id: &String| {
+            message.message_id() == *id || message.offset_message_id() == *id
+        };
+        let reads_all = with_handled || !self.ids.is_empty();
+        let start = if reads_all { Start::First } else { marks.start() };
+        let scan = Scan {
+            start: self.from.map_or(start, Start::At),
+            until: self.until,
+            ..Scan::all(dead_letter_topic(group))
+        };
+        let is_wanted = |queue: &MessageQueue, message: &mut ReceivedMessage| {
+            (reads_all || marks.is_pending(queue, message))
+                && (self.ids.is_empty() || self.ids.iter().any(|id| has(message, id)))
+                && (!content.has_condition() || content.accept(&mut message.clone(), queue))
+        };
+        let mut found = scan.collect_where(cli, &is_wanted).await?;
+        content.report(cli);
+        for id in &self.ids {
+            // A message that has failed again has several letters. The pending ones are meant.
+            let is_pending = |(queue, m): &Found| has(m, id) && marks.is_pending(queue, m);
+            if found.iter().any(is_pending) && !with_handled {
+                found.retain(|found| !has(&found.1, id) || is_pending(found));
+            } else if !found.iter().any(|(_, message)| has(message, id)) {
+                let headline =
+                    format!("consumer group `{group}` has no dead-letter message `{id}`");
+                let hint = format!("rmq dlq list {}", quoted(group));
+                return Err(CommandError::not_found(headline).hint(hint));
+            }
+        }
+        if found.is_empty() {
+            cli.out.note("No pending dead-letter messages are selected");
+        }
+        Ok((found, marks))
+    }
+}

@@ -1,0 +1,78 @@
+//! Lists single delayed messages, for `rmq message waiting --list` and `rmq message recall`.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::commands::cli::error::CommandResult;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::cli::values::{local_time, or_dash};
+use crate::commands::messages::message_view::MessageView;
+use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Admin;
+use crate::engine::admin::messages::transfer::site::Site;
+use crate::engine::admin::messages::transfer::waiting::Waiting;
+use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::util::clock::TimestampMs;
+
+/// A delayed message, with the topic and the queue to which it will be delivered. Its offset is the
+/// one in the internal queue in which it waits.
+#[derive(Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct DelayedRow {
+    /// Time of the delivery.
+    pub(super) due: TimestampMs,
+    /// The delay level; null for a message with its own delivery time.
+    pub(super) level: Option<i32>,
+    #[serde(flatten)]
+    pub(super) message: MessageView,
+}
+
+impl DelayedRow {
+    /// Returns `None` if the body cannot be decompressed.
+    pub(super) fn new(waiting: &Waiting) -> Option<Self> {
+        let (topic, queue_id) = (waiting.queue.topic.clone(), waiting.queue.queue_id);
+        let message =
+            ReceivedMessage { topic, queue_id, ..ReceivedMessage::decode(&waiting.record).ok()? };
+        let message = MessageView::new(&message, &waiting.queue);
+        Some(Self { due: waiting.due, level: waiting.level, message })
+    }
+}
+
+impl View for DelayedRow {
+    const SPARE: &'static [&'static str] = &["BROKER", "LEVEL", "KEYS", "TAG"];
+
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("DUE", |r: &Self| local_time(r.due)),
+            Column::text("TOPIC", |r| r.message.topic.to_string()),
+            Column::text("BROKER", |r| r.message.broker_name.to_string()),
+            Column::number("LEVEL", |r| or_dash(r.level)),
+            Column::text("ID", |r| r.message.name()),
+            Column::text("TAG", |r: &Self| or_dash(r.message.tag.as_ref())),
+            Column::text("KEYS", |r: &Self| r.message.keys_text()),
+            Column::text("BODY", |r| r.message.body_start()),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.message.name()
+    }
+}
+
+/// Calls `each` for every delayed message on the selected masters.
+pub(super) async fn for_each(
+    admin: &Admin,
+    target: &TargetArgs,
+    mut each: impl FnMut(Waiting),
+) -> CommandResult<Site> {
+    let masters = target.masters(admin).await?;
+    let site = Site::connect(admin.clone(), None, Duration::ZERO).await?;
+    for master in masters {
+        let mut backlog = site.backlog(&master.name).await?;
+        while let Some(messages) = backlog.next().await? {
+            messages.into_iter().for_each(&mut each);
+        }
+    }
+    Ok(site)
+}

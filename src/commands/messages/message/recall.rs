@@ -1,0 +1,65 @@
+//! `rmq message recall`: take back delayed messages.
+
+use super::delayed::{DelayedRow, for_each};
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::cli::values::counted;
+
+/// Take back delayed messages before they are delivered
+///
+/// Works for messages with their own delivery time, such as those of `rmq produce --at`. No broker
+/// can recall a message with a delay level. Apache 5 needs recallMessageEnable=true.
+#[derive(Debug, clap::Args)]
+pub(crate) struct MessageRecall {
+    /// Ids of the messages, as `rmq message waiting --list` shows them
+    #[arg(value_name = "ID", required = true)]
+    ids: Vec<String>,
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Show the messages without recalling them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Command for MessageRecall {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq message recall C0A800010000137C036125E68AE60570 --dry-run",
+        "rmq message recall C0A800010000137C036125E68AE60570 --yes",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<DelayedRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        cli.with_admin(async |admin| {
+            let mut found = Vec::new();
+            let site = for_each(&admin, &self.target, |waiting| {
+                found.extend(self.ids.iter().any(|id| waiting.has_id(id)).then_some(waiting));
+            })
+            .await?;
+            for id in &self.ids {
+                let Some(waiting) = found.iter().find(|waiting| waiting.has_id(id)) else {
+                    let headline = format!("no delayed message `{id}` is waiting");
+                    return Err(
+                        CommandError::not_found(headline).hint("rmq message waiting --list")
+                    );
+                };
+                if let Some(level) = waiting.level {
+                    return Err(CommandError::failed(format!("message `{id}` cannot be recalled"))
+                        .because(format!("it has the delay level {level}, and no time of its own"))
+                        .hint("messages of `rmq produce --at` can be recalled"));
+                }
+            }
+            if !self.dry_run {
+                cli.confirm(&format!("Recall {}?", counted(found.len(), "delayed message")))?;
+                for waiting in &found {
+                    site.recall(waiting).await?;
+                }
+                cli.out.note(&format!("Recalled {}", counted(found.len(), "message")));
+            }
+            cli.out.list(&found.iter().filter_map(DelayedRow::new).collect::<Vec<_>>())
+        })
+    }
+}

@@ -1,0 +1,285 @@
+//! `rmq apply`: make a cluster match cluster files.
+
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::common_args::GlobalArgs;
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::cli::values::{counted, or_dash};
+use crate::commands::output::changes::{WOULD_CHANGE, conclude};
+use crate::commands::output::progress::Bar;
+use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Admin;
+use crate::engine::admin::export::cluster_file::ClusterFile;
+use crate::engine::admin::export::cluster_file::files::{FileError, Wanted};
+use crate::engine::admin::export::cluster_file::plan::{Action, Change, Difference, Plan};
+use crate::engine::admin::servers::Target;
+use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::client::error::ClientError;
+use crate::engine::util::generics::SortIndirect;
+
+const FILE_HELP: &str = "\
+A cluster file; `rmq export cluster` writes one, and a key that it lacks has its default:
+  topics:
+    Orders: {queues: 16, type: fifo}
+    Audit:
+  groups:
+    billing: {retries: 5}
+  accounts:
+    shop-app: {secretEnv: SHOP_SECRET, topics: {Orders: PUB}}";
+
+/// Make topics, consumer groups and rights match a file
+///
+/// Shows each difference, and creates or changes what differs. Nothing is deleted without --prune,
+/// and --prune deletes only in the sections that the files have.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Apply {
+    /// Cluster file, folder of them, JSON of `export metadata`, or -; can be repeated
+    #[arg(short, long = "file", value_name = "FILE", required_unless_present = "schema")]
+    files: Vec<PathBuf>,
+    /// The cluster; only needed when there are several
+    #[arg(short, long, value_name = "NAME")]
+    cluster: Option<String>,
+    /// Delete what the files lack, after asking
+    #[arg(long)]
+    prune: bool,
+    /// Allow fewer queues, although their messages become unreadable
+    #[arg(long)]
+    fewer_queues: bool,
+    /// Show the differences without applying them
+    #[arg(long)]
+    dry_run: bool,
+    /// Like --dry-run, but exit with code 1 if there is a difference
+    #[arg(long)]
+    check: bool,
+    /// Print the JSON Schema of cluster files, for editors
+    #[arg(long, conflicts_with_all = ["files", "cluster", "prune", "fewer_queues", "dry_run", "check"])]
+    schema: bool,
+}
+
+impl Command for Apply {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq apply -f cluster.yaml --dry-run",
+        "rmq apply -f cluster.yaml --prune --check",
+        "rmq export cluster | rmq apply -f - --context staging",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ApplyRow>("")];
+    const MORE_HELP: &'static str = FILE_HELP;
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        if self.schema {
+            return cli.out.text(&format!("{:#}", ClusterFile::schema()));
+        }
+        let wanted = Wanted::read(&self.files)?;
+        cli.with_admin(async |admin| {
+            let target =
+                TargetArgs::of_cluster(self.cluster.clone()).one(&admin.cluster_info().await?)?;
+            let plan = Plan::new(&admin, &target, &wanted, self.prune).await?;
+            plan.warnings.iter().for_each(|warning| cli.out.warn(warning));
+            if plan.changes.is_empty() {
+                cli.out.note("The cluster matches the files");
+                return if cli.out.is_table() { Ok(()) } else { cli.out.list::<ApplyRow>(&[]) };
+            }
+            let planned: Vec<ApplyRow> = plan.changes.iter().map(ApplyRow::planned).collect();
+            if self.dry_run || self.check {
+                cli.out.list(&planned)?;
+                if let Err(error) = self.check_queues(&plan) {
+                    cli.out.warn(&format!("{}; this needs --fewer-queues", error.headline));
+                }
+                let differences = counted(planned.len(), "difference");
+                let error = CommandError::failed(format!("the cluster has {differences}"));
+                return if self.check { Err(error) } else { Ok(()) };
+            }
+            self.check_queues(&plan)?;
+            confirm_deletions(cli, &plan)?;
+            let rows = make(cli, &admin, &plan).await;
+            cli.out.list(&rows)?;
+            verify(&admin, (&target, &wanted, self.prune), &rows).await
+        })
+    }
+}
+
+impl Apply {
+    fn check_queues(&self, plan: &Plan) -> CommandResult {
+        if self.fewer_queues { Ok(()) } else { refuse_fewer_queues(plan) }
+    }
+}
+
+fn refuse_fewer_queues(plan: &Plan) -> CommandResult {
+    let Some(change) = plan.changes.iter().find(|change| change.strands_messages) else {
+        return Ok(());
+    };
+    let Difference { name, settings, .. } = &change.difference;
+    Err(CommandError::failed(format!("topic {name} would get fewer queues ({})", settings.join(", ")))
+        .because("the messages in the removed queues could not be consumed; nothing was changed")
+        .hint("first lower `queues` and keep `readQueues`; when the queues are consumed, use `rmq apply --fewer-queues`"))
+}
+
+fn confirm_deletions(cli: &Cli, plan: &Plan) -> CommandResult {
+    let deleted = plan
+        .changes
+        .iter()
+        .map(|change| &change.difference)
+        .filter(|own| own.action == Action::Delete);
+    let mut names: Vec<String> = deleted.map(|own| format!("{} {}", own.kind, own.name)).collect();
+    names.order();
+    names.dedup();
+    if names.is_empty() {
+        return Ok(());
+    }
+    cli.confirm(&format!("Delete {}, with their messages and offsets?", names.join(", ")))
+}
+
+async fn make(cli: &Cli, admin: &Admin, plan: &Plan) -> Vec<ApplyRow> {
+    let (mut rows, mut bar) =
+        (Vec::new(), Bar::new(&cli.out, Some(plan.changes.len() as u64), true));
+    for change in &plan.changes {
+        let failure = change.make(admin).await;
+        let result = if failure.is_some() { "failed" } else { "done" };
+        rows.push(ApplyRow { result, failure, ..ApplyRow::planned(change) });
+        bar.set(rows.len() as u64);
+    }
+    rows
+}
+
+/// Fails if a change has failed, or a server has accepted a setting without keeping it.
+async fn verify(
+    admin: &Admin,
+    (target, wanted, prune): (&Target, &Wanted, bool),
+    rows: &[ApplyRow],
+) -> CommandResult {
+    conclude(
+        "changes failed",
+        rows.iter().map(|row| (row.difference.name.as_str(), row.failure.as_ref())),
+    )?;
+    let plan = match Plan::new(admin, target, wanted, prune).await {
+        // The files have changed the account that signs the requests.
+        Err(error) if error.is_refused() => return Ok(()),
+        plan => plan?,
+    };
+    // Brokers of Apache reload their accounts a moment later.
+    let mut rest = plan.changes.iter().map(|change| &change.difference);
+    match rest.find(|own| own.action == Action::Change && matches!(own.kind, "topic" | "group")) {
+        None => Ok(()),
+        Some(Difference { kind, name, settings, .. }) => Err(CommandError::new(
+            Kind::Partial,
+            format!("a broker has not kept a setting of {kind} {name}"),
+        )
+        .because(settings.join(", "))
+        .hint("brokers of Apache 4 have no types, attributes and retry policies")),
+    }
+}
+
+/// Options that set up a cluster which is being started.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct SetupArgs {
+    /// Cluster file with topics, groups and rights to apply, as in `rmq apply`; can be repeated
+    #[arg(short = 'f', long = "apply", value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Topic to create if it is missing; can be repeated
+    #[arg(long = "topic", value_name = "NAME")]
+    new_topics: Vec<String>,
+}
+
+/// The checked content of [`SetupArgs`].
+pub(crate) struct Setup(Wanted);
+
+impl SetupArgs {
+    /// Reads the files. Returns `None` if there is nothing to set up.
+    pub(crate) fn read(&self) -> CommandResult<Option<Setup>> {
+        let mut wanted = Wanted::read(&self.files)?;
+        for name in &self.new_topics {
+            let invalid = |problem| {
+                CommandError::usage(format!("--topic `{name}` is invalid")).because(problem)
+            };
+            wanted.require_topic(name).map_err(invalid)?;
+        }
+        Ok((!self.files.is_empty() || !self.new_topics.is_empty()).then_some(Setup(wanted)))
+    }
+}
+
+impl Setup {
+    /// Applies the files to each cluster of `namesrv`, whose nodes this process has started and
+    /// therefore trusts. Deletes nothing.
+    pub(crate) async fn apply(&self, cli: &Cli, namesrv: &str, needs_tls: bool) -> CommandResult {
+        let (namesrv, insecure) = (Some(namesrv.to_owned()), needs_tls);
+        let own = Cli::new(GlobalArgs { namesrv, context: None, insecure, ..cli.global.clone() });
+        let admin = &Admin::with_config(own.client_config()?);
+        let clusters = admin.cluster_info().await?.cluster_addr_table;
+        if clusters.is_empty() {
+            return Err(ClientError::NoCluster {
+                cluster: "DefaultCluster".into(),
+                known: Vec::new(),
+            }
+            .into());
+        }
+        for target in clusters.into_keys().map(Target::Cluster) {
+            let plan = Plan::new(admin, &target, &self.0, false).await?;
+            plan.warnings.iter().for_each(|warning| cli.out.warn(warning));
+            refuse_fewer_queues(&plan)?;
+            verify(admin, (&target, &self.0, false), &make(cli, admin, &plan).await).await?;
+        }
+        Ok(())
+    }
+}
+
+impl From<FileError> for CommandError {
+    fn from(error: FileError) -> Self {
+        let name = |path: PathBuf| match path.as_os_str() == "-" {
+            true => "standard input".to_owned(),
+            false => path.display().to_string(),
+        };
+        match error {
+            FileError::Read { path, source } => {
+                Self::io(format!("reading {}", name(path)), &source)
+            }
+            FileError::Invalid { path, problem } => {
+                Self::usage(format!("{} is no valid cluster file", name(path))).because(problem)
+            }
+        }
+    }
+}
+
+/// A difference, and what has happened to it.
+#[derive(Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct ApplyRow {
+    #[serde(flatten)]
+    difference: Difference,
+    /// `done`, `would change` or `failed`.
+    result: &'static str,
+    /// Why the change failed.
+    #[serde(rename = "error")]
+    failure: Option<Failure>,
+}
+
+impl ApplyRow {
+    fn planned(change: &Change) -> Self {
+        Self { difference: change.difference.clone(), result: WOULD_CHANGE, failure: None }
+    }
+}
+
+impl View for ApplyRow {
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("ACTION", |r: &Self| format!("{:?}", r.difference.action).to_lowercase()),
+            Column::text("KIND", |r| r.difference.kind.to_owned()),
+            Column::text("NAME", |r| r.difference.name.clone()),
+            Column::text("BROKER", |r| or_dash(r.difference.broker_name.as_ref())),
+            Column::text("RESULT", |r| r.result.to_owned()),
+            Column::text("SETTINGS", |r| {
+                or_dash(Some(r.difference.settings.join(", ")).filter(|own| !own.is_empty()))
+            }),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.difference.name.clone()
+    }
+}

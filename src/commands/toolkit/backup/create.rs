@@ -1,0 +1,182 @@
+//! `rmq backup create`: write a backup of a running cluster.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::show::BackupView;
+use super::{SiteArgs, is_pipe, verify, with_bar};
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::stopping::Stopping;
+use crate::commands::cli::values::time;
+use crate::commands::output::{self, progress::Bar};
+use crate::engine::admin::messages::transfer::backup::Summary;
+use crate::engine::admin::messages::transfer::backup::create::{Scope, Snapshot};
+use crate::engine::admin::messages::transfer::copy::Meter;
+use crate::engine::admin::messages::transfer::error::CopyError;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::file_lock::FileLock;
+use crate::engine::util::text_file::sync_directory_of;
+
+/// Write a backup of a running cluster
+///
+/// The backup has the topics and consumer groups, the messages with their ids and queues, the offsets
+/// of the groups, their retries and dead letters, and the delayed messages that wait. It has no
+/// accounts and no open transactions. The file gets its name only when it is complete.
+#[derive(Debug, clap::Args)]
+pub(crate) struct BackupCreate {
+    /// File to write, or - for standard output
+    file: PathBuf,
+    /// Only this topic and its groups; * is any text; can be repeated
+    #[arg(long = "topic", value_name = "NAME")]
+    topics: Vec<String>,
+    /// Only messages stored since this time, such as 2h or yesterday
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    from: Option<TimestampMs>,
+    /// Only messages stored before this time
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<TimestampMs>,
+    /// Only messages stored after this earlier backup
+    #[arg(long, value_name = "FILE", conflicts_with = "from")]
+    since: Option<PathBuf>,
+    #[command(flatten)]
+    site: SiteArgs,
+}
+
+impl Command for BackupCreate {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq backup create monday.rmq",
+        "rmq backup create tuesday.rmq --since monday.rmq",
+        "rmq backup create - --topic 'Order*' --from yesterday | ssh vault 'cat > orders.rmq'",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused, Kind::Interrupted];
+    const JSON: &'static [JsonForm] = &[JsonForm::one::<BackupView>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        self.check(cli)?;
+        let written = cli.run_to_end(async { Stopping::listen()?.or(self.write(cli)).await });
+        let summary = written.map_err(|error| match error.kind {
+            Kind::Interrupted => error.hint("no backup was written; run the command again"),
+            _ => error,
+        })?;
+        if summary.expired() > 0 {
+            cli.out.warn(&format!(
+                "messages that expired before they were read: {}",
+                summary.expired()
+            ));
+        }
+        let view = BackupView::new(&summary);
+        if is_pipe(&self.file) || cli.out.is_table() {
+            cli.out.note(&format!("Wrote {}", view.contents()));
+            return Ok(());
+        }
+        cli.out.item(&view, String::new)
+    }
+}
+
+impl BackupCreate {
+    fn check(&self, cli: &Cli) -> CommandResult {
+        let real = |path: &PathBuf| path.canonicalize().ok();
+        if self.from.zip(self.until).is_some_and(|(from, until)| from >= until) {
+            Err(CommandError::usage("--from must be before --until"))
+        } else if is_pipe(&self.file) && !(cli.out.is_piped() && cli.out.is_table()) {
+            Err(CommandError::usage("`-` writes the backup to a pipe or a file, and takes no -o"))
+        } else if self
+            .since
+            .as_ref()
+            .and_then(real)
+            .is_some_and(|since| Some(since) == real(&self.file))
+        {
+            Err(CommandError::usage("a backup cannot replace the one that it continues"))
+        } else if self.file.is_file() && !is_pipe(&self.file) {
+            cli.confirm(&format!("Replace {}?", self.file.display()))
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn write(&self, cli: &Cli) -> CommandResult<Summary> {
+        let earlier = match &self.since {
+            Some(path) => Some(verify(cli, path).await?),
+            None => None,
+        };
+        let site = self.site.connect(cli).await?;
+        let mut known = earlier.iter().flat_map(|earlier| &earlier.header.brokers);
+        if let Some(broker) = known.find(|broker| !site.brokers().contains(broker)) {
+            return Err(CommandError::not_found(format!(
+                "broker {broker} of the earlier backup is not registered"
+            ))
+            .hint("start it, or create a full backup if it was removed"));
+        }
+        let scope =
+            Scope { patterns: self.topics.clone(), from: self.from, until: self.until, earlier };
+        let snapshot = Snapshot::take(site, scope).await?;
+        // A closed pipe is a failure here: the reader has no complete backup.
+        let failed = |error: io::Error| {
+            let name = if is_pipe(&self.file) {
+                "the backup".into()
+            } else {
+                self.file.display().to_string()
+            };
+            CommandError::failed(format!("writing {name} failed")).because(error)
+        };
+        let (out, partial) = destination(&self.file).map_err(failed)?;
+        let meter = Arc::new(Meter::default());
+        let bar = |total| Bar::new(&cli.out, Some(total), true);
+        let summary = with_bar(&meter, bar, snapshot.write(out, &meter)).await.map_err(
+            |error| match error {
+                CopyError::File(error) => failed(error),
+                other => other.into(),
+            },
+        )?;
+        partial.map(|partial| partial.rename(&self.file)).transpose().map_err(failed)?;
+        Ok(summary)
+    }
+}
+
+/// Opens `path` for writing. An ordinary file is written under another name first.
+fn destination(path: &Path) -> io::Result<(Box<dyn Write + Send>, Option<Partial>)> {
+    if is_pipe(path) {
+        return Ok((output::data_stream(), None));
+    }
+    if path.exists() && !path.is_file() {
+        return Ok((Box::new(File::options().write(true).open(path)?), None));
+    }
+    let mut name = path.as_os_str().to_owned();
+    name.push(".partial");
+    let lock = FileLock::try_lock(name.as_ref())?;
+    let lock = lock.ok_or_else(|| io::Error::other("another process writes this backup"))?;
+    let partial = Partial { path: Some(name.into()), lock };
+    let file = partial.lock.file();
+    file.set_permissions(Permissions::from_mode(0o600))?;
+    // A process that was killed has left its bytes.
+    file.set_len(0)?;
+    Ok((Box::new(file.try_clone()?), Some(partial)))
+}
+
+/// An incomplete backup, which is deleted unless it is renamed.
+struct Partial {
+    path: Option<PathBuf>,
+    lock: FileLock,
+}
+
+impl Partial {
+    fn rename(mut self, to: &Path) -> io::Result<()> {
+        self.lock.file().sync_all()?;
+        self.path.iter().try_for_each(|path| fs::rename(path, to))?;
+        self.path = None;
+        sync_directory_of(to)
+    }
+}
+
+impl Drop for Partial {
+    fn drop(&mut self) {
+        // A file that stays has no trailer, so no command accepts it.
+        drop(self.path.take().map(fs::remove_file));
+    }
+}

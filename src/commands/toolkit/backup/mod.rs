@@ -1,0 +1,128 @@
+//! `rmq backup`: create, show and restore backups.
+
+pub(crate) mod create;
+pub(crate) mod restore;
+pub(crate) mod show;
+
+use std::fs::File;
+use std::io::{self, BufReader, IsTerminal, Read};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::cli::values::duration;
+use crate::commands::output::progress::Bar;
+use crate::engine::admin::Admin;
+use crate::engine::admin::messages::transfer::backup::Summary;
+use crate::engine::admin::messages::transfer::backup::format::Decoder;
+use crate::engine::admin::messages::transfer::copy::Meter;
+use crate::engine::admin::messages::transfer::error::CopyError;
+use crate::engine::admin::messages::transfer::site::Site;
+use crate::engine::admin::servers::Target;
+use crate::engine::util::generics::spawn_blocking;
+
+/// Interval at which a progress bar moves.
+const TICK: Duration = Duration::from_millis(100);
+
+/// Options that name the cluster of a backup.
+#[derive(Debug, clap::Args)]
+struct SiteArgs {
+    /// The cluster; only needed when there are several
+    #[arg(short, long, value_name = "NAME")]
+    cluster: Option<String>,
+    /// Longest wait for a broker that stops answering
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration)]
+    patience: Duration,
+}
+
+impl SiteArgs {
+    async fn connect(&self, cli: &Cli) -> CommandResult<Site> {
+        let admin = Admin::with_config(cli.client_config()?);
+        let cluster =
+            match TargetArgs::of_cluster(self.cluster.clone()).one(&admin.cluster_info().await?)? {
+                Target::Cluster(cluster) => Some(cluster),
+                Target::Broker(_) => None,
+            };
+        Ok(Site::connect(admin, cluster, self.patience).await?)
+    }
+}
+
+fn is_pipe(path: &Path) -> bool {
+    path == Path::new("-")
+}
+
+/// Names `path` in the errors that are about the file.
+fn explain(path: &Path, error: CopyError) -> CommandError {
+    let name = if is_pipe(path) { "standard input".into() } else { path.display().to_string() };
+    match error {
+        CopyError::File(error) => {
+            let error = CommandError::io(format!("reading {name}"), &error);
+            CommandError {
+                kind: if error.kind == Kind::NotFound { error.kind } else { Kind::Failed },
+                ..error
+            }
+        }
+        CopyError::Damaged { .. } => {
+            CommandError::failed(format!("{name} is no intact backup")).because(error)
+        }
+        other => other.into(),
+    }
+}
+
+/// Runs blocking work on a file, so that Ctrl-C and progress bars keep working.
+async fn on_thread<T: Send + 'static>(
+    path: &Path,
+    work: impl FnOnce() -> Result<T, CopyError> + Send + 'static,
+) -> CommandResult<T> {
+    let outcome =
+        spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error).into()));
+    outcome.map_err(|error| explain(path, error))
+}
+
+/// Opens a backup, and reads its header.
+async fn open(path: &Path) -> CommandResult<Decoder<Box<dyn Read + Send>>> {
+    if is_pipe(path) && io::stdin().is_terminal() {
+        return Err(CommandError::usage("`-` reads a backup from a pipe, not from a terminal"));
+    }
+    let own = path.to_owned();
+    on_thread(path, move || {
+        Decoder::new(match is_pipe(&own) {
+            true => Box::new(io::stdin()) as Box<dyn Read + Send>,
+            false => Box::new(BufReader::new(File::open(own)?)),
+        })
+    })
+    .await
+}
+
+/// Reads a whole backup, and checks it.
+async fn verify(cli: &Cli, path: &Path) -> CommandResult<Summary> {
+    let (file, meter) = (open(path).await?, Arc::new(Meter::default()));
+    meter.start(path.metadata().map_or(0, |file| file.len()));
+    let own = meter.clone();
+    with_bar(
+        &meter,
+        |total| Bar::of_bytes(&cli.out, total),
+        on_thread(path, move || file.verify(&own)),
+    )
+    .await
+}
+
+/// Shows `meter` while `work` runs, as soon as its total is known.
+async fn with_bar<'p, T>(
+    meter: &Meter,
+    new_bar: impl Fn(u64) -> Bar<'p>,
+    work: impl Future<Output = T>,
+) -> T {
+    let (mut work, mut bar) = (std::pin::pin!(work), None);
+    loop {
+        if let Ok(outcome) = tokio::time::timeout(TICK, &mut work).await {
+            return outcome;
+        }
+        if let (done, total @ 1..) = meter.read() {
+            bar.get_or_insert_with(|| new_bar(total)).set(done);
+        }
+    }
+}

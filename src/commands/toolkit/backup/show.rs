@@ -1,0 +1,159 @@
+//! `rmq backup show`: check a backup, and show what it contains.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use indicatif::HumanBytes;
+use serde::Serialize;
+
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::{counted, local_time};
+use crate::commands::output::view::{Column, View};
+use crate::engine::admin::messages::transfer::backup::Summary;
+use crate::engine::admin::messages::transfer::backup::format::VERSION;
+use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
+use crate::engine::util::clock::TimestampMs;
+
+/// Check a backup, and show what it contains
+///
+/// Reads the whole file and verifies all checksums. Needs no cluster.
+#[derive(Debug, clap::Args)]
+pub(crate) struct BackupShow {
+    /// The backup, or - for standard input
+    file: PathBuf,
+}
+
+impl Command for BackupShow {
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq backup show monday.rmq", "rmq backup create - | rmq backup show - -o json"];
+    const EXITS: &'static [Kind] = &[Kind::Failed, Kind::NotFound, Kind::Interrupted];
+    const JSON: &'static [JsonForm] = &[JsonForm::one::<BackupView>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let view = BackupView::new(&cli.block_on(super::verify(cli, &self.file))?);
+        if !cli.out.is_table() {
+            return cli.out.item(&view, String::new);
+        }
+        let previous = view.previous.as_ref().map(|id| format!(", continues {id}"));
+        let (id, created, previous) =
+            (&view.id, local_time(view.created), previous.unwrap_or_default());
+        cli.out.text(&format!("Backup {id} of {created}{previous}\n{}\n", view.contents()))?;
+        cli.out.list(&view.topics)
+    }
+}
+
+/// A backup.
+#[derive(Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct BackupView {
+    /// Random id of the backup.
+    id: String,
+    /// Id of the backup that this one continues; null for a full one.
+    previous: Option<String>,
+    /// Version of the file format.
+    format: u16,
+    /// When the backup began.
+    created: TimestampMs,
+    /// Size of the file in bytes.
+    bytes: u64,
+    /// Number of messages in all topics.
+    messages: u64,
+    /// Number of delayed messages that were waiting.
+    delayed: u64,
+    /// Names of the brokers that were read.
+    brokers: Vec<BrokerName>,
+    /// The topics, with retry and dead-letter topics.
+    topics: Vec<TopicRow>,
+    /// Names of the consumer groups.
+    groups: Vec<GroupName>,
+}
+
+#[derive(Serialize, schemars::JsonSchema)]
+struct TopicRow {
+    /// Name of the topic.
+    topic: TopicName,
+    /// Number of queues on all brokers.
+    queues: u64,
+    /// Number of messages.
+    messages: u64,
+    /// The consumer groups that have offsets in the topic.
+    groups: Vec<GroupName>,
+}
+
+impl BackupView {
+    pub(super) fn new(Summary { header, trailer, len }: &Summary) -> Self {
+        let mut topics = BTreeMap::new();
+        for (span, count) in header.spans.iter().zip(&trailer.counts) {
+            let topic = span.queue.topic.clone();
+            let new = TopicRow { topic: topic.clone(), queues: 0, messages: 0, groups: Vec::new() };
+            let row = topics.entry(topic).or_insert(new);
+            row.queues += 1;
+            row.messages += count.messages;
+        }
+        for own in header
+            .catalog
+            .offsets
+            .iter()
+            .filter(|own| header.catalog.groups.contains_key(&own.group))
+        {
+            let row =
+                topics.get_mut(&own.queue.topic).filter(|row| !row.groups.contains(&own.group));
+            row.into_iter().for_each(|row| row.groups.push(own.group.clone()));
+        }
+        Self {
+            id: header.id.clone(),
+            previous: header.previous.clone(),
+            format: VERSION,
+            created: header.created,
+            bytes: *len,
+            messages: topics.values().map(|row| row.messages).sum(),
+            delayed: trailer.delayed,
+            brokers: header.brokers.clone(),
+            topics: topics.into_values().collect(),
+            groups: header.catalog.groups.keys().cloned().collect(),
+        }
+    }
+
+    pub(super) fn contents(&self) -> String {
+        let brokers: Vec<&str> = self.brokers.iter().map(|broker| &**broker).collect();
+        format!(
+            "{} and {} delayed, {}, {}; {} from {}",
+            counted(self.messages as usize, "message"),
+            self.delayed,
+            counted(self.topics.len(), "topic"),
+            counted(self.groups.len(), "group"),
+            HumanBytes(self.bytes),
+            brokers.join(", ")
+        )
+    }
+}
+
+impl View for BackupView {
+    fn columns() -> Vec<Column<Self>> {
+        vec![Column::text("ID", Self::name), Column::number("MESSAGES", |v| v.messages.to_string())]
+    }
+
+    fn name(&self) -> String {
+        self.id.clone()
+    }
+}
+
+impl View for TopicRow {
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("TOPIC", Self::name),
+            Column::number("QUEUES", |r| r.queues.to_string()),
+            Column::number("MESSAGES", |r| r.messages.to_string()),
+            Column::text("GROUPS", |r| match r.groups.is_empty() {
+                true => "-".to_owned(),
+                false => r.groups.iter().map(|group| &**group).collect::<Vec<_>>().join(", "),
+            }),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.topic.to_string()
+    }
+}

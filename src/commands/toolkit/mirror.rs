@@ -1,0 +1,301 @@
+//! `rmq mirror`: copy a cluster into another one continuously.
+
+use std::io::{Read, Seek, Write};
+use std::time::{Duration, Instant};
+
+use indicatif::{HumanCount, HumanDuration};
+use serde::Serialize;
+
+use super::check_too_late;
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::common_args::GlobalArgs;
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::stopping::Stopping;
+use crate::commands::cli::values::{counted, duration};
+use crate::commands::output::progress::Status;
+use crate::commands::output::stream::Stream;
+use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Admin;
+use crate::engine::admin::messages::transfer::copy::origin::digest;
+use crate::engine::admin::messages::transfer::mirror::{self, Lag};
+use crate::engine::admin::messages::transfer::site::Site;
+use crate::engine::node::state_dir::state_dir;
+use crate::engine::protocol::names::GroupName;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::file_lock::FileLock;
+
+/// Interval at which offsets are translated and the state is shown.
+const STEP: Duration = Duration::from_secs(1);
+
+/// Copy a cluster into another one continuously, to move without downtime
+///
+/// Creates the topics and consumer groups in the target, copies the messages in the order of each
+/// queue, and translates the offsets of the groups every second. Brokers that fail are waited for.
+/// After Ctrl-C or a kill, the same command continues after the last message that the target has.
+///
+/// To move: start the mirror. For each consumer group, stop its members, wait until the mirror shows
+/// no group behind, and start them on the target. Stop the producers, run the mirror with --finish,
+/// and start them on the target. Only --finish copies the delayed messages that still wait.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Mirror {
+    /// The source: a context, or addresses of name servers
+    #[arg(long, value_name = "CONTEXT")]
+    from: String,
+    /// The target: a context, or addresses of name servers
+    #[arg(long, value_name = "CONTEXT")]
+    to: String,
+    /// Only this topic and its groups; * is any text; can be repeated
+    #[arg(long = "topic", value_name = "NAME")]
+    patterns: Vec<String>,
+    /// End when the source is quiet and the target has everything
+    #[arg(long)]
+    finish: bool,
+    /// Time without producers and consumers that --finish requires
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration, requires = "finish")]
+    idle: Duration,
+    /// Name that tells apart several mirrors into one target
+    #[arg(long, value_name = "NAME", default_value = "default")]
+    name: String,
+}
+
+impl Command for Mirror {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq mirror --from old --to new",
+        "rmq mirror --from old --to new --finish",
+        "rmq mirror --from 192.0.2.1:9876 --to localhost:9876 --topic 'Order*' -o jsonl",
+    ];
+    const EXITS: &'static [Kind] = &[
+        Kind::Failed,
+        Kind::NotFound,
+        Kind::Partial,
+        Kind::Unreachable,
+        Kind::Refused,
+        Kind::Interrupted,
+    ];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<MirrorRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        if cli.global.namesrv.is_some() || cli.global.context.is_some() {
+            return Err(CommandError::usage(
+                "a mirror takes its clusters from --from and --to only",
+            ));
+        }
+        let (source, target) = (admin_of(cli, &self.from)?, admin_of(cli, &self.to)?);
+        let mut report = Report::new(cli);
+        let outcome = cli.run_to_end(async {
+            let mut stopping = Stopping::listen()?;
+            let (mut mirror, _lock) = stopping.or(self.start(cli, source, target)).await?;
+            let outcome = stopping.or(self.copy(&mut mirror, &mut report)).await;
+            mirror.stop().await;
+            outcome
+        });
+        report.end()?;
+        match outcome {
+            Err(error) if error.kind == Kind::Interrupted && !self.finish => {
+                cli.out
+                    .note("Stopped. The same command continues the mirror; --finish ends the move");
+                Ok(())
+            }
+            Err(error) if error.kind == Kind::Interrupted => {
+                Err(error.hint("the same command continues the mirror"))
+            }
+            other => other,
+        }
+    }
+}
+
+/// Returns a client for a context, or for addresses of name servers.
+fn admin_of(cli: &Cli, cluster: &str) -> CommandResult<Admin> {
+    let is_address = cluster.contains(':');
+    let (namesrv, context) =
+        (is_address.then(|| cluster.into()), (!is_address).then(|| cluster.into()));
+    let own = Cli::new(GlobalArgs { namesrv, context, ..cli.global.clone() });
+    Ok(Admin::with_config(own.client_config()?))
+}
+
+impl Mirror {
+    async fn start(
+        &self,
+        cli: &Cli,
+        source: Admin,
+        target: Admin,
+    ) -> CommandResult<(mirror::Mirror, FileLock)> {
+        let source = Site::connect(source, None, Duration::MAX).await?;
+        let target = Site::connect(target, None, Duration::MAX).await?;
+        let lock = self.lock(&source, &target)?;
+        let mirror =
+            mirror::Mirror::start(source.clone(), target.clone(), &self.name, &self.patterns)
+                .await?;
+        cli.out.note(&format!(
+            "Copying from {} to {}",
+            brokers(&source).join(", "),
+            brokers(&target).join(", ")
+        ));
+        Ok((mirror, lock))
+    }
+
+    /// Excludes a second process of this mirror on this machine. The file also remembers the brokers,
+    /// because a name server does not show one that is down.
+    fn lock(&self, source: &Site, target: &Site) -> CommandResult<FileLock> {
+        let servers = |site: &Site| site.admin.session().config.namesrv.to_string();
+        let key = [servers(source), servers(target), self.name.clone(), self.patterns.join(" ")]
+            .join("\n");
+        let folder = state_dir().join("mirrors");
+        let path = folder.join(format!("{:016x}", digest(&key)));
+        let failed = |error| {
+            CommandError::failed(format!("writing {} failed", path.display())).because(error)
+        };
+        let lock = std::fs::create_dir_all(&folder)
+            .and_then(|()| FileLock::try_lock(&path))
+            .map_err(failed)?;
+        let lock = lock.ok_or_else(|| {
+            CommandError::failed("this mirror is already running")
+                .hint("stop it with Ctrl-C; this command then continues it")
+        })?;
+        let (mut file, mut known) = (lock.file(), String::new());
+        file.take(1 << 20).read_to_string(&mut known).map_err(failed)?;
+        let lines = |side: &str, site| {
+            brokers(site).iter().map(|name| format!("{name} of the {side}\n")).collect::<String>()
+        };
+        let now = lines("source", source) + &lines("target", target);
+        if let Some(missing) = known.lines().find(|line| !now.lines().any(|own| own == *line)) {
+            return Err(CommandError::not_found(format!(
+                "broker {missing} is not registered any more"
+            ))
+            .hint(format!("start it; if it was removed for good, delete {}", path.display())));
+        }
+        file.rewind().and_then(|()| file.write_all(now.as_bytes())).map_err(failed)?;
+        Ok(lock)
+    }
+
+    async fn copy(&self, mirror: &mut mirror::Mirror, report: &mut Report<'_>) -> CommandResult {
+        loop {
+            let lag = mirror.step().await?;
+            let obstacle = if self.finish { mirror.obstacle(&lag, self.idle).await? } else { None };
+            report.show(MirrorRow { waiting_for: obstacle, ..MirrorRow::new(lag) })?;
+            if self.finish && obstacle.is_none() {
+                let (lag, finished) = mirror.finish().await?;
+                report.show(MirrorRow {
+                    delayed: finished.delayed,
+                    finished: true,
+                    ..MirrorRow::new(lag)
+                })?;
+                return check_too_late(finished.too_late);
+            }
+            tokio::time::sleep(STEP).await;
+        }
+    }
+}
+
+fn brokers(site: &Site) -> Vec<String> {
+    site.brokers().iter().map(ToString::to_string).collect()
+}
+
+/// Shows the state of the mirror whenever it changes.
+struct Report<'c> {
+    cli: &'c Cli,
+    stream: Stream<'c>,
+    /// `None` unless results are tables.
+    status: Option<Status<'c>>,
+    last: Option<(MirrorRow, Instant)>,
+}
+
+impl<'c> Report<'c> {
+    fn new(cli: &'c Cli) -> Self {
+        Self { cli, stream: Stream::new(&cli.out), status: None, last: None }
+    }
+
+    fn show(&mut self, row: MirrorRow) -> CommandResult {
+        let last = self.last.replace((row.clone(), Instant::now()));
+        if !self.cli.out.is_table() {
+            let is_same = last.is_some_and(|(last, _)| MirrorRow { time: row.time, ..last } == row);
+            return if is_same { Ok(()) } else { self.stream.push(|| row, Vec::new) };
+        }
+        if row.finished {
+            self.status = None;
+            let copied = HumanCount(row.copied);
+            return self.cli.out.text(&format!(
+                "Finished: copied {copied} messages and {} delayed in this run",
+                row.delayed
+            ));
+        }
+        let time_left = last.and_then(|(last, at)| {
+            let gained = last.behind?.checked_sub(row.behind?).filter(|gained| *gained > 0)?;
+            Duration::try_from_secs_f64(
+                at.elapsed().as_secs_f64() * row.behind? as f64 / gained as f64,
+            )
+            .ok()
+        });
+        self.status.get_or_insert_with(|| Status::new(&self.cli.out)).set(row.text(time_left));
+        Ok(())
+    }
+
+    fn end(self) -> CommandResult {
+        if self.last.is_some() { self.stream.finish() } else { Ok(()) }
+    }
+}
+
+/// The state of a mirror at one moment.
+#[derive(Clone, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct MirrorRow {
+    /// The moment.
+    time: TimestampMs,
+    /// Number of messages that this process has copied.
+    copied: u64,
+    /// Number of messages that the target lacks; null while the queues are compared.
+    behind: Option<u64>,
+    /// Upper limit for the age of the oldest of them in ms; null if unknown or there is none.
+    behind_ms: Option<i64>,
+    /// Consumer groups that are further in the source than in the target.
+    groups_behind: Vec<GroupName>,
+    /// What --finish waits for; otherwise null.
+    waiting_for: Option<&'static str>,
+    /// Number of delayed messages that --finish has copied.
+    delayed: u64,
+    /// Whether the target has everything, after --finish.
+    finished: bool,
+}
+
+impl MirrorRow {
+    fn new(Lag { copied, messages, age_ms, groups }: Lag) -> Self {
+        let (time, groups_behind) = (TimestampMs::now(), groups.into_iter().collect());
+        Self {
+            time,
+            copied,
+            behind: messages,
+            behind_ms: age_ms,
+            groups_behind,
+            waiting_for: None,
+            delayed: 0,
+            finished: false,
+        }
+    }
+
+    fn text(&self, time_left: Option<Duration>) -> String {
+        let Some(behind) = self.behind else { return "Comparing the queues".to_owned() };
+        let left = time_left
+            .filter(|_| behind > 0)
+            .map(|left| format!(", {:#} left", HumanDuration(left)));
+        let waiting =
+            self.waiting_for.filter(|_| behind == 0).map(|what| format!("; waiting for {what}"));
+        format!(
+            "Copied {}; behind: {} messages, {}{}",
+            HumanCount(self.copied),
+            HumanCount(behind),
+            counted(self.groups_behind.len(), "group"),
+            left.or(waiting).unwrap_or_default()
+        )
+    }
+}
+
+impl View for MirrorRow {
+    fn columns() -> Vec<Column<Self>> {
+        vec![Column::text("STATE", Self::name)]
+    }
+
+    fn name(&self) -> String {
+        self.text(None)
+    }
+}

@@ -1,0 +1,66 @@
+//! Commands for whole clusters: cluster files, backups and mirrors.
+
+pub(crate) mod apply;
+pub(crate) mod backup;
+pub(crate) mod mirror;
+
+use super::cli::client_errors::{WHO_ANSWERS, WHO_SIGNS};
+use super::cli::error::{CommandError, CommandResult, Kind};
+use crate::engine::admin::messages::transfer::error::CopyError;
+use crate::engine::admin::servers::outcome::Failure;
+
+impl From<CopyError> for CommandError {
+    fn from(error: CopyError) -> Self {
+        let headline = error.to_string();
+        let failed = |hint: &str| Self::failed(&headline).hint(hint);
+        match error {
+            CopyError::Client(error) => error.into(),
+            CopyError::NotCreated { failure, .. } => of_failure(headline, &failure),
+            CopyError::Unknown { .. } => Self::not_found(headline),
+            CopyError::SameName { .. } => Self::usage(headline),
+            CopyError::SameBroker(_) => {
+                Self::usage(headline).hint("--from and --to must be different clusters")
+            }
+            CopyError::Lost(_) | CopyError::NotQuiet(_) => {
+                failed("run the command again: it copies what is missing")
+            }
+            CopyError::Rival(_) => failed("run only one mirror or restore for a topic at a time"),
+            CopyError::OtherSource(_) | CopyError::Shortened(_) => failed(
+                "another --name copies all messages again, after those in the target",
+            )
+            .because(
+                "the source is another cluster, has lost messages, or its topic was created again",
+            ),
+            CopyError::Occupied(_) => failed(
+                "--rename OLD=NEW restores into another topic; --append adds to the messages",
+            ),
+            CopyError::Gap(_) => {
+                failed("name the earlier files before this one; --append restores it alone")
+            }
+            CopyError::File(_) | CopyError::Damaged { .. } => Self::failed(headline),
+        }
+    }
+}
+
+/// Creates the error for the failure of one server.
+fn of_failure(headline: String, failure: &Failure) -> CommandError {
+    let error = |kind| CommandError::new(kind, headline).because(&failure.message);
+    match failure {
+        Failure { unreachable: true, .. } => error(Kind::Unreachable).hint(WHO_ANSWERS),
+        Failure { refused: true, .. } => error(Kind::Refused).hint(WHO_SIGNS),
+        _ => error(Kind::Failed),
+    }
+}
+
+/// Fails if `too_late` delayed messages were not copied.
+fn check_too_late(too_late: u64) -> CommandResult {
+    if too_late == 0 {
+        return Ok(());
+    }
+    Err(CommandError::new(
+        Kind::Partial,
+        format!("delayed messages that were not copied: {too_late}"),
+    )
+    .because("they are due later than the longest delay of the target")
+    .hint("run the command again nearer to their time, or allow longer delays in the target"))
+}

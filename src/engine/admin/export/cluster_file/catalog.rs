@@ -1,0 +1,273 @@
+//! Topics and consumer groups in a cluster file, and their forms in the protocol.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::engine::admin::topics::change::TopicSpec;
+use crate::engine::protocol::bodies::groups::retry_policy::GroupRetryPolicy;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::{
+    MAX_QUEUES, MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig, TopicType,
+};
+
+/// Attributes with the values that a topic without them has.
+const DEFAULT_ATTRIBUTES: [(&str, &str); 4] = [
+    (MESSAGE_TYPE, "UNSPECIFIED"),
+    (MESSAGE_TYPE, "MIXED"),
+    ("queue.type", "SimpleCQ"),
+    ("cleanup.policy", "DELETE"),
+];
+
+/// A topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub(crate) struct Topic {
+    /// Number of queues on each broker.
+    pub(super) queues: i32,
+    /// Number of queues for reading, if it differs from `queues`.
+    pub(super) read_queues: Option<i32>,
+    /// Whether clients may read and write.
+    perm: Perm,
+    /// The only type of message that clients of RocketMQ 5 may send.
+    #[serde(rename = "type")]
+    kind: Option<Type>,
+    /// Further attributes of RocketMQ 5.
+    attributes: BTreeMap<String, String>,
+    /// Names of the brokers that have the topic; by default all.
+    pub(super) brokers: Option<Vec<String>>,
+    /// Number of queues on brokers that differ from `queues`.
+    pub(super) queues_on: BTreeMap<String, i32>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum Perm {
+    Rw,
+    R,
+    W,
+    None,
+}
+
+const PERMS: [(Perm, i32); 4] = [
+    (Perm::Rw, PERM_READ | PERM_WRITE),
+    (Perm::R, PERM_READ),
+    (Perm::W, PERM_WRITE),
+    (Perm::None, 0),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum Type {
+    Normal,
+    Fifo,
+    Delay,
+    Transaction,
+    Priority,
+}
+
+const TYPES: [(Type, TopicType); 5] = [
+    (Type::Normal, TopicType::Normal),
+    (Type::Fifo, TopicType::Fifo),
+    (Type::Delay, TopicType::Delay),
+    (Type::Transaction, TopicType::Transaction),
+    (Type::Priority, TopicType::Priority),
+];
+
+impl Default for Topic {
+    fn default() -> Self {
+        Self::of(&TopicConfig::new("", 8))
+    }
+}
+
+impl Topic {
+    /// Describes a topic on one broker.
+    pub(super) fn of(config: &TopicConfig) -> Self {
+        let bits = config.perm & (PERM_READ | PERM_WRITE);
+        let kind = TYPES.iter().find(|(_, kind)| Some(*kind) == config.message_type());
+        let mut attributes = config.attributes.clone();
+        attributes.retain(|name, value| {
+            !DEFAULT_ATTRIBUTES.contains(&(name, value)) && (name != MESSAGE_TYPE || kind.is_none())
+        });
+        Self {
+            queues: config.write_queue_nums,
+            read_queues: Some(config.read_queue_nums).filter(|n| *n != config.write_queue_nums),
+            perm: PERMS.iter().find(|(_, own)| *own == bits).map_or(Perm::None, |(perm, _)| *perm),
+            kind: kind.map(|(kind, _)| *kind),
+            attributes,
+            brokers: None,
+            queues_on: BTreeMap::new(),
+        }
+    }
+
+    /// The settings on `broker`, in the form of [`Topic::of`]; `None` if it must not have the topic.
+    pub(super) fn on(&self, broker: &str) -> Option<Self> {
+        if self.brokers.as_ref().is_some_and(|brokers| !brokers.iter().any(|own| own == broker)) {
+            return None;
+        }
+        let queues = self.queues_on.get(broker).copied().unwrap_or(self.queues);
+        let mut config = TopicConfig::new("", queues);
+        config.read_queue_nums = self.read_queues.unwrap_or(queues);
+        (config.perm, config.attributes) = (self.perm_bits(), self.all_attributes());
+        Some(Self::of(&config))
+    }
+
+    pub(super) fn readable(&self) -> i32 {
+        self.read_queues.unwrap_or(self.queues)
+    }
+
+    fn perm_bits(&self) -> i32 {
+        PERMS.iter().find(|(perm, _)| *perm == self.perm).map_or(0, |(_, bits)| *bits)
+    }
+
+    fn all_attributes(&self) -> BTreeMap<String, String> {
+        let mut attributes = self.attributes.clone();
+        let kind = TYPES.iter().find(|(kind, _)| Some(*kind) == self.kind);
+        attributes.extend(kind.map(|(_, kind)| (MESSAGE_TYPE.to_owned(), kind.name().to_owned())));
+        attributes
+    }
+
+    /// The request that turns `old` into this topic. It keeps the settings that a file cannot have.
+    pub(super) fn spec(&self, name: &str, old: Option<&TopicConfig>) -> TopicSpec {
+        let before = old.map(|old| Self::of(old).all_attributes()).unwrap_or_default();
+        let changes = attribute_changes(&before, &self.all_attributes());
+        let change = |(name, value): (String, String)| match name.starts_with('+') {
+            true => format!("{name}={value}"),
+            false => name,
+        };
+        let changes: Vec<String> = changes.into_iter().map(change).collect();
+        TopicSpec {
+            read_queues: self.readable(),
+            write_queues: self.queues,
+            perm: self.perm_bits(),
+            order: old.is_some_and(|old| old.order),
+            sys_flag: old.map_or(0, |old| old.topic_sys_flag),
+            attributes: Some(changes.join(",")).filter(|changes| !changes.is_empty()),
+            ..TopicSpec::new(name)
+        }
+    }
+
+    /// Returns the key of a wrong value, and the problem.
+    pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
+        let counts = [("queues", self.queues), ("readQueues", self.readable())].into_iter();
+        for (key, count) in counts.chain(self.queues_on.values().map(|count| ("queuesOn", *count)))
+        {
+            if !(0..=MAX_QUEUES).contains(&count) {
+                return Err((key, format!("expected 0 to {MAX_QUEUES} queues, found {count}")));
+            }
+        }
+        if self.brokers.as_ref().is_some_and(Vec::is_empty) {
+            return Err(("brokers", "expected at least one broker".to_owned()));
+        }
+        if let Some(broker) = self.queues_on.keys().find(|broker| self.on(broker).is_none()) {
+            return Err(("queuesOn", format!("`{broker}` is not in `brokers`")));
+        }
+        match self
+            .attributes
+            .iter()
+            .any(|(name, value)| format!("{name}{value}").contains([',', '=']))
+        {
+            true => Err(("attributes", "an attribute cannot contain `,` or `=`".to_owned())),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Returns `+name` with the value for each new or changed attribute, and `-name` for each removed one.
+fn attribute_changes(
+    old: &BTreeMap<String, String>,
+    new: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    let mut changes = BTreeMap::new();
+    let set = new.iter().filter(|(name, value)| old.get(*name) != Some(value));
+    changes.extend(set.map(|(name, value)| (format!("+{name}"), value.clone())));
+    let removed = old.keys().filter(|name| !new.contains_key(*name));
+    changes.extend(removed.map(|name| (format!("-{name}"), String::new())));
+    changes
+}
+
+/// A consumer group. All masters have it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub(crate) struct Group {
+    /// Retries before a message becomes a dead-letter message.
+    retries: i32,
+    /// Number of queues of the retry topic on each broker.
+    pub(super) retry_queues: i32,
+    /// Whether members may consume.
+    consume: bool,
+    /// Whether members may consume in broadcasting mode.
+    broadcast: bool,
+    /// Whether clients of RocketMQ 5 get the messages of each message group in order.
+    in_order: bool,
+    /// Id of the broker that members read from; 0 is the master.
+    read_from: i64,
+    /// Id of the broker that members read from when they lag far behind.
+    read_from_when_behind: i64,
+    /// Pauses between the attempts of gRPC push consumers.
+    retry_policy: Option<GroupRetryPolicy>,
+    /// Attributes of RocketMQ 5, such as `priority.factor`.
+    attributes: BTreeMap<String, String>,
+}
+
+impl Default for Group {
+    fn default() -> Self {
+        Self::of(&SubscriptionGroupConfig::default())
+    }
+}
+
+impl Group {
+    pub(super) fn of(config: &SubscriptionGroupConfig) -> Self {
+        Self {
+            retries: config.retry_max_times,
+            retry_queues: config.retry_queue_nums,
+            consume: config.consume_enable,
+            broadcast: config.consume_broadcast_enable,
+            in_order: config.consume_message_orderly,
+            read_from: config.broker_id,
+            read_from_when_behind: config.which_broker_when_consume_slowly,
+            retry_policy: config
+                .group_retry_policy
+                .clone()
+                .filter(|own| *own != GroupRetryPolicy::default()),
+            attributes: config.attributes.clone(),
+        }
+    }
+
+    /// The group in the form of [`Group::of`].
+    pub(super) fn normalized(&self) -> Self {
+        Self { attributes: self.attributes.clone(), ..Self::of(&self.config("", None)) }
+    }
+
+    /// The request that turns `old` into this group. It keeps the settings that a file cannot have.
+    pub(super) fn config(
+        &self,
+        name: &str,
+        old: Option<&SubscriptionGroupConfig>,
+    ) -> SubscriptionGroupConfig {
+        let old = old.cloned().unwrap_or_else(|| SubscriptionGroupConfig::new(name));
+        let reset = old.group_retry_policy.as_ref().map(|_| GroupRetryPolicy::default());
+        SubscriptionGroupConfig {
+            retry_max_times: self.retries,
+            retry_queue_nums: self.retry_queues,
+            consume_enable: self.consume,
+            consume_broadcast_enable: self.broadcast,
+            consume_message_orderly: self.in_order,
+            broker_id: self.read_from,
+            which_broker_when_consume_slowly: self.read_from_when_behind,
+            group_retry_policy: self.retry_policy.clone().or(reset),
+            attributes: attribute_changes(&old.attributes, &self.attributes),
+            ..old
+        }
+    }
+
+    /// Returns the key of a wrong value, and the problem.
+    pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
+        match (self.retries, self.retry_queues) {
+            (..0, _) => Err(("retries", "expected a number from 0".to_owned())),
+            (_, 0..=MAX_QUEUES) => Ok(()),
+            _ => Err(("retryQueues", format!("expected 0 to {MAX_QUEUES} queues"))),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Reads the state of a cluster, and describes it as a cluster file.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use super::rights::{Account, User};
+use super::{ClusterFile, Group, Topic, VERSION};
+use crate::engine::admin::Admin;
+use crate::engine::admin::messages::transfer::tables::topics_at;
+use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
+use crate::engine::admin::servers::{BrokerAt, Target};
+use crate::engine::client::error::{Result, unreadable_body};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::acl::{AclConfig, PlainAccessConfig};
+use crate::engine::protocol::bodies::users::user_in;
+use crate::engine::protocol::headers::users::ListAclsHeader;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::CollectSorted;
+use crate::engine::util::properties;
+
+/// Returns the accounts of a broker by name, and its white list.
+pub(super) async fn accounts_at(
+    admin: &Admin,
+    address: &str,
+) -> Result<(BTreeMap<String, PlainAccessConfig>, Vec<String>)> {
+    let code = RequestCode::GetBrokerClusterAclConfig;
+    let answer = admin.session().ask(address, None, &Request::bare(code)).await?;
+    let config = AclConfig::decode(answer.body()).map_err(unreadable_body(code, address))?;
+    let accounts = config.plain_access_configs.into_iter().flatten();
+    let accounts = accounts.filter_map(|account| Some((account.access_key.clone()?, account)));
+    Ok((accounts.collect_sorted(), config.global_white_addrs.unwrap_or_default()))
+}
+
+/// Returns the users of a broker by name, each with the password.
+pub(super) async fn users_at(
+    admin: &Admin,
+    address: &str,
+) -> Result<BTreeMap<String, (User, Option<String>)>> {
+    let users = admin.users_at(address, None).await?;
+    let acls = admin.acls_at(address, &ListAclsHeader::default()).await?;
+    let described = users.into_iter().map(|user| {
+        let acl = acls.iter().find(|acl| user_in(&acl.subject) == Some(&user.username));
+        (user.username.clone(), (User::of(&user, acl), user.password))
+    });
+    Ok(described.collect_sorted())
+}
+
+/// A description of a cluster.
+pub(crate) struct Export {
+    file: ClusterFile,
+    /// What differs between the brokers in a way that the file cannot express.
+    pub(crate) uneven: Vec<String>,
+}
+
+impl Export {
+    /// Describes the masters of `target`, and the keys in `namespaces` and in that of ordered topics.
+    pub(crate) async fn of(admin: &Admin, target: &Target, namespaces: &[String]) -> Result<Self> {
+        let file = ClusterFile { version: Some(VERSION), ..ClusterFile::default() };
+        let mut export = Self { file, uneven: Vec::new() };
+        let masters = admin.masters_of(target).await?;
+        export.add_topics(admin, &masters).await?;
+        for BrokerAt { address, .. } in &masters {
+            let groups = admin.user_groups(address).await?.subscription_group_table;
+            let groups = groups.iter().map(|(name, group)| (name.to_string(), Group::of(group)));
+            add("group", &mut export.file.groups, groups, &mut export.uneven);
+            export.add_rights(admin, address).await?;
+        }
+        for namespace in namespaces.iter().map(String::as_str).chain([ORDER_TOPIC_CONFIG]) {
+            let keys = admin.kv_list(namespace).await?;
+            if !keys.is_empty() || namespace != ORDER_TOPIC_CONFIG {
+                export.file.kv.get_or_insert_default().insert(namespace.to_owned(), keys);
+            }
+        }
+        Ok(export)
+    }
+
+    async fn add_topics(&mut self, admin: &Admin, masters: &[BrokerAt]) -> Result<()> {
+        let topics = self.file.topics.get_or_insert_default();
+        for master in masters {
+            let broker = master.name.to_string();
+            for (name, config) in topics_at(admin, &master.address, false).await? {
+                let here = Topic::of(&config);
+                let topic = topics.entry(name.to_string()).or_insert_with(|| here.clone());
+                topic.brokers.get_or_insert_default().push(broker.clone());
+                if here.queues != topic.queues {
+                    topic.queues_on.insert(broker.clone(), here.queues);
+                }
+                if topic.on(&broker) != Some(here) {
+                    self.uneven.push(format!("topic {name}"));
+                }
+            }
+        }
+        for topic in topics.values_mut() {
+            topic.brokers.take_if(|brokers| brokers.len() == masters.len());
+        }
+        Ok(())
+    }
+
+    /// Adds the accounts and users of a broker whose access control is on.
+    async fn add_rights(&mut self, admin: &Admin, address: &str) -> Result<()> {
+        let request = Request::bare(RequestCode::GetBrokerConfig);
+        let answer = admin.session().ask(address, None, &request).await?;
+        let settings = properties::parse(&String::from_utf8_lossy(answer.body()));
+        let is_on = |key| settings.iter().any(|entry| entry.key == key && entry.value == "true");
+        if is_on("authenticationEnabled") || is_on("authorizationEnabled") {
+            let users =
+                users_at(admin, address).await?.into_iter().map(|(name, (user, _))| (name, user));
+            add("user", &mut self.file.users, users, &mut self.uneven);
+        } else if is_on("aclEnable") {
+            let (accounts, white_list) = accounts_at(admin, address).await?;
+            let accounts =
+                accounts.iter().map(|(name, config)| (name.clone(), Account::of(config)));
+            add("account", &mut self.file.accounts, accounts, &mut self.uneven);
+            if *self.file.white_list.get_or_insert_with(|| white_list.clone()) != white_list {
+                self.uneven.push("the white list".to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the file without the keys that have their default values.
+    pub(crate) fn document(&self) -> Value {
+        let mut document = changed_keys(&self.file, &ClusterFile::default());
+        for (section, default) in [
+            ("topics", keys(&Topic::default())),
+            ("groups", keys(&Group::default())),
+            ("accounts", keys(&Account::default())),
+            ("users", keys(&User::default())),
+        ] {
+            let entries = document.get_mut(section).and_then(Value::as_object_mut);
+            for entry in entries.into_iter().flat_map(Map::values_mut) {
+                *entry = changed_keys(entry, &default).into();
+            }
+        }
+        document.into()
+    }
+}
+
+/// Adds entries to a section. The first broker that has a name decides about its settings.
+fn add<T: PartialEq>(
+    kind: &str,
+    section: &mut Option<BTreeMap<String, T>>,
+    entries: impl Iterator<Item = (String, T)>,
+    uneven: &mut Vec<String>,
+) {
+    let section = section.get_or_insert_default();
+    for (name, entry) in entries {
+        match section.get(&name) {
+            Some(known) if *known != entry => uneven.push(format!("{kind} {name}")),
+            Some(_) => {}
+            None => drop(section.insert(name, entry)),
+        }
+    }
+}
+
+/// The keys and values with which `value` is written.
+pub(super) fn keys(value: &dyn erased_serde::Serialize) -> Map<String, Value> {
+    if let Ok(Value::Object(keys)) = serde_json::to_value(value) { keys } else { Map::new() }
+}
+
+/// The keys of `new` whose values differ from those in `old`.
+fn changed_keys(new: &impl Serialize, old: &impl Serialize) -> Map<String, Value> {
+    let (mut new, old) = (keys(new), keys(old));
+    new.retain(|key, value| old.get(key) != Some(value));
+    new
+}

@@ -1,0 +1,175 @@
+//! Remembers which dead letters were resent or discarded. Brokers cannot delete single messages.
+//!
+//! In each queue of a dead-letter topic, all letters before the offset of the group `TOOLS_CONSUMER`
+//! are handled. Handled letters after this offset are ranges in the key-value configuration of the
+//! name servers. If either is lost, letters count as pending again.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::client::error::Result;
+use crate::engine::protocol::name_rules::TOOLS_GROUP;
+use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
+use crate::engine::util::clock::TimestampMs;
+
+/// Namespace of the ranges. A key names a queue. A value is the store time of the newest handled
+/// letter, followed by the ranges, such as `1767225600000 5-8 11-12`.
+const NAMESPACE: &str = "RMQ_HANDLED_DEAD_LETTERS";
+
+/// The handled letters of one queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Handled {
+    /// The offset of the first pending letter, or the end of the queue.
+    floor: i64,
+    /// Start and end of ranges above `floor`. They neither overlap nor touch.
+    ranges: BTreeMap<i64, i64>,
+    newest: TimestampMs,
+    /// Whether the name servers have a value for the queue.
+    is_listed: bool,
+}
+
+impl Handled {
+    pub(crate) fn contains(&self, offset: QueueOffset) -> bool {
+        let before = self.ranges.range(..=offset.0).next_back();
+        offset.0 < self.floor || before.is_some_and(|(_, end)| offset.0 < *end)
+    }
+
+    /// The offset of the first pending letter, or the end of the queue.
+    pub(crate) fn first_pending(&self) -> QueueOffset {
+        QueueOffset(self.floor)
+    }
+
+    /// The number of pending letters in a queue that ends at `max`.
+    pub(crate) fn pending(&self, max: QueueOffset) -> i64 {
+        let handled: i64 = self.ranges.range(..max.0).map(|(from, to)| max.0.min(*to) - from).sum();
+        (max.0 - self.floor - handled).max(0)
+    }
+
+    /// Adds the letter at `offset`, which was stored at `stored`.
+    pub(crate) fn add(&mut self, offset: QueueOffset, stored: TimestampMs) {
+        self.newest = self.newest.max(stored);
+        self.add_range(offset.0..offset.0.saturating_add(1));
+    }
+
+    fn add_range(&mut self, Range { mut start, mut end }: Range<i64>) {
+        while let Some((&from, &to)) = self.ranges.range(..=end).next_back()
+            && to >= start
+        {
+            self.ranges.remove(&from);
+            (start, end) = (start.min(from), end.max(to));
+        }
+        if start <= self.floor {
+            self.floor = self.floor.max(end);
+        } else {
+            self.ranges.insert(start, end);
+        }
+    }
+
+    /// Adds the ranges in a value of the name servers, unless the queue has no letter that is as old
+    /// as they are: the topic was then deleted and created again.
+    fn add_listed(&mut self, value: &str, oldest: TimestampMs) {
+        let mut words = value.split(' ');
+        let newest = words.next().and_then(|time| time.parse().ok()).map(TimestampMs);
+        let Some(newest) = newest.filter(|newest| *newest >= oldest) else { return };
+        self.newest = newest;
+        for (start, end) in words.filter_map(|range| range.split_once('-')) {
+            if let (Ok(start @ 0..), Ok(end)) = (start.parse(), end.parse())
+                && start < end
+            {
+                self.add_range(start..end);
+            }
+        }
+    }
+
+    fn to_value(&self) -> String {
+        let ranges = self.ranges.iter().map(|(start, end)| format!(" {start}-{end}"));
+        format!("{}{}", self.newest, ranges.collect::<String>())
+    }
+}
+
+fn key(queue: &MessageQueue) -> String {
+    format!("{}@{}:{}", queue.topic, queue.broker_name, queue.queue_id)
+}
+
+impl Admin {
+    /// Returns the handled letters of `queue`, whose messages are from `min` to before `max`.
+    pub(crate) async fn handled_letters(
+        &self,
+        queue: &MessageQueue,
+        (min, max): (QueueOffset, QueueOffset),
+    ) -> Result<Handled> {
+        let committed = self.session().committed_offset(&TOOLS_GROUP.into(), queue).await?;
+        // An offset after the end is from a topic that was deleted.
+        let floor = committed.filter(|offset| *offset <= max).unwrap_or(min).max(min);
+        let mut handled = Handled { floor: floor.0.max(0), ..Handled::default() };
+        if let Some(value) = self.kv_get(NAMESPACE, &key(queue)).await? {
+            handled.is_listed = true;
+            if let Some(oldest) = self.session().earliest_store_time(queue).await? {
+                handled.add_listed(&value, oldest);
+            }
+        }
+        Ok(handled)
+    }
+
+    /// Stores the handled letters of `queue`. Returns the failure of a name server, if there is one.
+    pub(crate) async fn store_handled(
+        &self,
+        queue: &MessageQueue,
+        handled: &mut Handled,
+    ) -> Result<Option<Failure>> {
+        let group = GroupName::from(TOOLS_GROUP);
+        self.session().commit_offset(&group, queue, handled.first_pending()).await?;
+        let outcomes = match (handled.ranges.is_empty(), handled.is_listed) {
+            (true, false) => Vec::new(),
+            (true, true) => self.kv_delete(NAMESPACE, &key(queue)).await,
+            (false, _) => self.kv_put(NAMESPACE, &key(queue), &handled.to_value()).await,
+        };
+        handled.is_listed = !handled.ranges.is_empty();
+        Ok(outcomes.into_iter().find_map(|outcome| outcome.error))
+    }
+
+    /// Returns the number of pending letters in `queue`.
+    pub(crate) async fn pending_letters(
+        &self,
+        queue: &MessageQueue,
+        (min, max): (QueueOffset, QueueOffset),
+    ) -> Result<i64> {
+        if min >= max {
+            return Ok(0);
+        }
+        Ok(self.handled_letters(queue, (min, max)).await?.pending(max))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Handled, QueueOffset, TimestampMs};
+
+    fn handled(offsets: &[i64]) -> Handled {
+        let mut handled = Handled::default();
+        offsets.iter().for_each(|offset| handled.add(QueueOffset(*offset), TimestampMs(100)));
+        handled
+    }
+
+    #[test]
+    fn letters_join_their_neighbours_and_the_floor() {
+        let some = handled(&[5, 3, 4, 8, 0, 4]);
+        assert_eq!((some.floor, some.to_value().as_str()), (1, "100 3-6 8-9"));
+        let pending: Vec<i64> = (0..10).filter(|at| !some.contains(QueueOffset(*at))).collect();
+        assert_eq!(pending, [1, 2, 6, 7, 9]);
+        assert_eq!((some.pending(QueueOffset(10)), some.pending(QueueOffset(4))), (5, 2));
+        let all = handled(&[2, 1, 3, 0]);
+        assert_eq!((all.floor, all.ranges.len()), (4, 0));
+    }
+
+    #[test]
+    fn ranges_of_a_deleted_topic_hide_nothing() {
+        for (oldest, pending) in [(100, 6), (101, 10)] {
+            let mut read = Handled::default();
+            read.add_listed("100 3-6 8-9 x-y 7-2", TimestampMs(oldest));
+            assert_eq!(read.pending(QueueOffset(10)), pending);
+        }
+    }
+}

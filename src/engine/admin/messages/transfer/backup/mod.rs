@@ -1,0 +1,92 @@
+//! Backups: the settings, messages and offsets of a cluster in one file (`docs/backup.md`).
+
+pub(crate) mod create;
+pub(crate) mod format;
+pub(crate) mod restore;
+
+use serde::{Deserialize, Serialize};
+
+use super::copy::catalog::Catalog;
+use super::copy::origin::LogId;
+use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueOffset};
+use crate::engine::util::clock::TimestampMs;
+
+/// The first block of a backup.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Header {
+    /// Random; 16 hexadecimal digits.
+    pub(crate) id: String,
+    /// The id of the backup that this one continues.
+    pub(crate) previous: Option<String>,
+    pub(crate) created: TimestampMs,
+    /// The patterns that have selected the topics.
+    pub(crate) patterns: Vec<String>,
+    /// Blocks name a broker by its position in this list.
+    pub(crate) brokers: Vec<BrokerName>,
+    pub(crate) catalog: Catalog,
+    /// Blocks name a queue by its position in this list.
+    pub(crate) spans: Vec<Span>,
+}
+
+/// The part of a queue that a backup has.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Span {
+    pub(crate) queue: MessageQueue,
+    /// The same in all backups that continue each other, unless the queue was replaced meanwhile.
+    log: LogId,
+    from: QueueOffset,
+    /// The offset after the last message.
+    to: QueueOffset,
+    /// The last message of the queue that the earlier backups have.
+    after: Option<Mark>,
+}
+
+/// Identifies a message within its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Mark {
+    offset: QueueOffset,
+    stored: TimestampMs,
+}
+
+/// The last block of a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Trailer {
+    /// One for each span.
+    pub(crate) counts: Vec<Count>,
+    /// Number of delayed messages.
+    pub(crate) delayed: u64,
+}
+
+/// The messages of a span.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Count {
+    pub(crate) messages: u64,
+    last: Option<Mark>,
+}
+
+/// What is known of a complete backup without its messages.
+#[derive(Clone, Debug)]
+pub(crate) struct Summary {
+    pub(crate) header: Header,
+    pub(crate) trailer: Trailer,
+    /// Length of the file in bytes.
+    pub(crate) len: u64,
+}
+
+impl Span {
+    fn len(&self) -> u64 {
+        self.to.since(self.from).max(0) as u64
+    }
+}
+
+impl Summary {
+    /// Messages that expired before they could be read: since the earlier backup, or during this one.
+    pub(crate) fn expired(&self) -> u64 {
+        let parts = self.header.spans.iter().zip(&self.trailer.counts);
+        let expired = parts.map(|(span, count)| {
+            let gap = span.after.map_or(0, |after| span.from.since(after.offset.plus(1)).max(0));
+            span.len().saturating_sub(count.messages).saturating_add(gap as u64)
+        });
+        expired.fold(0, u64::saturating_add)
+    }
+}

@@ -1,0 +1,167 @@
+//! Copies delayed messages, so that the target delivers them when they are due.
+//!
+//! The origin of such a copy is a digest of its message. Messages whose digests the internal queues of
+//! the target already have are not sent again.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+
+use super::names::Names;
+use super::origin::digest;
+use super::placement::Placement;
+use super::send::{Content, request, send, write_properties};
+use crate::engine::admin::messages::transfer::reading::{Walk, records};
+use crate::engine::admin::messages::transfer::site::Site;
+use crate::engine::admin::messages::transfer::waiting::{Delaying, Waiting};
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::message::properties::{property, property_value, push_property};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{BrokerName, MessageQueue};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::util::clock::TimestampMs;
+
+/// Shortest delay of a copy. Every copy passes an internal queue, even if it is overdue.
+const SHORTEST_MS: i64 = 1000;
+/// From this delay on, a copy gets the time of its delivery, whatever the clock of the broker says.
+const ABSOLUTE_FROM_MS: i64 = 10_000;
+
+/// Sends delayed messages to a target, and counts them.
+pub(crate) struct Timers<'t> {
+    target: &'t Site,
+    placement: &'t Placement,
+    names: &'t Names,
+    /// Empty until the first message.
+    brokers: BTreeMap<BrokerName, Delaying>,
+    /// The digests that the target had before.
+    known: HashSet<u64>,
+    pub(crate) sent: u64,
+    /// Messages that are due later than the target can delay them.
+    pub(crate) too_late: u64,
+}
+
+impl<'t> Timers<'t> {
+    pub(crate) fn new(target: &'t Site, placement: &'t Placement, names: &'t Names) -> Self {
+        let (brokers, known) = (BTreeMap::new(), HashSet::new());
+        Self { target, placement, names, brokers, known, sent: 0, too_late: 0 }
+    }
+
+    async fn load(&mut self) -> Result<()> {
+        for broker in self.target.brokers() {
+            for part in self.target.delay_queues(&broker).await? {
+                let mut walk = Walk::new(self.target, &part.queue, part.ends);
+                while let Some(chunk) = walk.next().await? {
+                    self.known.extend(records(&chunk).filter_map(|(record, _)| {
+                        u64::from_str_radix(
+                            property_value(record.properties, property::COPY_ORIGIN)?,
+                            16,
+                        )
+                        .ok()
+                    }));
+                }
+            }
+            self.brokers.insert(broker.clone(), self.target.delaying(&broker).await?);
+        }
+        Ok(())
+    }
+
+    /// Sends those of `messages` whose topics are copied. Messages to one queue keep their order.
+    pub(crate) async fn send(&mut self, messages: &[Waiting]) -> Result<()> {
+        let placement = self.placement;
+        let mut queues: BTreeMap<&MessageQueue, Vec<&Waiting>> = BTreeMap::new();
+        for message in messages {
+            if let Some(queue) = placement.for_delayed(&message.queue) {
+                queues.entry(queue).or_default().push(message);
+            }
+        }
+        if self.brokers.is_empty() && !queues.is_empty() {
+            self.load().await?;
+        }
+        let sends: Vec<_> = queues.iter().map(|(queue, own)| self.send_to(queue, own)).collect();
+        for (sent, too_late) in try_join_all(sends).await? {
+            self.sent += sent;
+            self.too_late += too_late;
+        }
+        Ok(())
+    }
+
+    /// Returns how many messages were sent, and how many are due too late.
+    async fn send_to(&self, queue: &MessageQueue, messages: &[&Waiting]) -> Result<(u64, u64)> {
+        let no_broker = || ClientError::NoBroker { broker: queue.broker_name.clone() };
+        let delaying = self.brokers.get(&queue.broker_name).ok_or_else(no_broker)?;
+        let (mut text, mut sent, mut too_late) = (String::new(), 0, 0);
+        for message in messages {
+            let Ok(record) = Record::decode(&message.record) else { continue };
+            let key = digest(&format!(
+                "{}\n{}\n{}\n{}",
+                queue.topic,
+                message.id(),
+                message.due,
+                record.reconsume_times
+            ));
+            if self.known.contains(&key) {
+                continue;
+            }
+            let Some((name, value)) = delay_property(delaying, message.due, TimestampMs::now())
+            else {
+                too_late += 1;
+                continue;
+            };
+            write_properties(&mut text, &record, self.names, format_args!("{key:016x}"));
+            push_property(&mut text, name, &value.to_string());
+            let request = &request(queue, &record, Content::Single(&text));
+            let attempt = |at: String| async move { send(self.target, &at, request).await };
+            match self.target.patiently(&queue.broker_name, attempt).await {
+                Ok(_) => sent += 1,
+                // Apache 5 has the limit timerMaxDelaySec.
+                Err(ClientError::Broker { code: ResponseCode::MessageIllegal, remark, .. })
+                    if remark.contains("timer message illegal") =>
+                {
+                    too_late += 1;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok((sent, too_late))
+    }
+}
+
+/// The property that makes a broker deliver a message at `due`, or as soon after it as its delay
+/// levels allow. `None` if all levels are too short.
+fn delay_property(
+    broker: &Delaying,
+    due: TimestampMs,
+    now: TimestampMs,
+) -> Option<(&'static str, i64)> {
+    let left = due.since(now).max(SHORTEST_MS);
+    if broker.has_timers {
+        let is_far = left >= ABSOLUTE_FROM_MS;
+        return Some(if is_far {
+            (property::TIMER_DELIVER_MS, due.0)
+        } else {
+            (property::TIMER_DELAY_MS, left)
+        });
+    }
+    let long_enough =
+        broker.levels.iter().filter(|(_, delay)| *delay >= Duration::from_millis(left as u64));
+    long_enough.min_by_key(|(_, delay)| *delay).map(|(level, _)| (property::DELAY, level.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Delaying, TimestampMs, delay_property};
+
+    #[test]
+    fn a_copy_is_never_delivered_early() {
+        let property = |has_timers, due| {
+            let broker = Delaying { levels: Default::default(), has_timers };
+            delay_property(&broker, TimestampMs(due), TimestampMs(0))
+        };
+        assert_eq!(property(true, 61_000), Some(("TIMER_DELIVER_MS", 61_000)));
+        assert_eq!(property(true, -5), Some(("TIMER_DELAY_MS", 1000)));
+        assert_eq!(property(false, 61_000), Some(("DELAY", 6)));
+        assert_eq!(property(false, -5), Some(("DELAY", 1)));
+        assert_eq!(property(false, 7_200_001), None);
+    }
+}

@@ -1,0 +1,46 @@
+//! Errors of backups and mirrors.
+
+use std::io;
+
+use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::client::error::ClientError;
+use crate::engine::protocol::names::{MessageQueue, TopicName};
+
+pub(crate) type Result<T, E = CopyError> = std::result::Result<T, E>;
+
+/// Why messages cannot be copied.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CopyError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("{what} cannot be created")]
+    NotCreated { what: String, failure: Failure },
+    #[error("there is no {what} `{name}`")]
+    Unknown { what: &'static str, name: String },
+    #[error("two {what}s would get the name `{name}`")]
+    SameName { what: &'static str, name: String },
+    #[error("both clusters have the broker at {0}")]
+    SameBroker(String),
+    #[error("{} has lost messages that it had confirmed", named(.0))]
+    Lost(MessageQueue),
+    #[error("another process copies the same messages into {}", named(.0))]
+    Rival(MessageQueue),
+    #[error("the copies in {} are not from this source", named(.0))]
+    OtherSource(MessageQueue),
+    #[error("{} has become shorter in the source", named(.0))]
+    Shortened(MessageQueue),
+    #[error("{} has received messages again in the source", named(.0))]
+    NotQuiet(MessageQueue),
+    #[error("topic {0} has messages that are not from this backup")]
+    Occupied(TopicName),
+    #[error("topic {0} lacks the messages of the backup that this one continues")]
+    Gap(TopicName),
+    #[error(transparent)]
+    File(#[from] io::Error),
+    #[error("at byte {at}: {problem}")]
+    Damaged { at: u64, problem: String },
+}
+
+fn named(queue: &MessageQueue) -> String {
+    format!("queue {} of topic {} on {}", queue.queue_id, queue.topic, queue.broker_name)
+}

@@ -1,0 +1,98 @@
+//! Finds what would be lost if a broker were removed.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use super::site::Site;
+use super::tables::queues_of;
+use crate::engine::client::error::Result;
+use crate::engine::protocol::names::{
+    BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, TopicName,
+};
+use crate::engine::util::generics::SortIndirect;
+
+/// Why messages are still needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Reason {
+    /// A consumer group has not consumed them.
+    Lag,
+    /// They are not due yet.
+    Delay,
+    /// Their transactions are open.
+    Transaction,
+    /// They are dead letters that were neither resent nor discarded.
+    DeadLetter,
+}
+
+impl Reason {
+    pub(crate) fn words(self) -> &'static str {
+        match self {
+            Self::Lag => "unconsumed messages",
+            Self::Delay => "delayed messages",
+            Self::Transaction => "open transactions",
+            Self::DeadLetter => "dead letters",
+        }
+    }
+}
+
+/// Messages that are still needed.
+#[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
+pub(crate) struct Holding {
+    /// Why they are needed.
+    pub(crate) reason: Reason,
+    /// Number of messages.
+    pub(crate) messages: i64,
+    /// The consumer group that needs them; null for delayed messages and transactions.
+    pub(crate) group: Option<GroupName>,
+    /// Their topic; null for delayed messages and transactions.
+    pub(crate) topic: Option<TopicName>,
+}
+
+impl Site {
+    /// Returns the messages on `broker` that are still needed.
+    pub(crate) async fn holdings(&self, broker: &BrokerName) -> Result<Vec<Holding>> {
+        // Messages move from transactions and delays to queues, so they are counted in this order.
+        let general = |reason, messages| Holding { reason, messages, group: None, topic: None };
+        let mut held = vec![general(Reason::Transaction, self.open_transactions(broker).await?)];
+        held.push(general(Reason::Delay, self.backlog(broker).await?.count().await?));
+        let committed = self.committed(broker).await?;
+        let groups = self.groups(broker).await?;
+        // A group needs the messages of its topics even if it has no offset on this broker yet.
+        let mut pairs: BTreeSet<_> = BTreeSet::new();
+        pairs.extend(committed.keys().filter(|(_, group)| groups.contains_key(group)).cloned());
+        for other in self.brokers().iter().filter(|other| *other != broker) {
+            let groups = self.groups(other).await?;
+            let there = self.committed(other).await?.into_keys();
+            pairs.extend(there.filter(|(_, group)| groups.contains_key(group)));
+        }
+        for (name, topic) in self.topics(broker).await? {
+            let queues: Vec<MessageQueue> = queues_of(broker, &topic).collect();
+            let ends = self.all_ends(queues.clone()).await?;
+            let of = |reason, messages, group| Holding {
+                reason,
+                messages,
+                group: Some(group),
+                topic: Some(name.clone()),
+            };
+            if let Some(group) = name.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
+                let mut pending = 0;
+                for (queue, ends) in queues.iter().zip(&ends) {
+                    pending += self.admin.pending_letters(queue, *ends).await?;
+                }
+                held.push(of(Reason::DeadLetter, pending, group.into()));
+            }
+            for pair in pairs.iter().filter(|(topic, _)| *topic == name) {
+                let lags = queues.iter().zip(&ends).map(|(queue, (min, max))| {
+                    let offset = committed.get(pair).and_then(|own| own.get(&queue.queue_id));
+                    max.since(offset.map_or(*min, |offset| *min.max(offset))).max(0)
+                });
+                held.push(of(Reason::Lag, lags.fold(0, i64::saturating_add), pair.1.clone()));
+            }
+        }
+        held.retain(|holding| holding.messages > 0);
+        held.order_by_key(|holding| holding.reason);
+        Ok(held)
+    }
+}

@@ -1,0 +1,115 @@
+//! Reads the topics, groups, offsets and figures of single brokers.
+
+use std::collections::BTreeMap;
+
+use super::site::Site;
+use crate::engine::admin::messages::waiting::CHECKING_GROUP;
+use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::groups::offsets::{
+    ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR,
+};
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::lists::KvTable;
+use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
+use crate::engine::protocol::name_rules::{HALF_TOPIC, is_reply_topic, is_system_topic};
+use crate::engine::protocol::names::{
+    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
+};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+/// The committed offsets on one broker.
+pub(super) type Committed = BTreeMap<(TopicName, GroupName), BTreeMap<QueueId, QueueOffset>>;
+
+/// The queues of `topic` on `broker` that can have messages.
+pub(super) fn queues_of(
+    broker: &BrokerName,
+    topic: &TopicConfig,
+) -> impl Iterator<Item = MessageQueue> + use<> {
+    let (broker_name, name) = (broker.clone(), topic.topic_name.clone());
+    (0..topic.read_queue_nums.max(topic.write_queue_nums).min(MAX_QUEUES)).map(move |id| {
+        MessageQueue {
+            topic: name.clone(),
+            broker_name: broker_name.clone(),
+            queue_id: QueueId(id),
+        }
+    })
+}
+
+/// Returns the topics that users have created on a master, with retry and dead-letter topics if
+/// `with_retries` is set.
+pub(crate) async fn topics_at(
+    admin: &Admin,
+    address: &str,
+    with_retries: bool,
+) -> Result<BTreeMap<TopicName, TopicConfig>> {
+    let mut topics = admin.user_topics(address, with_retries).await?.topic_config_table;
+    topics.retain(|name, _| !is_system_topic(name) && !is_reply_topic(name));
+    Ok(topics)
+}
+
+impl Site {
+    /// Returns the runtime figures of `broker`.
+    pub(crate) async fn figures(&self, broker: &BrokerName) -> Result<BTreeMap<String, String>> {
+        let request = Request::bare(RequestCode::GetBrokerRuntimeInfo);
+        Ok(self.body::<KvTable>(broker, &request).await?.table)
+    }
+
+    /// Returns the offsets of all groups on `broker`.
+    pub(super) async fn committed(&self, broker: &BrokerName) -> Result<Committed> {
+        let request = Request::bare(RequestCode::GetAllConsumerOffset);
+        let table: ConsumerOffsetTable = self.body(broker, &request).await?;
+        let mut committed = Committed::new();
+        for (key, mut offsets) in table.offset_table {
+            // A negative offset counts as none.
+            offsets.retain(|_, offset| offset.0 >= 0);
+            if let Some((topic, group)) = key.split_once(TOPIC_GROUP_SEPARATOR) {
+                committed.insert((topic.into(), group.into()), offsets);
+            }
+        }
+        Ok(committed)
+    }
+
+    /// Returns the topics of users on `broker`, with retry and dead-letter topics.
+    pub(super) async fn topics(
+        &self,
+        broker: &BrokerName,
+    ) -> Result<BTreeMap<TopicName, TopicConfig>> {
+        self.patiently(broker, |at| async move { topics_at(&self.admin, &at, true).await }).await
+    }
+
+    /// Returns the first offset and the end of each of `queues`, in their order.
+    pub(super) async fn all_ends(
+        &self,
+        queues: Vec<MessageQueue>,
+    ) -> Result<Vec<(QueueOffset, QueueOffset)>> {
+        let ends = for_all(queues, |queue| {
+            let site = self.clone();
+            async move { site.ends(&queue).await }
+        });
+        ends.await.into_iter().collect()
+    }
+
+    /// Returns the number of half messages that `broker` has not checked yet.
+    pub(super) async fn open_transactions(&self, broker: &BrokerName) -> Result<i64> {
+        let (topic, group) = (TopicName::from(HALF_TOPIC), GroupName::from(CHECKING_GROUP));
+        let queue = MessageQueue { topic, broker_name: broker.clone(), queue_id: QueueId(0) };
+        let (min, max) = self.ends(&queue).await?;
+        if min == max {
+            return Ok(0);
+        }
+        let committed = self.committed(broker).await?;
+        let checked = committed.get(&(queue.topic, group)).and_then(|own| own.get(&queue.queue_id));
+        Ok(max.since(checked.map_or(min, |offset| min.max(*offset))).max(0))
+    }
+
+    /// Returns the consumer groups of users on `broker`.
+    pub(super) async fn groups(
+        &self,
+        broker: &BrokerName,
+    ) -> Result<BTreeMap<GroupName, SubscriptionGroupConfig>> {
+        let table = |at: String| async move { self.admin.user_groups(&at).await };
+        Ok(self.patiently(broker, table).await?.subscription_group_table)
+    }
+}

@@ -1,0 +1,228 @@
+//! Sends a stream of messages fast, and keeps their order within each queue.
+//!
+//! Each queue has one request in flight, because a broker can process several requests of a
+//! connection at once. The messages that arrive meanwhile go into the next request as a batch.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::task::JoinSet;
+
+use super::outgoing::Message;
+use super::producer::{Producer, QueueChoice, SendResult};
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::message::compression::COMPRESS_FROM_LEN;
+use crate::engine::protocol::message::properties::property;
+use crate::engine::protocol::names::MessageQueue;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::util::generics::boxed;
+
+/// Most messages that are accepted and not answered. One that is sent alone counts as [`ALONE`].
+const WINDOW: usize = 8192;
+const ALONE: usize = 32;
+/// No further message is accepted while the unanswered bodies have this many bytes.
+const WINDOW_LEN: usize = 64 << 20;
+/// Limits of a batch: messages, and bytes of their bodies.
+const BATCH_COUNT: usize = 512;
+const BATCH_LEN: usize = 128 << 10;
+/// Properties that brokers evaluate only in single messages.
+const ONLY_SINGLE: [&str; 5] = [
+    property::TIMER_DELAY_SECONDS,
+    property::TIMER_DELAY_MS,
+    property::TIMER_DELIVER_MS,
+    property::PRIORITY,
+    property::LITE_TOPIC,
+];
+
+/// A message that waits for its request.
+struct Queued {
+    number: u64,
+    message: Message,
+    /// Whether another queue may get the message if this one fails.
+    may_move: bool,
+    fits_batch: bool,
+}
+
+impl Queued {
+    fn weight(&self) -> usize {
+        if self.fits_batch { 1 } else { ALONE }
+    }
+}
+
+/// The outcome of the request of a queue.
+pub(crate) struct Answered {
+    /// The stored messages by their numbers.
+    pub(crate) stored: Vec<(u64, SendResult)>,
+    pub(crate) error: Option<ClientError>,
+}
+
+/// The unanswered messages of a producer.
+pub(crate) struct Pipeline {
+    producer: Producer,
+    /// A queue has an entry while it has messages.
+    queues: HashMap<MessageQueue, VecDeque<Queued>>,
+    /// Queues with messages and without a request.
+    idle: Vec<MessageQueue>,
+    requests: JoinSet<(MessageQueue, Vec<Queued>, Answered)>,
+    /// Cleared when a broker rejects a batch.
+    uses_batches: Arc<AtomicBool>,
+    weight: usize,
+    len: usize,
+}
+
+impl Pipeline {
+    pub(crate) fn new(producer: Producer) -> Self {
+        // A trace describes one message.
+        let uses_batches = Arc::new(AtomicBool::new(producer.tracer().is_none()));
+        let (queues, idle, requests) = (HashMap::new(), Vec::new(), JoinSet::new());
+        Self { producer, queues, idle, requests, uses_batches, weight: 0, len: 0 }
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.weight < WINDOW && self.len < WINDOW_LEN
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    /// Adds a message for `queue`. [`Pipeline::answer`] sends it.
+    pub(crate) fn push(
+        &mut self,
+        number: u64,
+        message: Message,
+        queue: &MessageQueue,
+        may_move: bool,
+    ) {
+        let fits_batch = self.uses_batches.load(Ordering::Relaxed)
+            && message.body.len() < COMPRESS_FROM_LEN
+            && message.batch_obstacle().is_none()
+            && ONLY_SINGLE.iter().all(|name| message.property(name).is_none());
+        let queued = Queued { number, message, may_move, fits_batch };
+        self.weight += queued.weight();
+        self.len += queued.message.body.len();
+        match self.queues.get_mut(queue) {
+            Some(waiting) => waiting.push_back(queued),
+            None => {
+                self.queues.insert(queue.clone(), VecDeque::from([queued]));
+                self.idle.push(queue.clone());
+            }
+        }
+    }
+
+    /// Starts the requests that are due, and waits for an answer. Returns `None` if there are no
+    /// messages. After an error, the messages that were not sent yet are dropped. If the future is
+    /// dropped, no answer is lost.
+    pub(crate) async fn answer(&mut self) -> Option<Answered> {
+        while let Some(queue) = self.idle.pop() {
+            self.start(queue);
+        }
+        let (queue, sent, answered) = match self.requests.join_next().await? {
+            Ok(ended) => ended,
+            // Nothing aborts the tasks.
+            Err(error) => std::panic::resume_unwind(error.into_panic()),
+        };
+        self.weight -= sent.iter().map(Queued::weight).sum::<usize>();
+        self.len -= sent.iter().map(|queued| queued.message.body.len()).sum::<usize>();
+        if answered.error.is_some() {
+            self.queues.values_mut().for_each(VecDeque::clear);
+        }
+        self.start(queue);
+        Some(answered)
+    }
+
+    /// Sends the next messages of `queue`, or removes its entry.
+    fn start(&mut self, queue: MessageQueue) {
+        let Some(waiting) = self.queues.get_mut(&queue).filter(|waiting| !waiting.is_empty())
+        else {
+            self.queues.remove(&queue);
+            return;
+        };
+        let (may_move, mut len) = (waiting[0].may_move, 0);
+        let joins = |queued: &&Queued| {
+            len += queued.message.body.len();
+            queued.fits_batch && queued.may_move == may_move && len <= BATCH_LEN
+        };
+        let count = waiting.iter().take(BATCH_COUNT).take_while(joins).count().max(1);
+        let sent: Vec<Queued> = waiting.drain(..count).collect();
+        let (producer, uses_batches) = (self.producer.clone(), self.uses_batches.clone());
+        self.requests.spawn(boxed(async move {
+            let mut stored = Vec::with_capacity(sent.len());
+            let choice = QueueChoice::Queue(queue.clone());
+            let error = send(&producer, &sent, &choice, &uses_batches, &mut stored).await.err();
+            (queue, sent, Answered { stored, error })
+        }));
+    }
+}
+
+/// Sends `messages` as a batch if possible, and adds their results to `stored`.
+async fn send(
+    producer: &Producer,
+    messages: &[Queued],
+    queue: &QueueChoice,
+    uses_batches: &AtomicBool,
+    stored: &mut Vec<(u64, SendResult)>,
+) -> Result<()> {
+    if messages.len() > 1 && uses_batches.load(Ordering::Relaxed) {
+        match send_together(producer, messages, queue).await {
+            Ok(batch) => {
+                stored.extend(results(messages, &batch));
+                return Ok(());
+            }
+            Err(error) if is_about_batch(&error) => uses_batches.store(false, Ordering::Relaxed),
+            Err(error) => return Err(error),
+        }
+    }
+    for Queued { number, message, may_move, .. } in messages {
+        let result = match producer.send_to(message, queue).await {
+            Err(error) if *may_move && is_about_queue(&error) => producer.send(message).await,
+            result => result,
+        };
+        stored.push((*number, result?));
+    }
+    Ok(())
+}
+
+async fn send_together(
+    producer: &Producer,
+    messages: &[Queued],
+    queue: &QueueChoice,
+) -> Result<SendResult> {
+    let batch = producer.prepared_batch(messages.iter().map(|queued| &queued.message))?;
+    match producer.send_prepared(&batch, queue).await {
+        Err(error) if messages[0].may_move && is_about_queue(&error) => {
+            producer.send_prepared(&batch, &QueueChoice::Any).await
+        }
+        result => result,
+    }
+}
+
+/// Splits the result of a batch.
+fn results<'r>(
+    messages: &'r [Queued],
+    batch: &'r SendResult,
+) -> impl Iterator<Item = (u64, SendResult)> + 'r {
+    let mut offset_ids = batch.offset_msg_id.split(',');
+    messages.iter().zip(0..).map(move |(queued, at)| {
+        let result = SendResult {
+            status: batch.status,
+            msg_id: queued.message.unique_id().to_owned(),
+            offset_msg_id: offset_ids.next().unwrap_or_default().to_owned(),
+            queue: batch.queue.clone(),
+            queue_offset: batch.queue_offset.plus(at),
+        };
+        (queued.number, result)
+    })
+}
+
+fn is_about_queue(error: &ClientError) -> bool {
+    matches!(error, ClientError::SendFailed { .. } | ClientError::NoQueue { .. })
+}
+
+/// Whether the messages of a batch that failed with `error` may be accepted one by one.
+fn is_about_batch(error: &ClientError) -> bool {
+    let code = error.response_code();
+    matches!(code, Some(ResponseCode::MessageIllegal | ResponseCode::RequestCodeNotSupported))
+        || matches!(error, ClientError::IllegalMessage { .. })
+}

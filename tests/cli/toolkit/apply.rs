@@ -1,0 +1,83 @@
+//! `rmq apply` and `rmq export cluster`: round trips, rights and deletions.
+
+use std::fs;
+
+use super::{assert_ends, fed, fill, stored, words};
+use crate::support::node_process::PATIENT;
+use crate::world::World;
+
+/// In the form that `rmq export cluster` writes.
+const FILE: &str = "\
+version: 1
+topics:
+  '007':
+    queues: 2
+    readQueues: 4
+    perm: r
+  Audit: {}
+  Orders:
+    type: fifo
+    brokers:
+    - broker-b
+groups:
+  billing:
+    retries: 5
+    inOrder: true
+kv:
+  shop:
+    open: 'true'
+";
+
+#[test]
+fn a_cluster_exports_the_file_that_it_was_started_with() {
+    let world = World::without_cluster();
+    fs::write(world.path().join("cluster.yaml"), FILE).expect("a file");
+    let up = words("up --topology 2m-noslave -f cluster.yaml");
+    assert_ends(&world.rmq(&[&up, &PATIENT[..]].concat()), 0, "");
+    assert_eq!(world.ok("export cluster --kv shop"), FILE);
+    world.ok("apply -f cluster.yaml --prune --check");
+}
+
+#[test]
+fn messages_are_given_up_only_on_request() {
+    let world = World::with_cluster();
+    let apply =
+        |options: &str, file: &str| fed(&world, &format!("apply -f -{options}"), file.as_bytes());
+    assert_ends(&apply("", "topics: {Orders: {queues: 4}, Old: }"), 0, "");
+    fill(&world, "Orders", 0..8);
+    assert_ends(&apply("", "topics: {Orders: {queues: 2}, New: }"), 1, "--fewer-queues");
+    assert_ends(&apply(" --prune", "topics: {Old: }"), 2, "--yes");
+    assert_ends(&apply(" --prune --yes", "groups: {}"), 0, "");
+    assert_ends(&apply(" --prune --yes", ""), 2, "standard input");
+    let topics = world.ok("export cluster");
+    assert!(topics.contains("Old") && !topics.contains("New"), "{topics}");
+    assert_eq!(stored(&world, "Orders"), 8);
+    assert_ends(&apply(" --prune --yes", "topics: {Orders: {queues: 2, readQueues: 4}}"), 0, "");
+    assert!(!world.ok("export cluster").contains("Old"));
+    assert_eq!(stored(&world, "Orders"), 8);
+}
+
+#[test]
+fn accounts_get_their_secrets_from_the_environment() {
+    let world = World::with_accounts();
+    let file = "topics: {Orders: }\naccounts: {shop-app: {secretEnv: SHOP, topics: {Orders: PUB}}}";
+    fs::write(world.path().join("cluster.yaml"), file).expect("a file");
+    let apply = words("apply -f cluster.yaml");
+    assert_ends(&world.rmq(&apply), 2, "SHOP");
+    let applied = world.command(&apply).env("SHOP", "shop-secret").output().expect("rmq starts");
+    assert_ends(&applied, 0, "");
+    let exported = world.ok("export cluster");
+    assert!(exported.contains("shop-app") && !exported.contains("secret"), "{exported}");
+    assert_ends(&fed(&world, "apply -f - --prune --check", exported.as_bytes()), 0, "");
+    // A change without a secret keeps the old one.
+    let changed = exported.replace("Orders: PUB", "Orders: PUB|SUB");
+    assert_ends(&fed(&world, "apply -f -", changed.as_bytes()), 0, "");
+    world.ok("produce Orders hello --access-key shop-app --secret-key shop-secret");
+}
+
+#[test]
+fn the_schema_file_is_fresh() {
+    let schema = World::without_cluster().ok("apply --schema");
+    let file = include_str!("../../../docs/cluster-file.schema.json");
+    assert!(schema == file, "docs/cluster-file.schema.json is stale: run `just gen`");
+}

@@ -1,0 +1,141 @@
+//! `rmq backup`: round trips, interruptions and damaged files.
+
+use std::fs;
+use std::io::Write;
+
+use super::{Running, assert_ends, fed, fill, queues, rest, rows, stored, until_stored, words};
+use crate::support::node_process::PATIENT;
+use crate::support::waiting::until;
+use crate::world::World;
+
+/// Returns a cluster with 3000 messages in `Orders`, and its backup.
+fn backed_up(world: World) -> (World, Vec<u8>) {
+    world.ok("topic create Orders --queues 3");
+    fill(&world, "Orders", 0..3000);
+    world.ok("group create billing");
+    world.ok("offset reset billing Orders --to-offset 123 --new --yes");
+    let file = world.rmq(&words("backup create -"));
+    assert_ends(&file, 0, "Wrote 3000 messages");
+    (world, file.stdout)
+}
+
+#[test]
+fn two_brokers_are_restored_into_one() {
+    let source = World::without_cluster();
+    assert_ends(&source.rmq(&[&words("up --topology 2m-noslave"), &PATIENT[..]].concat()), 0, "");
+    let ((source, _), target) = (backed_up(source), World::with_cluster());
+    source.ok("produce Orders reminder --at 2h");
+    source.ok("produce Orders level --delay-level 18");
+    source.ok("topic create %DLQ%billing --queues 1");
+    fill(&source, "%DLQ%billing", 0..2);
+    let due = |world| {
+        let waiting = rows(world, "message waiting --list");
+        let mut due: Vec<_> =
+            waiting.iter().map(|row| format!("{} {}", row["msgId"], row["due"])).collect();
+        due.sort();
+        due
+    };
+    until("both messages wait", || due(&source).len() == 2);
+    source.ok("backup create all.rmq");
+    for _ in 0..2 {
+        source.ok(&format!("backup restore all.rmq -n {}", target.namesrv()));
+        for (topic, count) in [("Orders", 3000), ("%DLQ%billing", 2)] {
+            until_stored(&target, topic, count);
+            assert_eq!(queues(&target, topic), queues(&source, topic));
+        }
+        until("the same messages wait", || due(&target) == due(&source));
+    }
+    assert_eq!(rest(&target, "billing", "Orders").len(), 3000 - 6 * 123);
+    assert_eq!(rest(&target, "billing", "Orders"), rest(&source, "billing", "Orders"));
+}
+
+#[test]
+fn a_killed_restore_continues_without_duplicates() {
+    let ((source, file), target) = (backed_up(World::with_cluster()), World::with_cluster());
+    let mut restore = Running::start(&target, "backup restore -");
+    let pipe = restore.0.stdin.as_mut().expect("a pipe");
+    pipe.write_all(&file[..file.len() / 2]).expect("rmq reads");
+    until("a part is restored", || stored(&target, "Orders") > 0);
+    drop(restore);
+    assert!(stored(&target, "Orders") < 3000);
+    assert_ends(&fed(&target, "backup restore -", &file), 0, "");
+    until_stored(&target, "Orders", 3000);
+    assert_eq!(queues(&target, "Orders"), queues(&source, "Orders"));
+    assert_eq!(rest(&target, "billing", "Orders"), rest(&source, "billing", "Orders"));
+}
+
+#[test]
+fn a_damaged_file_changes_nothing() {
+    let (world, file) = backed_up(World::with_cluster());
+    let mut changed = file.clone();
+    changed[file.len() * 3 / 4] ^= 1;
+    for (bytes, problem) in [(&changed[..], "at byte"), (&file[..file.len() - 1], "the file ends")]
+    {
+        fs::write(world.path().join("bad.rmq"), bytes).expect("a file");
+        let restore = world.rmq(&words("backup restore bad.rmq --rename Orders=Copy"));
+        assert_ends(&restore, 1, problem);
+        assert!(!world.ok("topic list").contains("Copy"));
+    }
+    let piped = fed(&world, "backup restore - --rename Orders=Copy", &changed);
+    assert_ends(&piped, 1, "an intact copy continues there");
+}
+
+#[test]
+fn a_backup_continues_an_earlier_one() {
+    let ((source, file), target) = (backed_up(World::with_cluster()), World::with_cluster());
+    fs::write(source.path().join("1.rmq"), file).expect("a file");
+    fill(&source, "Orders", 3000..3100);
+    source.ok("offset reset billing Orders --to-offset 1010 --yes");
+    assert_eq!(rows(&source, "backup create 2.rmq --since 1.rmq")[0]["messages"], 100);
+    let restore =
+        |files| source.rmq(&words(&format!("backup restore {files} -n {}", target.namesrv())));
+    assert_ends(&restore("2.rmq"), 1, "Orders");
+    assert_ends(&restore("2.rmq 1.rmq"), 2, "does not continue");
+    assert_ends(&restore("1.rmq 2.rmq"), 0, "");
+    until_stored(&target, "Orders", 3100);
+    assert_eq!(queues(&target, "Orders"), queues(&source, "Orders"));
+    assert_eq!(rest(&target, "billing", "Orders"), rest(&source, "billing", "Orders"));
+}
+
+#[test]
+fn a_group_skips_no_other_messages_of_the_topic() {
+    let (world, file) = backed_up(World::with_cluster());
+    world.ok("topic create Mixed --queues 3");
+    fill(&world, "Mixed", 0..30);
+    let restore = "backup restore - --rename Orders=Mixed";
+    assert_ends(&fed(&world, restore, &file), 1, "--append");
+    assert_ends(&fed(&world, &format!("{restore} --append"), &file), 0, "");
+    until_stored(&world, "Mixed", 3030);
+    assert_eq!(rest(&world, "billing", "Mixed").len(), 3030);
+}
+
+#[test]
+fn a_failed_backup_keeps_the_old_file() {
+    let (world, file) = backed_up(World::with_cluster());
+    let path = world.path().join("old.rmq");
+    fs::write(&path, &file).expect("a file");
+    // A limit on the size of files stands in for a full disk.
+    let script = "trap '' XFSZ; ulimit -f 8; exec \"$0\" backup create old.rmq --yes";
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", script, crate::world::RMQ]).envs(world.environment());
+    assert_ends(
+        &shell.current_dir(world.path()).output().expect("sh"),
+        1,
+        "writing old.rmq failed",
+    );
+    assert!(fs::read(&path).expect("the old file") == file);
+    assert!(!world.path().join("old.rmq.partial").exists());
+}
+
+#[test]
+fn a_backup_of_format_1_is_restored() {
+    let world = World::with_cluster();
+    let file = include_bytes!("toolkit.in/format1.rmq");
+    assert_ends(&fed(&world, "backup restore -", file), 0, "");
+    // The delayed message is overdue.
+    until_stored(&world, "Orders", 7);
+    let bodies = world.ok("consume Orders --exit-at-end --queue 0");
+    assert_eq!(bodies, "order 1\norder 2\norder 3\nreminder\n");
+    assert_eq!(rest(&world, "billing", "Orders").len(), 5);
+    until_stored(&world, "%DLQ%billing", 1);
+}

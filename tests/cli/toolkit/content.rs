@@ -1,0 +1,77 @@
+//! Structured input of `rmq produce`, jq expressions and protobuf bodies.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::{assert_ends, fed, fill, rows, until_stored, words};
+use crate::world::World;
+
+#[test]
+fn json_lines_copy_binary_bodies_queues_and_order() {
+    let world = World::with_cluster();
+    world.ok("topic create From --queues 3");
+    world.ok("topic create To --queues 3");
+    fill(&world, "From", 0..5000);
+    fs::write(world.path().join("binary"), b"\xff\0\n\r").expect("a file");
+    world.ok("produce From --file binary --property a=b");
+    until_stored(&world, "From", 5001);
+    let lines = world.ok("consume From --exit-at-end -o jsonl");
+    assert_ends(&fed(&world, "produce To --input jsonl", lines.as_bytes()), 0, "");
+    until_stored(&world, "To", 5001);
+    let contents = |topic| {
+        let select = "[.queueId,.queueOffset,.tag,.keys,.properties,.body,.bodyHex]";
+        let text = world.ok(&format!("consume {topic} --exit-at-end --select {select}"));
+        let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
+        lines.sort();
+        lines
+    };
+    assert!(contents("To").iter().any(|line| line.to_lowercase().contains("ff000a0d")));
+    assert_eq!(contents("To"), contents("From"));
+}
+
+#[test]
+fn the_lines_of_a_pipe_keep_their_order() {
+    let world = World::with_cluster();
+    world.ok("topic create Lines --queues 1");
+    let lines: String = (0..20_000).map(|number| format!("{number}\n")).collect();
+    assert_ends(&fed(&world, "produce Lines", lines.as_bytes()), 0, "");
+    until_stored(&world, "Lines", 20_000);
+    assert!(world.ok("consume Lines --exit-at-end") == lines);
+}
+
+#[test]
+fn a_spreadsheet_becomes_json_bodies() {
+    let world = World::with_cluster();
+    world.ok("topic create Sheet --queues 1");
+    let sheet = b"Orders in May\r\n\r\nid;name\r\n007;\"a;b\"\r\n;\r\n2;\xd5\xc5\xc8\xfd\r\n";
+    assert_ends(&fed(&world, "produce Sheet --input csv", sheet), 0, "");
+    until_stored(&world, "Sheet", 2);
+    let bodies = rows(&world, "consume Sheet --exit-at-end --select .body");
+    assert_eq!(bodies, [json!({"id": "007", "name": "a;b"}), json!({"id": "2", "name": "张三"})]);
+}
+
+#[test]
+fn protobuf_bodies_are_encoded_filtered_and_shown() {
+    let world = World::with_cluster();
+    let proto = "syntax = 'proto3'; package shop; message Order { int32 amount = 1; }";
+    fs::write(world.path().join("order.proto"), proto).expect("a file");
+    let typed = "Orders --proto order.proto --type shop.Order";
+    world.ok("topic create Orders --queues 1");
+    world.ok("produce Orders garbage");
+    let input = b"{\"amount\": 7}\n{\"amount\": 120}\n";
+    assert_ends(&fed(&world, &format!("produce {typed}"), input), 0, "");
+    until_stored(&world, "Orders", 3);
+    assert_eq!(world.ok("consume Orders --exit-at-end"), "garbage\n\x08\x07\n\x08\x78\n");
+    let large =
+        world.rmq(&words(&format!("consume {typed} --where .body.amount>100 --exit-at-end")));
+    assert_ends(&large, 0, "do not decode");
+    assert_eq!(large.stdout, b"{\"amount\":120}\n");
+}
+
+#[test]
+fn an_idle_consumer_ends() {
+    let world = World::with_cluster();
+    world.ok("topic create Quiet");
+    assert_eq!(world.ok("consume Quiet --idle 200ms"), "");
+}

@@ -1,0 +1,86 @@
+//! `rmq mirror`: kills of the mirror and of brokers, and clusters that cannot be used.
+
+use super::{Running, assert_ends, fill, queues, rest, rows, total, until_stored, words};
+use crate::support::waiting::until;
+use crate::world::World;
+
+fn mirror(source: &World, target: &World) -> String {
+    format!("mirror --from {} --to {}", source.namesrv(), target.namesrv())
+}
+
+#[test]
+fn a_killed_mirror_continues_and_finishes() {
+    let (source, target) = (World::with_cluster(), World::with_cluster());
+    let line = mirror(&source, &target);
+    source.ok("topic create Orders --queues 3");
+    source.ok("group create billing");
+    for round in 0..2 {
+        let _killed = Running::start(&source, &line);
+        fill(&source, "Orders", round * 3000..round * 3000 + 1500);
+        until_stored(&target, "Orders", round * 3000 + 1500);
+        fill(&source, "Orders", round * 3000 + 1500..round * 3000 + 3000);
+    }
+    source.ok("offset reset billing Orders --to-offset 1700 --new --yes");
+    source.ok("produce Orders reminder --at 2h");
+    let states = rows(&source, &format!("{line} --finish --idle 1s"));
+    let last = states.last().expect("a state");
+    assert!(last["finished"] == true && last["delayed"] == 1, "{last}");
+    until_stored(&target, "Orders", 6000);
+    assert_eq!(queues(&target, "Orders"), queues(&source, "Orders"));
+    assert_eq!(rest(&target, "billing", "Orders").len(), 900);
+    assert_eq!(rest(&target, "billing", "Orders"), rest(&source, "billing", "Orders"));
+    until("the reminder waits", || target.ok("message waiting --list").contains("reminder"));
+}
+
+#[test]
+fn a_mirror_waits_for_brokers_and_follows_topics_and_offsets() {
+    let (source, target) = (World::with_cluster(), World::with_cluster());
+    let line = mirror(&source, &target);
+    let _mirror = Running::start(&source, &line);
+    source.ok("topic create Orders --queues 2");
+    fill(&source, "Orders", 0..100);
+    until_stored(&target, "Orders", 100);
+    assert_ends(&source.rmq(&words(&line)), 1, "already running");
+    target.ok("kill broker-a");
+    fill(&source, "Orders", 100..200);
+    target.ok("start broker-a");
+    until_stored(&target, "Orders", 200);
+    source.ok("kill broker-a");
+    source.ok("start broker-a");
+    fill(&source, "Orders", 200..300);
+    until_stored(&target, "Orders", 300);
+    assert_eq!(queues(&target, "Orders"), queues(&source, "Orders"));
+    source.ok("group create billing");
+    for offset in [100, 40] {
+        source.ok(&format!("offset reset billing Orders --to-offset {offset} --new --yes"));
+        let lag = || total(&target, "group progress billing", "diff");
+        until("the group has moved", || lag() == 300 - 2 * offset);
+    }
+}
+
+#[test]
+fn another_source_is_not_taken_for_the_first() {
+    let (source, target) = (World::with_cluster(), World::with_cluster());
+    let finish = format!("{} --finish --idle 1ms", mirror(&source, &target));
+    for (code, text) in [(0, ""), (1, "Orders")] {
+        source.ok("topic create Orders --queues 1");
+        fill(&source, "Orders", 0..10);
+        assert_ends(&source.rmq(&words(&finish)), code, text);
+        until_stored(&target, "Orders", 10);
+        source.ok("topic delete Orders --yes");
+    }
+}
+
+#[test]
+fn a_cluster_that_cannot_be_used_is_named() {
+    let world = World::with_cluster();
+    let ends = |source: &World, code, text: &str| {
+        assert_ends(&world.rmq(&words(&mirror(source, &world))), code, text);
+    };
+    ends(&world, 2, &world.broker());
+    ends(&World::with_name_server(), 3, "no broker is registered");
+    let down = World::without_cluster();
+    ends(&down, 5, &down.namesrv());
+    let guarded = World::with_accounts();
+    ends(&guarded, 6, &guarded.broker());
+}

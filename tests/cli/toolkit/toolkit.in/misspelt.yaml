@@ -1,0 +1,3 @@
+topics:
+  Payments:
+    quees: 2
