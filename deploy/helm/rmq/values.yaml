@@ -73,6 +73,14 @@ console:
   resources:
     requests: {cpu: 20m, memory: 32Mi}
 
+# Topics, groups and users, which a job applies after each install and upgrade (`rmq apply`).
+apply:
+  file: ""               # text of a cluster file; or use --set-file apply.file=cluster.yaml
+  prune: false           # delete what the file lacks, with its messages
+  existingSecret: ""     # Secret with the variables that `secretEnv` names in the file
+  resources:
+    requests: {cpu: 20m, memory: 32Mi}
+
 # Monitor for the Prometheus operator.
 monitor:
   enabled: false

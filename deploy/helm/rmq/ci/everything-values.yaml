@@ -21,6 +21,13 @@ console:
   adminPassword: secret
   readOnly: true
   ingress: {enabled: true, className: nginx, host: rmq.example.com, tlsSecret: rmq-tls}
+apply:
+  file: |
+    topics:
+      Orders: {queues: 16}
+      Audit:
+  prune: true
+  existingSecret: passwords
 monitor: {enabled: true, kind: ServiceMonitor, labels: {release: prometheus}}
 antiAffinity: required
 nodeSelector: {disk: ssd}
