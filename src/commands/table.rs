@@ -57,7 +57,7 @@ use super::diagnosis::store::{
     verify::StoreVerify,
 };
 use super::local::{
-    down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, ps::Ps, ready::Ready, run::Run,
+    down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, proxy::Proxy, ps::Ps, ready::Ready, run::Run,
     shutdown::Shutdown, standalone::Standalone, start::Start, up::Up,
 };
 use super::messages::dlq::{
@@ -94,6 +94,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
     ("Servers", &[
         command::<Standalone>              ("standalone",               ""),
         command::<Namesrv>                 ("namesrv",                  ""),
+        command::<Proxy>                   ("proxy",                    ""),
         view::<NamesrvConfigGet>           ("namesrv-config get",       "getNamesrvConfig"),
         command::<NamesrvConfigSet>        ("namesrv-config set",       "updateNamesrvConfig"),
         command::<Broker>                  ("broker",                   ""),

@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
-
+use super::standalone::{Beside, is_registered_within};
 use super::{StandaloneOptions, StartError};
 use crate::engine::broker::Broker;
 use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
@@ -36,7 +35,7 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
 /// deleted too, but the port stays open until the runtime ends.
 pub struct ThrowawayBroker {
     broker: Arc<Broker>,
-    expiry: JoinHandle<()>,
+    beside: Beside,
     address: SocketAddr,
     client: ClientConfig,
     _directory: TemporaryDirectory,
@@ -53,7 +52,7 @@ impl ThrowawayBroker {
     pub async fn with_settings(settings: &[(&str, &str)]) -> Result<Self, StartError> {
         let directory = TemporaryDirectory::create()?;
         let mut attempts = 1;
-        let (address, (broker, expiry)) = loop {
+        let (address, (broker, beside)) = loop {
             let prepared = options(&directory.0, settings)?.prepare()?;
             match prepared.serve(None).await {
                 Err(StartError::PortTaken { .. }) if attempts < ATTEMPTS => attempts += 1,
@@ -62,20 +61,14 @@ impl ThrowawayBroker {
         };
         let namesrv = NamesrvAddrs::parse(&address.to_string());
         let client = ClientConfig::new(namesrv.map_err(|error| StartError::Role(error.into()))?);
-        let started = Self { broker, expiry, address, client, _directory: directory };
-        if tokio::time::timeout(REGISTRATION_TIMEOUT, started.registered()).await.is_err() {
+        let started = Self { broker, beside, address, client, _directory: directory };
+        if !is_registered_within(&started.broker, REGISTRATION_TIMEOUT).await {
             started.stop().await;
             return Err(StartError::Role(
                 "the broker did not register with its name server".into(),
             ));
         }
         Ok(started)
-    }
-
-    async fn registered(&self) {
-        while !self.broker.registration.status().values().any(|is_known| *is_known) {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
     }
 
     /// The address of the name server, which is also the endpoint for gRPC clients.
@@ -89,8 +82,8 @@ impl ThrowawayBroker {
     }
 
     /// Stops the servers and deletes their files.
-    pub async fn stop(self) {
-        self.expiry.abort();
+    pub async fn stop(mut self) {
+        self.beside.stop().await;
         self.broker.stop().await;
         drop(spawn_blocking(move || drop(self)).await);
     }

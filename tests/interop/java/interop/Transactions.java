@@ -83,7 +83,8 @@ final class Transactions {
                 equal(8, m.getSysFlag() & 0xc, "transaction bits");
                 equal("k-commit", m.getKeys(), "keys");
                 equal("true", m.getProperty("TRAN_MSG"), "TRAN_MSG");
-                equal(topic, m.getProperty("REAL_TOPIC"), "REAL_TOPIC");
+                // Apache 5 removes this property.
+                if (!Env.FIVE) equal(topic, m.getProperty("REAL_TOPIC"), "REAL_TOPIC");
                 equal(half(env, sent[0]).getCommitLogOffset(), m.getPreparedTransactionOffset(), "place of the half message");
             });
             check("transaction: a message rolled back never arrives, one committed after it does", () -> {
@@ -146,6 +147,12 @@ final class Transactions {
             TransactionSendResult open = gone.sendMessageInTransaction(message(topic, "orphan"), UNKNOWN);
             gone.shutdown();
             TransactionMQProducer heir = producer(env, group2, asked, m -> COMMIT);
+            // A producer of RocketMQ 5 knows no broker until it has a route.
+            if (Env.FIVE) {
+                var client = heir.getDefaultMQProducerImpl().getmQClientFactory();
+                client.updateTopicRouteInfoFromNameServer(topic);
+                client.sendHeartbeatToAllBrokerWithLock();
+            }
             try (Received r = env.consumer(env.name("heirs"), topic, "*")) {
                 until("the orphan", () -> r.messages.stream().anyMatch(m -> m.getMsgId().equals(open.getMsgId())));
                 equal(1, asked.size(), "checks");

@@ -3,8 +3,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use serde::Deserialize;
-
 use super::Users;
 use super::policy::User;
 use crate::engine::broker::acl::permission::split;
@@ -15,7 +13,6 @@ use crate::engine::protocol::bodies::users::{
     CUSTOM, DEFAULT, EntryInfo, NORMAL, PolicyInfo, SUPER, UserInfo, UserRecord,
 };
 use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::util::config_keys::values::Secret;
 
 /// What is checked in a request of a user.
 #[derive(Clone, Copy, Debug)]
@@ -101,32 +98,17 @@ impl Guard {
     }
 }
 
-/// Reads the value of `initAuthenticationUser` or `innerClientAuthenticationCredentials`.
-fn credentials_in(key: &'static str, json: &Secret) -> Result<Credentials, AclError> {
-    #[derive(Deserialize)]
-    struct Pair {
-        #[serde(alias = "accessKey")]
-        username: String,
-        #[serde(alias = "secretKey")]
-        password: String,
-    }
-    let pair = serde_json::from_str::<Pair>(json.reveal()).ok();
-    let pair =
-        pair.filter(|pair| !pair.username.trim().is_empty() && !pair.password.trim().is_empty());
-    let problem = "must be JSON with two texts, as {\"username\":\"NAME\",\"password\":\"SECRET\"} \
-                   or {\"accessKey\":\"NAME\",\"secretKey\":\"SECRET\"}";
-    let Pair { username, password } =
-        pair.ok_or(AclError::Setting { key, problem: problem.into() })?;
-    Ok(Credentials::new(username, password))
-}
-
 /// The super users in the configuration, beginning with the one for the broker's own requests.
 fn configured(config: &BrokerConfig) -> Result<Vec<Credentials>, AclError> {
     let keys = [
         ("innerClientAuthenticationCredentials", &config.inner_client_authentication_credentials),
         ("initAuthenticationUser", &config.init_authentication_user),
     ];
-    keys.into_iter().filter_map(|(key, json)| Some(credentials_in(key, json.as_ref()?))).collect()
+    let users = keys.into_iter().filter_map(|(key, json)| {
+        let user = Credentials::from_json(&json.as_ref()?.0);
+        Some(user.map_err(|problem| AclError::Setting { key, problem: problem.to_owned() }))
+    });
+    users.collect()
 }
 
 /// The users that a broker creates at its start if they are missing; `None` if `config` does not use

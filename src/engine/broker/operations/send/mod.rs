@@ -23,14 +23,15 @@ use crate::engine::broker::parts::waiting::busy::busy_for;
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::protocol::message::batch::decode_batch;
 use crate::engine::protocol::message::properties::{
-    PROPERTY_SEPARATOR, properties, property, property_values, push_property, with_properties,
+    PROPERTY_SEPARATOR, properties, property, property_value, property_values, push_property,
+    with_properties,
 };
 use crate::engine::protocol::message::recall_handle::RecallHandle;
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::message::{record, sys_flag};
 use crate::engine::protocol::name_rules::{HALF_TOPIC, TIMER_TOPIC};
 use crate::engine::protocol::names::{
-    PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+    DEAD_LETTER_TOPIC_PREFIX, PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
 };
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
@@ -122,6 +123,11 @@ impl<'b, R> Sends<'b, R> {
             Some(detour) if *detour != send.topic.topic_name => detour.clone(),
             _ => send.topic.topic_name.clone(),
         };
+        // A client sends a message that it has given up to the retry topic of its group.
+        if let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
+            let [first] = property_values(&self.text, [property::RETRY_TOPIC]);
+            self.broker.stats.events.dead_letter(first.unwrap_or(&topic), group);
+        }
         let recall_handle = (*topic == *TIMER_TOPIC).then(|| self.recall_handle(&send)).flatten();
         self.waiting.push(Waiting {
             recall_handle,
@@ -151,9 +157,14 @@ impl<'b, R> Sends<'b, R> {
         self.text.reserve(text.len() + ROOM_FOR_CLUSTER);
         for (name, value) in properties(text) {
             facts.note(&send.topic.topic_name, name, value);
-            if name != property::WAIT && name != property::CLUSTER {
+            let is_replaced =
+                name == property::CLUSTER || (send.has_region && name == property::MSG_REGION);
+            if name != property::WAIT && !is_replaced {
                 push_property(&mut self.text, name, value);
             }
+        }
+        if send.has_region {
+            push_property(&mut self.text, property::MSG_REGION, &self.config.region_id);
         }
         push_property(&mut self.text, property::CLUSTER, &self.config.broker_cluster_name);
         let part = Part { body: send.body, flag: send.header.flag, joined: false };
@@ -169,9 +180,11 @@ impl<'b, R> Sends<'b, R> {
     /// message goes to its own topic.
     fn detour(&self, send: &Accepted<'_>, facts: &Facts) -> Result<Option<Detour>, Reply> {
         let cluster = self.config.broker_cluster_name.as_str();
+        let region = self.config.region_id.as_str();
         let sent = send.header.properties.as_deref().unwrap_or_default();
         // Like Apache, keeps the property `WAIT` here.
-        let text = with_properties(sent, &[(property::CLUSTER, Some(cluster))]);
+        let added = [(property::CLUSTER, Some(cluster)), (property::MSG_REGION, Some(region))];
+        let text = with_properties(sent, if send.has_region { &added } else { &added[..1] });
         let real_place = (send.topic.topic_name.as_str(), send.queue_id);
         if facts.is_half() {
             return half_messages::detour(&self.config, real_place, &text).map(Some);
@@ -229,9 +242,14 @@ impl<'b, R> Sends<'b, R> {
     fn encode_batch(&mut self, send: &Accepted<'_>) -> Result<(), Reply> {
         let (mut shared, mut shared_facts) = (String::new(), Facts::default());
         let mut waits = true;
-        for (name, value) in properties(send.header.properties.as_deref().unwrap_or_default()) {
+        let of_batch = send.header.properties.as_deref().unwrap_or_default();
+        // A client of RocketMQ 5 gives the batch an id, and may give it the keys of all its messages.
+        // Each message keeps its own.
+        let has_id = property_value(of_batch, property::UNIQUE_KEY).is_some();
+        for (name, value) in properties(of_batch) {
             waits &= name != property::WAIT || value.eq_ignore_ascii_case("true");
-            if name != property::CLUSTER {
+            let names_batch = has_id && [property::UNIQUE_KEY, property::KEYS].contains(&name);
+            if name != property::CLUSTER && !names_batch {
                 shared_facts.note(&send.topic.topic_name, name, value);
                 push_property(&mut shared, name, value);
             }
