@@ -321,8 +321,17 @@ mod tests {
     use crate::commands::table::COMMANDS;
 
     /// Commands with so many options that the short help does not fit on a screen.
-    const LONG: &[&str] =
-        &["up", "broker", "produce", "consume", "group create", "acl set", "bench produce"];
+    const LONG: &[&str] = &[
+        "up",
+        "broker",
+        "produce",
+        "consume",
+        "message list",
+        "group create",
+        "offset reset",
+        "acl set",
+        "bench produce",
+    ];
 
     #[test]
     fn the_short_help_fits_on_a_screen() {

@@ -57,8 +57,8 @@ use super::diagnosis::store::{
     verify::StoreVerify,
 };
 use super::local::{
-    down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, proxy::Proxy, ps::Ps, ready::Ready, run::Run,
-    shutdown::Shutdown, standalone::Standalone, start::Start, up::Up,
+    down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, proxy::Proxy, ps::Ps, ready::Ready,
+    run::Run, shutdown::Shutdown, standalone::Standalone, start::Start, up::Up,
 };
 use super::messages::dlq::{
     discard::DlqDiscard, export::DlqExport, list::DlqList, resend::DlqResend,

@@ -11,7 +11,9 @@ use super::plan::{Plan, PlannedNode};
 use super::{ClusterError, Clusters, NodeState};
 use crate::engine::node::Role;
 use crate::engine::node::health::{self, Seat};
+use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::remoting::client::Client;
+use crate::engine::util::properties;
 
 /// Pause between two checks of a node.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
@@ -68,7 +70,7 @@ impl Clusters {
                 broker,
                 id: node.broker_id,
                 address: &node.address,
-                writable: node.writable && !lacks_members,
+                writable: node.writable && !lacks_members && !is_drained(node),
             };
             for namesrv in plan.of_role(Role::Namesrv) {
                 let gap = health::registration_gap(client, &namesrv.address, &seat, PROBE).await;
@@ -86,4 +88,11 @@ impl Clusters {
             ))),
         }
     }
+}
+
+/// Whether the broker was made read-only while it ran, which its file then records.
+fn is_drained(node: &PlannedNode) -> bool {
+    let settings = properties::parse(&std::fs::read_to_string(&node.config).unwrap_or_default());
+    let bits = properties::value(&settings, "brokerPermission").and_then(|bits| bits.parse().ok());
+    bits.is_some_and(|bits: i32| bits & PERM_WRITE == 0)
 }

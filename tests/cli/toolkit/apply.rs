@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{assert_ends, fed, fill, stored, words};
+use super::{assert_ends, fed, fill, rows, words};
 use crate::support::node_process::PATIENT;
 use crate::world::World;
 
@@ -51,10 +51,10 @@ fn messages_are_given_up_only_on_request() {
     assert_ends(&apply(" --prune --yes", ""), 2, "standard input");
     let topics = world.ok("export cluster");
     assert!(topics.contains("Old") && !topics.contains("New"), "{topics}");
-    assert_eq!(stored(&world, "Orders"), 8);
+    assert_eq!(rows(&world, "consume Orders --exit-at-end").len(), 8);
     assert_ends(&apply(" --prune --yes", "topics: {Orders: {queues: 2, readQueues: 4}}"), 0, "");
     assert!(!world.ok("export cluster").contains("Old"));
-    assert_eq!(stored(&world, "Orders"), 8);
+    assert_eq!(rows(&world, "consume Orders --exit-at-end").len(), 8);
 }
 
 #[test]

@@ -78,7 +78,7 @@ fn a_cluster_that_cannot_be_used_is_named() {
         assert_ends(&world.rmq(&words(&mirror(source, &world))), code, text);
     };
     ends(&world, 2, &world.broker());
-    ends(&World::with_name_server(), 3, "no broker is registered");
+    ends(&World::with_name_server(), 3, "there is none");
     let down = World::without_cluster();
     ends(&down, 5, &down.namesrv());
     let guarded = World::with_accounts();

@@ -14,6 +14,7 @@ use crate::engine::protocol::names::GroupName;
 /// Discarded messages no longer count in `rmq dlq list` and `rmq doctor`. They stay in the
 /// dead-letter topic until they expire, and `rmq dlq list GROUP --handled` shows them.
 #[derive(Debug, clap::Args)]
+#[command(override_usage = "rmq dlq discard [OPTIONS] <--all|--id|--where|--from|--until> <GROUP>")]
 pub(crate) struct DlqDiscard {
     /// Name of the consumer group
     group: String,

@@ -32,6 +32,7 @@ const MARK_EVERY: Duration = Duration::from_secs(1);
 /// dead-letter topic, but count as handled: only --id and --handled select them again. After
 /// Ctrl-C, the same command sends the remaining messages.
 #[derive(Debug, clap::Args)]
+#[command(override_usage = "rmq dlq resend [OPTIONS] <--all|--id|--where|--from|--until> <GROUP>")]
 pub struct DlqResend {
     /// Name of the consumer group
     group: String,
