@@ -14,7 +14,7 @@ volumeMounts:
     mountPath: /etc/rmq/apply
 {{- end }}
 
-{{- $apply := .Values.apply }}
+{{- $apply := .Values.apply | default dict }}
 {{- if and (not $apply.file) (or $apply.prune $apply.existingSecret) }}{{ fail "apply.prune and apply.existingSecret need apply.file" }}{{ end }}
 {{- if $apply.file }}
 {{- $name := printf "%s-apply" (include "rmq.name" .) }}
