@@ -4,7 +4,7 @@
 //! The folders differ in the servers that their snapshots need:
 //!
 //! - none: `help/`, `plain/`, `unreachable/`, `context/`
-//! - a cluster that the test starts on free ports: `cluster/`, `doctor/`
+//! - a cluster that the test starts on free ports: `cluster/`, `doctor/`, `toolkit/`
 //! - a cluster with access control, called with an account (`accounts/`) and without one
 //!   (`refused/`)
 //! - a cluster with ACL 2.0: `users/`
@@ -43,6 +43,7 @@ mod store;
 mod support;
 mod terminal;
 mod tls;
+mod toolkit;
 mod unreadable;
 mod world;
 
@@ -84,6 +85,12 @@ fn cluster() {
 fn ill_and_well() {
     let world = World::with_cluster();
     cases(&world).case("tests/cli/doctor/*.trycmd").run();
+}
+
+#[test]
+fn files_and_backups() {
+    let world = World::with_cluster();
+    cases(&world).case("tests/cli/toolkit/*.trycmd").run();
 }
 
 #[test]

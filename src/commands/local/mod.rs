@@ -8,6 +8,7 @@ pub mod nodes;
 pub(crate) mod proxy;
 pub mod ps;
 pub mod ready;
+pub(crate) mod run;
 pub mod shutdown;
 pub mod standalone;
 pub mod start;
