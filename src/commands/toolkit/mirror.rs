@@ -107,10 +107,13 @@ impl Command for Mirror {
 
 /// Returns a client for a context, or for addresses of name servers.
 fn admin_of(cli: &Cli, cluster: &str) -> CommandResult<Admin> {
-    let is_address = cluster.contains(':');
-    let (namesrv, context) =
-        (is_address.then(|| cluster.into()), (!is_address).then(|| cluster.into()));
-    let own = Cli::new(GlobalArgs { namesrv, context, ..cli.global.clone() });
+    let own = match cluster.contains(':') {
+        true => {
+            let (namesrv, context) = (Some(cluster.into()), None);
+            Cli::new(GlobalArgs { namesrv, context, ..cli.global.clone() })
+        }
+        false => cli.in_context(cluster)?,
+    };
     Ok(Admin::with_config(own.client_config()?))
 }
 
