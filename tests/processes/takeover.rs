@@ -309,6 +309,19 @@ fn push_consumer(port: u16) -> Peer {
     peer
 }
 
+/// Whether an entry in the folder `journal` contains `text`. Entries are compressed with zlib.
+fn has_entry_with(journal: &Path, text: &str) -> bool {
+    let has_text = |from: &[u8]| {
+        let mut entry = Vec::new();
+        let read = std::io::copy(&mut flate2::read::ZlibDecoder::new(from), &mut entry);
+        read.is_ok() && String::from_utf8_lossy(&entry).contains(text)
+    };
+    std::fs::read_dir(journal).unwrap().flatten().any(|file| {
+        let bytes = std::fs::read(file.path()).unwrap_or_default();
+        (0..bytes.len()).any(|at| bytes[at] == 0x78 && has_text(&bytes[at..]))
+    })
+}
+
 #[test]
 fn a_consumer_whose_member_has_died_is_made_to_rebalance() {
     let mut group = Group::start_with(with_stable_port);
@@ -318,13 +331,17 @@ fn a_consumer_whose_member_has_died_is_made_to_rebalance() {
     let listed = || ConsumerList::decode(caller.confirmed(&list).body()).unwrap().consumer_id_list;
     for kills_leader in [false, true] {
         let entry = if kills_leader { caller.leader() } else { caller.follower() };
-        let _lost = push_consumer(entry - 1);
+        let lost = push_consumer(entry - 1);
         let other = eventually("a follower", || {
             let leader = caller.leader();
             caller.ports.iter().copied().find(|port| ![entry, leader].contains(port))
         });
         let mut direct = push_consumer(other);
-        // The lock is confirmed after the entry with the consumer.
+        // A leader writes its consumers once a second. The lock is confirmed after this entry.
+        let journals = [0, 1, 2].map(|member| group.store_of(member).join("group"));
+        until("a journal has the consumer", || {
+            journals.iter().any(|journal| has_entry_with(journal, &lost.address()))
+        });
         caller.confirmed(&lock("c"));
         let member = group.kill(entry);
         until("the consumer has an alias", || listed() == ["c!".into()]);

@@ -29,6 +29,11 @@ pub fn read_frame(stream: &mut impl Read) -> std::io::Result<Frame> {
 pub struct Peer(TcpStream);
 
 impl Peer {
+    /// The address of this end of the connection.
+    pub fn address(&self) -> String {
+        self.0.local_addr().unwrap().to_string()
+    }
+
     /// Connects to a node on `port` of this machine.
     pub fn local(port: u16) -> Self {
         Self::connect(([127, 0, 0, 1], port))
