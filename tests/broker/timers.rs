@@ -72,6 +72,8 @@ async fn messages_are_delivered_in_the_order_of_their_times() {
     assert_eq!(raw.ask(&limit, 3).await.code, 0);
     assert_eq!(raw.ask(&message("TIMER_DELAY_SEC\u{1}60"), 3).await.code, 0);
     assert_eq!(raw.ask(&message("TIMER_DELAY_SEC\u{1}61"), 3).await.code, 13);
+    let half = message("TIMER_DELAY_SEC\u{1}61\u{2}TRAN_MSG\u{1}true\u{2}PGROUP\u{1}P");
+    assert_eq!(raw.ask(&half, 3).await.code, 13);
     let off = Request::bare(RequestCode::UpdateBrokerConfig).with_body("timerWheelEnable=false");
     assert_eq!(raw.ask(&off, 3).await.code, 0);
     assert_eq!(raw.ask(&message("TIMER_DELAY_SEC\u{1}1"), 4).await.code, 1);

@@ -2,6 +2,7 @@
 //! broker rejects the message.
 
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rmq::engine::client::error::ClientError;
@@ -285,4 +286,22 @@ async fn a_producer_joins_and_leaves_its_group() {
     producer.shutdown().await;
     let left = broker.seen(RequestCode::UnregisterClient);
     assert!(left.iter().any(|request| field(request, "producerGroup") == "P"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_repeats_what_a_busy_broker_rejects() {
+    let sends = AtomicUsize::new(0);
+    let broker = Fake::start(move |request| {
+        let is_busy = request.request_code() == SEND && sends.fetch_add(1, Ordering::Relaxed) < 2;
+        Some(if is_busy { Reply::refuse(ResponseCode::SystemBusy, "scripted") } else { stored() })
+    })
+    .await;
+    let namesrv = name_server(vec![("T", route(&[("a", broker.address())], 1))]).await;
+    let home = tempfile::tempdir().unwrap();
+    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_rmq"));
+    command.env_clear().env("HOME", home.path());
+    command.args(["produce", "T", "x", "--timeout", "60s", "-n", &namesrv.address()]);
+    let output = command.output().await.unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(broker.seen(SEND).len(), 3);
 }

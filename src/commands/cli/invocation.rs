@@ -39,6 +39,15 @@ impl Cli {
         Self { global, out: out.with_view(view) }
     }
 
+    /// The same options for the cluster with the name servers `namesrv`, without a context.
+    pub(crate) fn at_name_servers(&self, namesrv: &str) -> Self {
+        Self::new(GlobalArgs {
+            namesrv: Some(namesrv.into()),
+            context: None,
+            ..self.global.clone()
+        })
+    }
+
     /// For a command that uses two clusters: the same options for the context `name`. If the context has
     /// an account, it signs, whatever the options and the environment say.
     pub(crate) fn in_context(&self, name: &str) -> CommandResult<Self> {

@@ -16,7 +16,7 @@ use crate::commands::output::spreadsheet::unmarked;
 use crate::engine::util::text::INPUT_LOG;
 use crate::engine::util::text::reading::{DAMAGED, Text};
 
-/// Bytes at the start from which separator, header and encoding are determined.
+/// Separator, header row and encoding are detected in this many bytes at the start of the input.
 const SAMPLE_LEN: u64 = 64 << 10;
 /// Rows of the sample that are examined.
 const SAMPLE_ROWS: usize = 100;

@@ -157,7 +157,7 @@ impl MessageFormat {
         Ok(())
     }
 
-    /// Whether the format is the body and a line end.
+    /// Whether this is the default format, which prints only the body and a line end.
     pub(crate) fn is_body(&self) -> bool {
         matches!(&self.parts[..], [Part::Field(Field::Body(BodyText::Plain)), Part::Literal(end)] if end == b"\n")
     }

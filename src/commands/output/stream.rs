@@ -29,10 +29,11 @@ impl<'p> Stream<'p> {
         match self.out.format() {
             Format::Table | Format::Wide => self.out.raw(&text()),
             Format::Json => {
-                let json = json(&view())?;
-                self.out.raw(format!("{}\n  {json}", if first { '[' } else { ',' }).as_bytes())
+                self.out.raw(&json(if first { "[\n  " } else { ",\n  " }, &view(), "")?)
             }
-            Format::Jsonl if self.out.view.columns.is_empty() => self.out.text(&json(&view())?),
+            Format::Jsonl if self.out.view.columns.is_empty() => {
+                self.out.raw(&json("", &view(), "\n")?)
+            }
             Format::Csv if !first => {
                 // Only the first row has a header.
                 let both = self.out.csv(&[view()])?;
@@ -67,8 +68,14 @@ impl<'p> Stream<'p> {
     }
 }
 
-fn json(view: &impl Serialize) -> CommandResult<String> {
-    serde_json::to_string(view).map_err(|error| {
+/// Encodes `view` between two texts.
+fn json(before: &str, view: &impl Serialize, after: &str) -> CommandResult<Vec<u8>> {
+    // Enough for a short message, so that the buffer seldom grows.
+    let mut text = Vec::with_capacity(1000);
+    text.extend_from_slice(before.as_bytes());
+    serde_json::to_writer(&mut text, view).map_err(|error| {
         CommandError::failed("the result cannot be written as JSON").because(error)
-    })
+    })?;
+    text.extend_from_slice(after.as_bytes());
+    Ok(text)
 }

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
@@ -208,8 +207,8 @@ impl Setup {
     /// Applies the files to each cluster of `namesrv`, whose nodes this process has started and
     /// therefore trusts. Deletes nothing.
     pub(crate) async fn apply(&self, cli: &Cli, namesrv: &str, needs_tls: bool) -> CommandResult {
-        let (namesrv, insecure) = (Some(namesrv.to_owned()), needs_tls);
-        let own = Cli::new(GlobalArgs { namesrv, context: None, insecure, ..cli.global.clone() });
+        let mut own = cli.at_name_servers(namesrv);
+        own.global.insecure = needs_tls;
         let admin = &Admin::with_config(own.client_config()?);
         let clusters = admin.cluster_info().await?.cluster_addr_table;
         if clusters.is_empty() {

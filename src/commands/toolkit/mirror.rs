@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use super::check_too_late;
 use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::stopping::Stopping;
@@ -107,13 +106,8 @@ impl Command for Mirror {
 
 /// Returns a client for a context, or for addresses of name servers.
 fn admin_of(cli: &Cli, cluster: &str) -> CommandResult<Admin> {
-    let own = match cluster.contains(':') {
-        true => {
-            let (namesrv, context) = (Some(cluster.into()), None);
-            Cli::new(GlobalArgs { namesrv, context, ..cli.global.clone() })
-        }
-        false => cli.in_context(cluster)?,
-    };
+    let own =
+        if cluster.contains(':') { cli.at_name_servers(cluster) } else { cli.in_context(cluster)? };
     Ok(Admin::with_config(own.client_config()?))
 }
 

@@ -76,6 +76,26 @@ fn accounts_get_their_secrets_from_the_environment() {
 }
 
 #[test]
+fn users_get_their_rules_and_lose_them() {
+    let world = World::with_users();
+    let file = "topics: {Orders: , OrderAudit: }\nusers: {shop: {secret: shop-secret, rules: [\
+        {resource: 'Topic:Order*', actions: [Pub]}, \
+        {resource: 'Topic:OrderAudit', actions: [Pub], deny: true}]}}";
+    assert_ends(&fed(&world, "apply -f -", file.as_bytes()), 0, "");
+    let produce = |topic| {
+        let line = format!("produce {topic} hello --access-key shop --secret-key shop-secret");
+        world.rmq(&words(&line)).status.code()
+    };
+    assert_eq!((produce("Orders"), produce("OrderAudit")), (Some(0), Some(6)));
+    let exported = world.ok("export cluster");
+    assert!(exported.contains("OrderAudit") && !exported.contains("secret"), "{exported}");
+    assert_ends(&fed(&world, "apply -f - --prune --check", exported.as_bytes()), 0, "");
+    let fewer = b"users: {shop: {rules: [{resource: 'Topic:OrderAudit', actions: [Pub]}]}}";
+    assert_ends(&fed(&world, "apply -f -", fewer), 0, "");
+    assert_eq!((produce("Orders"), produce("OrderAudit")), (Some(6), Some(0)));
+}
+
+#[test]
 fn the_schema_file_is_fresh() {
     let schema = World::without_cluster().ok("apply --schema");
     let file = include_str!("../../../docs/cluster-file.schema.json");

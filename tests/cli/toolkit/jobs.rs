@@ -35,6 +35,7 @@ fn a_recalled_message_no_longer_waits() {
     world.ok(&format!("message recall {} --yes", sent[0]["msgId"].as_str().expect("an id")));
     until("one message waits", || waiting().len() == 1);
     assert_eq!(waiting()[0]["msgId"], sent[1]["msgId"]);
+    until("one message is counted", || total(&world, "message waiting", "messages") == 1);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! `rmq mirror`: kills of the mirror and of brokers, and clusters that cannot be used.
 
+use std::fs::{self, File};
+
 use super::{Running, assert_ends, fill, queues, rest, rows, total, until_stored, words};
 use crate::support::waiting::until;
 use crate::world::World;
@@ -56,6 +58,40 @@ fn a_mirror_waits_for_brokers_and_follows_topics_and_offsets() {
         let lag = || total(&target, "group progress billing", "diff");
         until("the group has moved", || lag() == 300 - 2 * offset);
     }
+}
+
+#[test]
+fn the_lag_grows_while_the_target_is_down() {
+    let (source, target) = (World::with_cluster(), World::with_cluster());
+    source.ok("topic create Orders --queues 1");
+    let states = source.path().join("states");
+    let mut command = source.command(&words(&format!("{} -o jsonl", mirror(&source, &target))));
+    let _mirror = Running(command.stdout(File::create(&states).unwrap()).spawn().unwrap());
+    fill(&source, "Orders", 0..1);
+    until_stored(&target, "Orders", 1);
+    target.ok("kill broker-a");
+    for end in [2, 50] {
+        fill(&source, "Orders", super::stored(&source, "Orders")..end);
+        let behind = format!("\"behind\":{},", end - 1);
+        until("the lag is shown", || fs::read_to_string(&states).unwrap().contains(&behind));
+    }
+    target.ok("start broker-a");
+    until_stored(&target, "Orders", 50);
+}
+
+#[test]
+fn each_context_signs_with_its_own_account() {
+    let (source, target) = (World::with_accounts(), World::with_users());
+    target.ok("acl set mover --secret mover-secret --admin true");
+    source.ok("topic create Orders --queues 2");
+    fill(&source, "Orders", 0..10);
+    source.ok(&format!("context add old -n {}", source.namesrv()));
+    let account = "--access-key mover --secret-key mover-secret";
+    source.ok(&format!("context add new -n {} {account}", target.namesrv()));
+    source.ok("mirror --from old --to new --finish --idle 1ms");
+    until_stored(&target, "Orders", 10);
+    target.ok("acl delete mover --yes");
+    assert_ends(&source.rmq(&words("mirror --from old --to new")), 6, "mover");
 }
 
 #[test]

@@ -12,8 +12,8 @@ use crate::engine::admin::export::cluster_file::export::Export;
 /// Export topics, consumer groups and rights as YAML for `rmq apply`
 ///
 /// The file is sorted, and has no default values, internal topics or secrets. -o json prints the same
-/// keys as JSON. Name servers cannot list their key-value namespaces, so only that of ordered topics
-/// and those of --kv are exported.
+/// keys as JSON. Of the key-value configuration, it has the namespace of ordered topics. Name other
+/// namespaces with --kv, because name servers cannot list them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExportCluster {
     /// The cluster; only needed when there are several

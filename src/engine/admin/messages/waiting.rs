@@ -2,16 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::consume_queue::ConsumeQueueData;
+use crate::engine::protocol::bodies::five::timers::TimerMetrics;
 use crate::engine::protocol::bodies::stats::ConsumeStats;
 use crate::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
 use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::name_rules::{HALF_TOPIC, REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC};
+use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
@@ -22,31 +20,6 @@ use crate::engine::util::generics::CollectSorted;
 pub(crate) const CHECKING_GROUP: &str = "CID_RMQ_SYS_TRANS";
 /// Prefix of the runtime figures of delay levels.
 const DELAY_FIGURE: &str = "scheduleMessageOffset_";
-/// GET_TIMER_METRICS of Apache 5.
-const TIMER_METRICS: i32 = 61;
-
-/// Answer to [`TIMER_METRICS`]: the waiting timer messages by their real topic.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct TimerMetrics {
-    timing_count: BTreeMap<TopicName, TimerCount>,
-}
-
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct TimerCount {
-    count: i64,
-}
-
-impl Body for TimerMetrics {}
-
-impl TimerMetrics {
-    /// Leaves out the timers with which Apache tracks the deliveries to POP consumers.
-    fn of_producers(&self) -> i64 {
-        let own = self.timing_count.iter().filter(|(t, _)| !t.starts_with(REVIVE_TOPIC_PREFIX));
-        own.map(|(_, timers)| timers.count.max(0)).fold(0, i64::saturating_add)
-    }
-}
 
 /// The half message that the broker checks next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,18 +103,18 @@ impl Admin {
         address: &str,
         figures: &BTreeMap<String, String>,
     ) -> Result<i64> {
-        if let Some(count) = figures.get("timerMessages").and_then(|count| count.parse().ok()) {
-            return Ok(count);
-        }
+        // This figure of rmq includes recalled messages, so the request is preferred.
+        let with_recalled = figures.get("timerMessages").and_then(|count| count.parse().ok());
         // Apache 4 has no timers.
-        if !figures.contains_key("timerCongestNum") {
+        if with_recalled.is_none() && !figures.contains_key("timerCongestNum") {
             return Ok(0);
         }
-        let request = Request::bare(RequestCode::from(TIMER_METRICS));
+        let request = Request::bare(RequestCode::GetTimerMetrics);
         match self.body_of::<TimerMetrics>(address, None, &request, self.timeout()).await {
             Ok(metrics) => Ok(metrics.of_producers()),
+            Err(error) if error.is_refused() => with_recalled.ok_or(error),
             // The timers are off, or the broker does not know the request.
-            Err(error @ ClientError::Broker { .. }) if !error.is_refused() => Ok(0),
+            Err(ClientError::Broker { .. }) => Ok(with_recalled.unwrap_or(0)),
             Err(error) => Err(error),
         }
     }
@@ -167,16 +140,4 @@ fn furthest_behind(progress: &ConsumeStats) -> Option<(i64, &MessageQueue, Queue
     let waiting = queues
         .map(|(queue, at)| (at.broker_offset.since(at.consumer_offset), queue, at.consumer_offset));
     waiting.filter(|(count, ..)| *count > 0).max_by_key(|(count, ..)| *count)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Body, TimerMetrics};
-
-    #[test]
-    fn timers_of_pop_deliveries_are_not_counted() {
-        let answer = br#"{"dataVersion":{"counter":3},"timingCount":{"A":{"count":4,"timeStamp":1},
-            "B":{"count":-1},"rmq_sys_REVIVE_LOG_DefaultCluster":{"count":9},"C":{"count":2}}}"#;
-        assert_eq!(TimerMetrics::decode(answer).expect("metrics").of_producers(), 6);
-    }
 }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::BufMut;
-use serde_json::json;
 
 use super::census;
 use crate::engine::broker::Broker;
+use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::data_version::DataVersion;
+use crate::engine::protocol::bodies::five::timers::{TimerCount, TimerMetrics};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 
@@ -29,8 +30,11 @@ pub(crate) fn checkpoint(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Rep
 pub(crate) fn counts(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
     let (now, counts) = (broker.store.now(), census::timers(broker).by_topic);
     let counts = counts.into_iter().filter(|(_, count)| *count > 0);
-    let counts = counts.map(|(topic, count)| (topic, json!({"count": count, "timeStamp": now})));
-    let version = DataVersion { counter: 0, timestamp: now };
-    let body = json!({"dataVersion": version, "timingCount": serde_json::Map::from_iter(counts)});
-    Reply::with_body(body.to_string())
+    let count =
+        |count| TimerCount { count: i64::try_from(count).unwrap_or(i64::MAX), time_stamp: now };
+    let metrics = TimerMetrics {
+        data_version: DataVersion { counter: 0, timestamp: now },
+        timing_count: counts.map(|(topic, waiting)| (topic, count(waiting))).collect(),
+    };
+    Reply::with_body(metrics.encode())
 }

@@ -6,6 +6,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use tokio::task::JoinSet;
 
@@ -26,6 +27,8 @@ const WINDOW_LEN: usize = 64 << 20;
 /// Limits of a batch: messages, and bytes of their bodies.
 const BATCH_COUNT: usize = 512;
 const BATCH_LEN: usize = 128 << 10;
+/// Pauses in ms before a request is repeated that a busy broker has rejected. They add up to 30 s.
+const BUSY_PAUSES_MS: [u64; 10] = [10, 40, 150, 400, 1400, 3000, 5000, 5000, 5000, 10_000];
 /// Properties that brokers evaluate only in single messages.
 const ONLY_SINGLE: [&str; 5] = [
     property::TIMER_DELAY_SECONDS,
@@ -165,7 +168,7 @@ async fn send(
     stored: &mut Vec<(u64, SendResult)>,
 ) -> Result<()> {
     if messages.len() > 1 && uses_batches.load(Ordering::Relaxed) {
-        match send_together(producer, messages, queue).await {
+        match while_busy(|| send_together(producer, messages, queue)).await {
             Ok(batch) => {
                 stored.extend(results(messages, &batch));
                 return Ok(());
@@ -174,14 +177,41 @@ async fn send(
             Err(error) => return Err(error),
         }
     }
-    for Queued { number, message, may_move, .. } in messages {
-        let result = match producer.send_to(message, queue).await {
-            Err(error) if *may_move && is_about_queue(&error) => producer.send(message).await,
-            result => result,
-        };
-        stored.push((*number, result?));
+    for queued in messages {
+        stored.push((queued.number, while_busy(|| send_alone(producer, queued, queue)).await?));
     }
     Ok(())
+}
+
+/// Repeats `attempt` while the broker answers SYSTEM_BUSY, which means that it has stored nothing.
+async fn while_busy<F: Future<Output = Result<SendResult>>>(
+    attempt: impl Fn() -> F,
+) -> Result<SendResult> {
+    let mut pauses = BUSY_PAUSES_MS.into_iter().map(Duration::from_millis);
+    loop {
+        match (attempt().await, pauses.next()) {
+            (Err(error), Some(pause))
+                if error.response_code() == Some(ResponseCode::SystemBusy) =>
+            {
+                tracing::debug!(%error, ?pause, "the broker is busy");
+                tokio::time::sleep(pause).await;
+            }
+            (result, _) => return result,
+        }
+    }
+}
+
+async fn send_alone(
+    producer: &Producer,
+    queued: &Queued,
+    queue: &QueueChoice,
+) -> Result<SendResult> {
+    match producer.send_to(&queued.message, queue).await {
+        Err(error) if queued.may_move && is_about_queue(&error) => {
+            producer.send(&queued.message).await
+        }
+        result => result,
+    }
 }
 
 async fn send_together(

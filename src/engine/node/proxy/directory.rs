@@ -16,9 +16,9 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
-/// Age from which an answer is fetched again.
+/// Time for which an answer of the name server is cached.
 const FRESH: Duration = Duration::from_secs(5);
-/// The same after a failed attempt, and for a broker or topic that was not there.
+/// The shorter time that applies after a failed call, and if the answer was empty.
 const DOUBTFUL: Duration = Duration::from_millis(200);
 /// Age at which the route of a topic that nobody uses is forgotten.
 const UNUSED: Duration = Duration::from_secs(120);
@@ -47,7 +47,8 @@ struct Known<T> {
 }
 
 impl<T> Known<T> {
-    /// The value if it may be used. Otherwise the caller must fetch it, and others use it meanwhile.
+    /// Returns the cached value, or `None` if it has expired and this caller must fetch a new one.
+    /// During that fetch, other callers get the old value.
     fn unless_old(&mut self, is_doubted: bool) -> Option<Option<Arc<T>>> {
         let age = if is_doubted || self.value.is_none() { DOUBTFUL } else { FRESH };
         if self.asked.elapsed() <= age {

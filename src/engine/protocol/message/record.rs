@@ -398,7 +398,8 @@ pub fn parse_offset_message_id(id: &str) -> Option<(SocketAddr, PhysicalOffset)>
 
 /// Bytes as upper-case hexadecimal digits.
 pub fn upper_hex(bytes: &[u8]) -> String {
-    bytes.iter().flat_map(|byte| hex_pair(*byte)).map(char::from).collect()
+    let pairs: Vec<[u8; 2]> = bytes.iter().map(|byte| hex_pair(*byte)).collect();
+    String::from_utf8(pairs.into_flattened()).expect("digits are ASCII")
 }
 
 /// The bytes that `text` has as hexadecimal digits.

@@ -65,6 +65,11 @@ impl Site {
         Ok(site)
     }
 
+    /// The same masters for a caller that repeats failed requests itself.
+    pub(super) fn without_waiting(&self) -> Self {
+        Self { patience: Duration::ZERO, ..self.clone() }
+    }
+
     /// Updates the addresses of the masters. Returns the names of all clusters.
     pub(super) async fn refresh(&self) -> Result<Vec<String>> {
         let info = self.admin.cluster_info().await?;
@@ -127,11 +132,14 @@ impl Site {
         attempts: &mut Attempts,
     ) -> Result<()> {
         let since = *attempts.first_failure.get_or_insert_with(Instant::now);
-        if !is_temporary(&error) || since.elapsed() >= self.patience {
+        if !is_temporary(&error) {
             return Err(error);
         }
         if self.masters.lock().failing.insert(broker.clone()) {
             tracing::warn!(target: INPUT_LOG, %broker, %error, "waiting for the broker");
+        }
+        if since.elapsed() >= self.patience {
+            return Err(error);
         }
         tokio::time::sleep(RETRY_PAUSE).await;
         // Without a name server, the known address is tried again.

@@ -186,6 +186,11 @@ impl<'b, R> Sends<'b, R> {
         let added = [(property::CLUSTER, Some(cluster)), (property::MSG_REGION, Some(region))];
         let text = with_properties(sent, if send.has_region { &added } else { &added[..1] });
         let real_place = (send.topic.topic_name.as_str(), send.queue_id);
+        let now = self.broker.store.now();
+        // A delay level takes precedence over a time.
+        if facts.is_timed && facts.delay_level() <= 0 {
+            timers::check_time(&text, now, self.config.timer_max_delay_sec)?;
+        }
         if facts.is_half() {
             return half_messages::detour(&self.config, real_place, &text).map(Some);
         }
@@ -199,12 +204,8 @@ impl<'b, R> Sends<'b, R> {
             let remark = "messages with a time are refused: timerWheelEnable is false";
             return Err(Reply::refuse(ResponseCode::SystemError, remark));
         }
-        let now = self.broker.store.now();
-        let timed = timers::detour(real_place, &text, now);
-        let timed = timed
-            .map_err(|error| Reply::refuse(ResponseCode::MessageIllegal, error.to_string()))?;
+        let timed = timers::detour(real_place, &text, now).ok().flatten();
         if timed.is_some() {
-            timers::check_delay(&text, now, self.config.timer_max_delay_sec)?;
             self.broker.timers.check_room()?;
         }
         Ok(timed)

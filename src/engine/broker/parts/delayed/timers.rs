@@ -165,18 +165,18 @@ pub fn due(properties: &str, now: TimestampMs) -> Result<Option<TimestampMs>, Il
     if due.since(now) > LONGEST_DELAY_MS { Err(IllegalTime) } else { Ok(Some(due)) }
 }
 
-/// Refuses a message with these `properties` if it would wait longer than `timerMaxDelaySec`.
-pub(crate) fn check_delay(
+/// Refuses a message with these `properties` if its time is no number, or later than
+/// `timerMaxDelaySec` allows.
+pub(crate) fn check_time(
     properties: &str,
     now: TimestampMs,
     longest_seconds: Option<i32>,
 ) -> Result<(), Reply> {
-    let Some(longest) = longest_seconds else { return Ok(()) };
-    match due(properties, now) {
-        Ok(Some(due)) if due.since(now) > i64::from(longest) * 1000 => Err(Reply::refuse(
-            ResponseCode::MessageIllegal,
-            format!("the message is due in more than {longest} s (timerMaxDelaySec)"),
-        )),
+    let illegal = |remark| Reply::refuse(ResponseCode::MessageIllegal, remark);
+    match (due(properties, now).map_err(|error| illegal(error.to_string()))?, longest_seconds) {
+        (Some(due), Some(longest)) if due.since(now) > i64::from(longest) * 1000 => {
+            Err(illegal(format!("the message is due in more than {longest} s (timerMaxDelaySec)")))
+        }
         _ => Ok(()),
     }
 }

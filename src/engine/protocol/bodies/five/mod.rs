@@ -5,3 +5,4 @@ pub mod lite;
 pub mod replication;
 pub mod reports;
 pub mod static_topic;
+pub(crate) mod timers;

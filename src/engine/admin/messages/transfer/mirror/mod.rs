@@ -1,7 +1,8 @@
 //! Copies a cluster into another one continuously, with the offsets of its groups (`docs/moving.md`).
 //!
 //! A task follows each queue. The owner of the [`Mirror`] calls [`Mirror::step`] regularly, which finds
-//! new topics, restarts failed tasks and translates offsets.
+//! new topics, restarts failed tasks and translates offsets. A step does not wait for the target, so
+//! that the lag stays current while a broker of the target is down.
 
 mod follower;
 
@@ -63,6 +64,9 @@ struct Lane {
     task: JoinHandle<Result<()>>,
     /// How often the task has failed at this offset.
     failures: (Option<QueueOffset>, u32),
+    /// The end of the source's queue when it was last asked for. A follower that cannot write does
+    /// not see new messages.
+    end: QueueOffset,
 }
 
 impl Drop for Lane {
@@ -80,6 +84,7 @@ pub(crate) struct Mirror {
     placement: Placement,
     lanes: BTreeMap<MessageQueue, Lane>,
     discovered: Instant,
+    ends_asked: Instant,
     /// The offsets in the source that were translated last.
     carried: HashMap<(GroupName, MessageQueue), QueueOffset>,
     /// The ends of the source's queues for delayed messages.
@@ -119,17 +124,18 @@ impl Mirror {
             placement: Placement::default(),
             lanes: BTreeMap::new(),
             discovered: Instant::now(),
+            ends_asked: Instant::now(),
             carried: HashMap::new(),
             delay_ends: Vec::new(),
         };
-        mirror.discover().await?;
+        mirror.discover(&mirror.shared.target.clone()).await?;
         mirror.start_lanes();
         Ok(mirror)
     }
 
     /// Reads the catalog of the source, and creates what the target lacks.
-    async fn discover(&mut self) -> Result<()> {
-        let Shared { source, target, .. } = &*self.shared;
+    async fn discover(&mut self, target: &Site) -> Result<()> {
+        let source = &self.shared.source;
         // Without a name server, the known brokers are still copied.
         drop(tokio::join!(source.refresh(), target.refresh()));
         let mut catalog = source.catalog().await?;
@@ -164,23 +170,30 @@ impl Mirror {
             if !self.lanes.contains_key(from) {
                 let follower = self.follower(from, to);
                 let task = spawn(follower.clone().run(QueueOffset(i64::MAX)));
-                self.lanes.insert(from.clone(), Lane { follower, task, failures: (None, 0) });
+                let lane = Lane { follower, task, failures: (None, 0), end: QueueOffset(0) };
+                self.lanes.insert(from.clone(), lane);
             }
         }
     }
 
     /// Does the periodic work, and returns the lag.
     pub(crate) async fn step(&mut self) -> Result<Lag> {
+        let target = &self.shared.target.without_waiting();
         let has_failed = self.lanes.values().any(|lane| lane.task.is_finished());
         if has_failed || self.discovered.elapsed() >= DISCOVER_EVERY {
             // A follower also fails because its topic was deleted, which removes its lane here.
-            match self.discover().await {
-                Ok(()) => self.start_lanes(),
+            match self.discover(target).await {
+                Ok(()) => {
+                    self.start_lanes();
+                    self.restart_failed().await?;
+                }
                 Err(CopyError::NotCreated { failure, .. }) if failure.unreachable => {}
                 Err(CopyError::Client(error)) if is_temporary(&error) => {}
                 Err(error) => return Err(error),
             }
-            self.restart_failed().await?;
+        }
+        if self.ends_asked.elapsed() >= DISCOVER_EVERY {
+            self.update_ends().await?;
         }
         let before = self.catalog.offsets.clone();
         self.shared.source.update_offsets(&mut self.catalog).await?;
@@ -192,15 +205,30 @@ impl Mirror {
         };
         let copied =
             self.lanes.keys().filter_map(|queue| Some((queue.clone(), next(queue)?))).collect();
-        let groups = match self.carry_offsets(&copied).await {
+        let groups = match self.carry_offsets(target, &copied).await {
             // A topic can be deleted at any time. The next step finds out.
             Err(CopyError::Client(error)) if !error.is_refused() => {
-                tracing::warn!(target: INPUT_LOG, %error, "offsets are not copied yet");
+                if !is_temporary(&error) {
+                    tracing::warn!(target: INPUT_LOG, %error, "offsets are not copied yet");
+                }
                 self.catalog.groups.keys().cloned().collect()
             }
             groups => groups?,
         };
         Ok(Lag { groups, ..self.lag() })
+    }
+
+    /// Asks the source for the ends of the queues whose followers are behind.
+    async fn update_ends(&mut self) -> Result<()> {
+        let is_behind =
+            |lane: &&mut Lane| lane.follower.position.lock().is_some_and(|own| own.next < own.max);
+        let behind: Vec<&mut Lane> = self.lanes.values_mut().filter(is_behind).collect();
+        let queues = behind.iter().map(|lane| lane.follower.from.clone()).collect();
+        for (lane, (_, end)) in behind.into_iter().zip(self.shared.source.all_ends(queues).await?) {
+            lane.end = end;
+        }
+        self.ends_asked = Instant::now();
+        Ok(())
     }
 
     async fn restart_failed(&mut self) -> Result<()> {
@@ -223,6 +251,7 @@ impl Mirror {
     /// groups that are further in the source.
     async fn carry_offsets(
         &mut self,
+        target: &Site,
         copied: &HashMap<MessageQueue, QueueOffset>,
     ) -> Result<BTreeSet<GroupName>> {
         let (mut behind, mut changed, mut keys) = (BTreeSet::new(), Vec::new(), Vec::new());
@@ -245,7 +274,7 @@ impl Mirror {
             }
         }
         // A group with members in the target has moved, and keeps its own offsets there.
-        let online = self.shared.target.carry_offsets(changed).await?;
+        let online = target.carry_offsets(changed).await?;
         self.carried.extend(keys);
         behind.retain(|group| self.catalog.groups.contains_key(group) && !online.contains(group));
         Ok(behind)
@@ -256,7 +285,7 @@ impl Mirror {
             Lag { copied: self.shared.copied.read().0, messages: Some(0), ..Lag::default() };
         for lane in self.lanes.values() {
             let position = *lane.follower.position.lock();
-            let behind = position.map(|own| own.max.since(own.next).max(0) as u64);
+            let behind = position.map(|own| own.max.max(lane.end).since(own.next).max(0) as u64);
             lag.messages = lag.messages.zip(behind).map(|(sum, own)| sum.saturating_add(own));
             let stored = position.and_then(|own| own.stored).filter(|_| behind > Some(0));
             lag.age_ms =
@@ -302,8 +331,8 @@ impl Mirror {
     /// Compares each queue again, and copies its rest, the delayed messages and the offsets.
     pub(crate) async fn finish(&mut self) -> Result<(Lag, Finished)> {
         self.stop().await;
-        self.discover().await?;
         let Shared { source, target, .. } = &*self.shared.clone();
+        self.discover(target).await?;
         // This order repeats a message that is delivered meanwhile, as in a backup.
         source.update_offsets(&mut self.catalog).await?;
         let mut backlogs = Vec::new();
@@ -317,7 +346,8 @@ impl Mirror {
         let rests = for_all(rests, |((from, to), end)| self.follower(from, to).run(*end));
         rests.await.into_iter().collect::<Result<()>>()?;
         self.carried.clear();
-        self.carry_offsets(&queues.iter().cloned().zip(ends.iter().copied()).collect()).await?;
+        self.carry_offsets(target, &queues.iter().cloned().zip(ends.iter().copied()).collect())
+            .await?;
         let names = Names::default();
         let mut timers = Timers::new(target, &self.placement, &names);
         for mut backlog in backlogs {

@@ -1,0 +1,50 @@
+//! The answer to GET_TIMER_METRICS (61).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::data_version::DataVersion;
+use crate::engine::protocol::name_rules::REVIVE_TOPIC_PREFIX;
+use crate::engine::util::clock::TimestampMs;
+
+/// The timer messages that wait on a broker.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct TimerMetrics {
+    #[serde(skip_deserializing)]
+    pub(crate) data_version: DataVersion,
+    /// By the topic that the producer has chosen.
+    pub(crate) timing_count: BTreeMap<String, TimerCount>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct TimerCount {
+    /// Can be negative on Apache.
+    pub(crate) count: i64,
+    pub(crate) time_stamp: TimestampMs,
+}
+
+impl Body for TimerMetrics {}
+
+impl TimerMetrics {
+    /// The sum, without the timers with which Apache tracks the deliveries to POP consumers.
+    pub(crate) fn of_producers(&self) -> i64 {
+        let own = self.timing_count.iter().filter(|(t, _)| !t.starts_with(REVIVE_TOPIC_PREFIX));
+        own.map(|(_, timers)| timers.count.max(0)).fold(0, i64::saturating_add)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Body, TimerMetrics};
+
+    #[test]
+    fn timers_of_pop_deliveries_are_not_counted() {
+        let answer = br#"{"dataVersion":{"counter":3},"timingCount":{"A":{"count":4,"timeStamp":1},
+            "B":{"count":-1},"rmq_sys_REVIVE_LOG_DefaultCluster":{"count":9},"C":{"count":2}}}"#;
+        assert_eq!(TimerMetrics::decode(answer).expect("metrics").of_producers(), 6);
+    }
+}
