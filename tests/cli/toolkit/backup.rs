@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::Write;
+use std::path::Path;
 
 use super::{Running, assert_ends, fed, fill, queues, rest, rows, stored, until_stored, words};
 use crate::support::node_process::PATIENT;
@@ -62,6 +63,29 @@ fn a_killed_restore_continues_without_duplicates() {
     until_stored(&target, "Orders", 3000);
     assert_eq!(queues(&target, "Orders"), queues(&source, "Orders"));
     assert_eq!(rest(&target, "billing", "Orders"), rest(&source, "billing", "Orders"));
+}
+
+#[test]
+fn offsets_wait_until_the_copies_are_in_their_queues() {
+    let (source, target) = (World::with_cluster(), World::with_cluster());
+    source.ok("topic create Orders --queues 1");
+    // One request, so that all copies have the same born time and are restored with one request too.
+    source.ok("produce Orders %i --count 10 --batch 10");
+    until_stored(&source, "Orders", 10);
+    source.ok("group create billing");
+    source.ok("offset reset billing Orders --to-offset 7 --new --yes");
+    source.ok("backup create all.rmq");
+    // While this file has the name of their folder, the broker cannot create the queues.
+    let store = rows(&target, "broker config get storePathRootDir");
+    let obstacle = Path::new(store[0]["value"].as_str().unwrap()).join("consumequeue/Orders");
+    fs::write(&obstacle, "").unwrap();
+    let log = source.path().join("restore.log");
+    let mut restore = source.command(&["backup", "restore", "all.rmq", "-n", &target.namesrv()]);
+    let mut restore = Running(restore.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
+    until("the restore waits", || fs::read_to_string(&log).unwrap().contains("their queues"));
+    fs::remove_file(&obstacle).unwrap();
+    assert!(restore.0.wait().unwrap().success());
+    assert_eq!(rest(&target, "billing", "Orders").len(), 3);
 }
 
 #[test]

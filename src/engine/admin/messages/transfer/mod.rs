@@ -6,6 +6,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod copy;
+mod dispatch;
 pub(crate) mod error;
 pub(crate) mod holdings;
 pub(crate) mod mirror;

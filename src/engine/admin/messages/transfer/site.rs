@@ -31,7 +31,7 @@ pub(crate) struct Site {
     /// `None` for all clusters of the name servers.
     cluster: Option<ClusterName>,
     /// Longest wait for a broker.
-    patience: Duration,
+    pub(super) patience: Duration,
     masters: Arc<Mutex<Masters>>,
 }
 

@@ -77,6 +77,7 @@ impl Restore {
             header.spans.iter().any(|span| span.queue.topic == *topic && span.len() > 0)
         });
         let placement = Placement::new(target, &catalog, &names).await?;
+        target.until_all_dispatched().await?;
         let names = Arc::new(names);
         let placed = header.spans.iter().enumerate();
         let placed =

@@ -38,6 +38,7 @@ impl Site {
         for Consumed { group, queue, .. } in &all {
             let broker = &queue.broker_name;
             if !committed.contains_key(broker) {
+                self.until_dispatched(broker).await?;
                 committed.insert(broker.clone(), self.committed(broker).await?);
             }
             let members =

@@ -27,7 +27,7 @@ const BATCH_LEN: usize = 512 << 10;
 const BORN_SPREAD_MS: u64 = 1000;
 /// Most records that one step of a backward search reads.
 const SEARCH_STEP: i64 = 4096;
-/// Time for a broker to add stored messages to their queue, after a connection has changed.
+/// Time for a broker to store the last request of a connection that has ended.
 const SETTLING: Duration = Duration::from_millis(200);
 
 /// The newest copy in a queue.
@@ -141,6 +141,7 @@ impl Writer {
         let connection = connection_to(&self.site, address.clone()).await?;
         if self.connection != Some(connection) {
             tokio::time::sleep(SETTLING).await;
+            self.site.until_dispatched(&self.queue.broker_name).await?;
             self.search().await?;
             self.connection = Some(connection);
             return Ok(());

@@ -129,6 +129,7 @@ impl Mirror {
             delay_ends: Vec::new(),
         };
         mirror.discover(&mirror.shared.target.clone()).await?;
+        mirror.shared.target.until_all_dispatched().await?;
         mirror.start_lanes();
         Ok(mirror)
     }
@@ -241,6 +242,7 @@ impl Mirror {
                 return Err(error);
             }
             tracing::warn!(target: INPUT_LOG, %error, "the queue is compared and continued");
+            self.shared.target.until_dispatched(&lane.follower.to.broker_name).await?;
             self.carried.retain(|(_, queue), _| *queue != lane.follower.from);
             lane.task = spawn(lane.follower.clone().run(QueueOffset(i64::MAX)));
         }
@@ -333,6 +335,7 @@ impl Mirror {
         self.stop().await;
         let Shared { source, target, .. } = &*self.shared.clone();
         self.discover(target).await?;
+        tokio::try_join!(source.until_all_dispatched(), target.until_all_dispatched())?;
         // This order repeats a message that is delivered meanwhile, as in a backup.
         source.update_offsets(&mut self.catalog).await?;
         let mut backlogs = Vec::new();
