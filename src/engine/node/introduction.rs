@@ -1,8 +1,6 @@
 //! Creates the messages that a broker prints after its start: its addresses and where they come
 //! from, its ports, and its memory.
 
-use std::fs;
-
 use super::proxy::process::port_lines;
 use super::settings::Warning;
 use super::settings::provenance::{Setting, Source};
@@ -14,8 +12,6 @@ use crate::engine::util::platform;
 const BYTES_A_CONNECTION: u64 = 6 << 10;
 /// Number of connections for which the expected memory is printed.
 const MANY_CONNECTIONS: u64 = 1000;
-/// File with the memory limit of the container of this process, in bytes (cgroup v2).
-const LIMIT_FILE: &str = "/sys/fs/cgroup/memory.max";
 
 /// Returns the messages, one per line.
 pub(super) fn lines(config: &BrokerConfig, settings: &[Setting]) -> Vec<String> {
@@ -93,10 +89,8 @@ fn ports(config: &BrokerConfig) -> Vec<String> {
 }
 
 fn memory() -> String {
-    let limit = fs::read_to_string(LIMIT_FILE).ok().and_then(|text| text.trim().parse().ok());
-    let limit = limit.map_or_else(String::new, |limit: u64| {
-        format!("; this container may use up to {}", mib(limit))
-    });
+    let limit = platform::memory_limit()
+        .map_or_else(String::new, |limit| format!("; this container may use up to {}", mib(limit)));
     let own = platform::own_memory().map_or_else(
         || "memory:".to_owned(),
         |own| {

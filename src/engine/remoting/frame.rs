@@ -161,19 +161,19 @@ impl Frame {
         };
         for_each_pair(std::str::from_utf8(header)?, |key, value| {
             match key.text() {
-                r#""code""# => frame.code = value.read()?,
+                r#""code""# => frame.code = value.integer()?,
                 r#""extFields""# if value.text() != "null" => {
                     frame.fields = slice_range(bytes, value.text().as_bytes());
                 }
-                r#""flag""# => frame.flag = value.read()?,
+                r#""flag""# => frame.flag = value.integer()?,
                 r#""language""# => {
                     let name = value.scalar()?;
                     frame.language =
                         name.map_or(Language::Other, |name| Language::from_name(&name));
                 }
-                r#""opaque""# => frame.opaque = value.read()?,
+                r#""opaque""# => frame.opaque = value.integer()?,
                 r#""remark""# => frame.remark = value.read()?,
-                r#""version""# => frame.version = value.read()?,
+                r#""version""# => frame.version = value.integer()?,
                 _ => {}
             }
             Ok::<_, FrameError>(())
@@ -448,12 +448,13 @@ impl FieldSink for BinarySink<'_> {
     }
 
     fn number(&mut self, key: &str, value: i64) {
-        let mut digits = Vec::with_capacity(20);
-        push_number(&mut digits, value);
         self.out.extend_from_slice(&(key.len() as i16).to_be_bytes());
         self.out.extend_from_slice(key.as_bytes());
-        self.out.extend_from_slice(&(digits.len() as i32).to_be_bytes());
-        self.out.extend_from_slice(&digits);
+        self.out.extend_from_slice(&[0; 4]);
+        let start = self.out.len();
+        push_number(self.out, value);
+        // A number has at most 20 bytes.
+        self.out[start - 1] = (self.out.len() - start) as u8;
     }
 }
 

@@ -202,10 +202,13 @@ impl StoreConfig {
     }
 }
 
-/// A share of the machine's memory, in bytes. If its size is unknown, the largest number.
+/// A share of the memory of the container or, without a limit, of the machine, in bytes. If its size is
+/// unknown, the largest number.
 pub fn share_of_memory(percent: u8) -> i64 {
     static TOTAL: OnceLock<u64> = OnceLock::new();
-    let total = *TOTAL.get_or_init(|| platform::total_memory().unwrap_or(u64::MAX));
+    let total = *TOTAL.get_or_init(|| {
+        platform::memory_limit().or_else(platform::total_memory).unwrap_or(u64::MAX)
+    });
     i64::try_from(u128::from(total) * u128::from(percent) / 100).unwrap_or(i64::MAX)
 }
 

@@ -280,7 +280,7 @@ config_keys! {
     "maxTransferCountOnMessageInMemory" max_transfer_count_on_message_in_memory: i32 = 32, Count, Live, "Messages of a pull served from memory.";
     "maxTransferBytesOnMessageInDisk" max_transfer_bytes_on_message_in_disk: i32 = 65536, Bytes, Live, "Bytes of a pull served from disk.";
     "maxTransferCountOnMessageInDisk" max_transfer_count_on_message_in_disk: i32 = 8, Count, Live, "Messages of a pull served from disk.";
-    "accessMessageInMemoryMaxRatio" access_message_in_memory_max_ratio: i32 = 40, Percent, Live, "Share of the memory that holds the newest messages.";
+    "accessMessageInMemoryMaxRatio" access_message_in_memory_max_ratio: i32 = 40, Percent, Live, "Share of the memory that holds the newest messages. In a container, of its memory limit.";
     "defaultQueryMaxNum" default_query_max_num: i32 = 32, Count, Live, "Messages of a query by unique key.";
     "maxMsgsNumBatch" max_msgs_num_batch: i32 = 64, Count, Live, "Most messages of a query by key.";
     "diskFallRecorded" disk_fall_recorded: bool = true, None, Never, "Record how far reading falls behind.";

@@ -1,6 +1,8 @@
 //! Reads and writes message properties as text. Each property has the form `name 0x01 value`, and
 //! `0x02` separates the properties (`remoting.md` 3.3).
 
+use crate::engine::util::text::search::first_of;
+
 /// Separates the name of a property from its value.
 pub const NAME_VALUE_SEPARATOR: char = '\u{1}';
 /// Separates two properties.
@@ -148,10 +150,10 @@ pub fn properties(text: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Splits `text` at the first `separator`, which must be ASCII. The texts are short and parsed for
-/// every message, and comparing bytes is several times faster than searching for a char.
+/// Splits `text` at the first `separator`, which must be ASCII.
+#[inline(always)]
 fn cut(text: &str, separator: char) -> (&str, Option<&str>) {
-    match text.bytes().position(|byte| char::from(byte) == separator) {
+    match first_of(text.as_bytes(), 0, [separator as u8]) {
         Some(at) => (&text[..at], Some(&text[at + 1..])),
         None => (text, None),
     }

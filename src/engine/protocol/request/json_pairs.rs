@@ -10,6 +10,8 @@ use serde::Deserialize;
 use serde::de::{Error as _, IgnoredAny};
 use serde_json::{Deserializer, Error};
 
+use crate::engine::util::text::search::first_of;
+
 /// A key or a value, as it is in the text.
 #[derive(Clone, Copy, Debug)]
 pub struct Json<'a> {
@@ -29,6 +31,36 @@ impl<'a> Json<'a> {
         serde_json::from_str(self.text)
     }
 
+    /// Reads the value as an integer.
+    #[inline(always)]
+    pub(crate) fn integer(self) -> Result<i32, Error> {
+        let digits = self.text.as_bytes();
+        // The reader has checked the number, and nine digits always fit.
+        if digits.len() > 9 || !digits.iter().all(u8::is_ascii_digit) {
+            return self.read();
+        }
+        Ok(digits.iter().fold(0, |sum, digit| sum * 10 + i32::from(digit - b'0')))
+    }
+
+    /// Reads a string that has escapes.
+    fn unescaped(self) -> Result<String, Error> {
+        let mut rest = &self.text[1..self.text.len() - 1];
+        let mut text = String::with_capacity(rest.len());
+        while let Some(at) = first_of(rest.as_bytes(), 0, [b'\\']) {
+            text.push_str(&rest[..at]);
+            // The separators of properties are in every message; other escapes are rare.
+            match rest.as_bytes()[at..] {
+                [_, b'u', b'0', b'0', b'0', digit @ (b'1' | b'2'), ..] => {
+                    text.push(char::from(digit - b'0'))
+                }
+                _ => return self.read(),
+            }
+            rest = &rest[at + 6..];
+        }
+        text.push_str(rest);
+        Ok(text)
+    }
+
     /// Reads a string, and any other scalar as its text. Null is `None`.
     #[inline(always)]
     pub fn scalar(self) -> Result<Option<Cow<'a, str>>, Error> {
@@ -36,7 +68,7 @@ impl<'a> Json<'a> {
             [b'"', .., b'"'] if !self.has_escapes => {
                 Ok(Some(Cow::Borrowed(&self.text[1..self.text.len() - 1])))
             }
-            [b'"', ..] => self.read().map(|text| Some(Cow::Owned(text))),
+            [b'"', ..] => self.unescaped().map(|text| Some(Cow::Owned(text))),
             [b'{' | b'[', ..] => Err(Error::custom("a header field must be a string")),
             b"null" => Ok(None),
             _ => Ok(Some(Cow::Borrowed(self.text))),
@@ -128,7 +160,7 @@ fn string_len(bytes: &[u8]) -> Option<(usize, bool)> {
         return None;
     }
     loop {
-        at += bytes.get(at..)?.iter().position(|byte| matches!(byte, b'"' | b'\\' | 0..0x20))?;
+        at += first_of(bytes.get(at..)?, 0x20, [b'"', b'\\'])?;
         match bytes[at] {
             b'"' => return Some((at + 1, has_escapes)),
             b'\\' => (at, has_escapes) = (at + 2, true),
@@ -192,6 +224,13 @@ mod tests {
     fn pairs(text: &str) -> Result<Map<String, Value>, Error> {
         let mut pairs = Map::new();
         for_each_pair(text, |key, value| {
+            if value.text().starts_with('"') {
+                assert_eq!(
+                    value.scalar().ok().flatten(),
+                    value.read::<String>().ok().map(Cow::Owned)
+                );
+            }
+            assert_eq!(value.integer().ok(), value.read().ok());
             pairs.insert(key.read()?, value.read()?);
             Ok::<_, Error>(())
         })?;
@@ -200,7 +239,7 @@ mod tests {
 
     /// Objects in many forms. Numbers and escapes can be invalid.
     fn objects() -> impl Strategy<Value = String> {
-        let string = r#""([a-z]|\\u00[01]f|\\"|\\x){0,4}""#;
+        let string = r#""([a-z]|\\u00[01][12f]|\\"|\\x){0,4}""#;
         let number = r"-?(0|01|[1-9][0-9]{0,20})(\.5|e2)?";
         let inner = r#"\{("a":\[1,"\}"\])?\}"#;
         let pair = format!(r#" ?"[a-zé]{{0,3}}" ?:\n?({string}|{number}|{inner}|null|true|x) ?"#);

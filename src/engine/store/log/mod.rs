@@ -141,11 +141,24 @@ impl CommitLog {
     /// `len` bytes from `offset` on, as a slice of the mapped file. `None` if they are not all
     /// written and committed, or not in one file.
     pub fn slice(&self, offset: PhysicalOffset, len: usize) -> Option<Bytes> {
+        self.slice_near(&mut None, offset, len)
+    }
+
+    /// Like [`CommitLog::slice`], for a series of reads. `last` keeps the file of the previous one.
+    pub(super) fn slice_near(
+        &self,
+        last: &mut Option<Arc<Segment>>,
+        offset: PhysicalOffset,
+        len: usize,
+    ) -> Option<Bytes> {
         let end = offset.0.checked_add(i64::try_from(len).ok()?)?;
         if end > self.readable_end().0 {
             return None;
         }
-        self.segments.find(offset)?.slice(offset, len)
+        if !last.as_ref().is_some_and(|last| (last.base..last.end()).contains(&offset)) {
+            *last = self.segments.find(offset);
+        }
+        last.as_ref()?.slice(offset, len)
     }
 
     /// The end of the data from `offset` on that the system has in memory. Looks at `most` bytes.

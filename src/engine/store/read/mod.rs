@@ -3,6 +3,7 @@
 pub mod query;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -11,6 +12,7 @@ use super::dispatch::dispatcher::unit_tag;
 use super::error::StoreError;
 use super::layout::{self, ExtUnit, UNIT_LEN, Unit};
 use super::log::CommitLog;
+use super::log::segments::Segment;
 use super::queues::consume_queue::QueueFiles;
 use super::queues::consume_queue::queue::Queue;
 use crate::engine::protocol::message::record::Record;
@@ -146,6 +148,8 @@ struct Progress {
     skip_below: Option<PhysicalOffset>,
     /// End of the part of the log that was last found in memory.
     loaded_to: PhysicalOffset,
+    /// The file of the last record.
+    segment: Option<Arc<Segment>>,
 }
 
 impl ReadResult {
@@ -249,6 +253,7 @@ impl QueueReader<'_> {
             newest_seen: PhysicalOffset(0),
             skip_below: None,
             loaded_to: PhysicalOffset(0),
+            segment: None,
         };
         let mut chunk = [0; CHUNK_UNITS * UNIT_LEN];
         let mut scanned = 0;
@@ -407,7 +412,8 @@ impl Progress {
             return;
         }
         let size = usize::try_from(unit.size).unwrap_or(0);
-        let Some(record) = reader.log.slice(unit.physical_offset, size).filter(|_| size > 0) else {
+        let record = reader.log.slice_near(&mut self.segment, unit.physical_offset, size);
+        let Some(record) = record.filter(|_| size > 0) else {
             if found_none {
                 self.result.status = ReadStatus::MessageWasRemoving;
             }

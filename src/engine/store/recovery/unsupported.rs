@@ -78,7 +78,8 @@ fn database(root: &Path) -> Option<Obstacle> {
 
 fn topic(root: &Path) -> Option<Obstacle> {
     let path = root.join("config/topics.json");
-    for (name, topic) in table::<TopicConfigTable>(&path).topic_config_table {
+    let keys = ATTRIBUTES.map(|(key, _)| key);
+    for (name, topic) in table::<TopicConfigTable>(&path, &keys).topic_config_table {
         let is_set = |(key, value): &&(&str, &str)| {
             topic.attributes.get(*key).is_some_and(|own| own.eq_ignore_ascii_case(value))
         };
@@ -88,13 +89,21 @@ fn topic(root: &Path) -> Option<Obstacle> {
         }
     }
     let path = root.join("config/topicQueueMapping.json");
-    let (name, _) = table::<StaticTopics>(&path).topic_queue_mapping_info_map.pop_first()?;
+    let (name, _) = table::<StaticTopics>(&path, &["topicQueueMappingInfoMap"])
+        .topic_queue_mapping_info_map
+        .pop_first()?;
     Some((path, format!("`{name}` is a static topic, which rmq lacks. {REPLACE_TOPIC}")))
 }
 
-/// A file that cannot be read counts as empty. The broker reports it when it opens the table.
-fn table<T: Body + Default>(path: &Path) -> T {
-    text_file::load(path, |text| T::decode(text.as_bytes())).ok().flatten().unwrap_or_default()
+/// A file without any of the `keys` counts as empty, which saves the time to decode a large one. So
+/// does a file that cannot be read: the broker reports it when it opens the table.
+fn table<T: Body + Default>(path: &Path, keys: &[&str]) -> T {
+    let decode = |text: &str| {
+        // For a file that is cut short, the decoding fails, and its backup is checked.
+        let is_plain = text.trim_end().ends_with('}') && !keys.iter().any(|key| text.contains(key));
+        if is_plain { Ok(T::default()) } else { T::decode(text.as_bytes()) }
+    };
+    text_file::load(path, decode).ok().flatten().unwrap_or_default()
 }
 
 fn other_file(root: &Path) -> Option<Obstacle> {

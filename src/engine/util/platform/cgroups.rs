@@ -39,8 +39,12 @@ mod tests {
     #[test]
     fn the_lowest_limit_of_a_group_and_its_parents_counts() {
         assert_eq!(limit("0::/\n", &[("memory.max", "max\n")]), None);
-        assert_eq!(limit("0::/\n", &[("memory.max", "900\n"), ("memory.high", "800\n")]), Some(800));
-        let nested = [("pod/memory.max", "700"), ("pod/a/memory.max", "max"), ("pod/b/memory.max", "1")];
+        assert_eq!(
+            limit("0::/\n", &[("memory.max", "900\n"), ("memory.high", "800\n")]),
+            Some(800)
+        );
+        let nested =
+            [("pod/memory.max", "700"), ("pod/a/memory.max", "max"), ("pod/b/memory.max", "1")];
         assert_eq!(limit("0::/pod/a\n", &nested), Some(700));
         let first_version = [("memory/memory.limit_in_bytes", "600\n")];
         assert_eq!(limit("5:cpu:/x\n4:memory:/docker/abc\n0::/\n", &first_version), Some(600));

@@ -272,6 +272,14 @@ pub fn total_memory() -> Option<u64> {
     Some(procfs::Meminfo::current().ok()?.mem_total)
 }
 
+/// The memory limit of the container or service of this process in bytes, if it is below the memory
+/// of the machine. It includes the page cache.
+pub(crate) fn memory_limit() -> Option<u64> {
+    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+    let limit = super::cgroups::memory_limit(Path::new("/sys/fs/cgroup"), &groups)?;
+    (limit < total_memory()?).then_some(limit)
+}
+
 /// Identifies the time since the machine was started.
 pub fn boot_id() -> io::Result<String> {
     Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())

@@ -5,6 +5,8 @@
 //! that is the same on all Unix systems does not belong here.
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
+mod cgroups;
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[path = "linux.rs"]
 mod system;
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]

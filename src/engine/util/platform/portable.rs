@@ -186,6 +186,11 @@ pub fn total_memory() -> Option<u64> {
     None
 }
 
+/// Returns `None`: there are no containers.
+pub(crate) fn memory_limit() -> Option<u64> {
+    None
+}
+
 /// Identifies the time since the machine was started, by the start time of the first process. If it
 /// is unknown, returns a different text each time: then no data in memory is trusted after a crash.
 pub fn boot_id() -> io::Result<String> {

@@ -10,7 +10,8 @@ const ONES: u64 = u64::MAX / 255;
 pub(crate) fn first_of<const N: usize>(bytes: &[u8], limit: u8, wanted: [u8; N]) -> Option<usize> {
     debug_assert!(limit <= 128);
     // Sets the highest bit of each byte below `limit`. A borrow can also mark later bytes.
-    let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word & (ONES << 7);
+    let below =
+        |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word & (ONES << 7);
     let (words, rest) = bytes.as_chunks::<8>();
     for (number, word) in words.iter().enumerate() {
         let word = u64::from_le_bytes(*word);

@@ -66,7 +66,7 @@ impl<V: Settings> VersionedTable<V> {
         built_in: impl IntoIterator<Item = (V::Name, V)>,
     ) -> io::Result<Self> {
         let recent = RecentChanges::of(&path);
-        let ((version, loaded), mut is_saved) = load::<V>(&path, &recent)?;
+        let Loaded { listed: (version, loaded), mut is_saved, is_own } = load::<V>(&path, &recent)?;
         let mut entries: Entries<V> = shared(built_in).collect();
         let read = loaded.len();
         let fits = |(name, _): &(V::Name, V)| check_len(name.borrow()).is_ok();
@@ -78,11 +78,14 @@ impl<V: Settings> VersionedTable<V> {
         }
         entries.extend(shared(loaded));
         let table = Snapshot { version, entries };
+        let body = V::to_file(&table).encode();
+        let unknown =
+            if is_own { UnknownKeys::default() } else { UnknownKeys::of_file(&path, &body) };
         Ok(Self {
-            unknown: Mutex::new(UnknownKeys::of_file(&path, &V::to_file(&table).encode())),
+            unknown: Mutex::new(unknown),
             path,
             unsaved: AtomicBool::new(!is_saved),
-            body_len: AtomicUsize::new(V::to_file(&table).encode().len()),
+            body_len: AtomicUsize::new(body.len()),
             state: RwLock::new(table),
             recent: Mutex::new(recent),
             replacing: Mutex::default(),
@@ -315,11 +318,26 @@ impl<V: Settings> VersionedTable<V> {
     }
 }
 
-/// Reads the version and the entries of a table, later ones last, and whether the file at `path` is
-/// the only one.
-fn load<V: Settings>(path: &Path, recent: &RecentChanges) -> io::Result<(Listed<V>, bool)> {
-    let file = text_file::load(path, |text| V::File::decode(text.as_bytes()))?;
-    let Some(file) = file else { return Ok(((DataVersion::start(), Vec::new()), false)) };
+/// A table as it was found on disk.
+struct Loaded<V: Settings> {
+    /// The version and the entries, later ones last.
+    listed: Listed<V>,
+    /// Whether the main file has everything.
+    is_saved: bool,
+    /// Whether this release would write exactly this main file, so that it has no unknown keys. The
+    /// search for them takes several times as long as the decoding.
+    is_own: bool,
+}
+
+fn load<V: Settings>(path: &Path, recent: &RecentChanges) -> io::Result<Loaded<V>> {
+    let decode = |text: &str| {
+        V::File::decode(text.as_bytes())
+            .map(|file| (file.encode_as(Form::Pretty) == text.as_bytes(), file))
+    };
+    let Some((is_own, file)) = text_file::load(path, decode)? else {
+        let listed = (DataVersion::start(), Vec::new());
+        return Ok(Loaded { listed, is_saved: false, is_own: true });
+    };
     let (mut version, mut entries) = V::from_file(file);
     let changes = recent.load::<V>()?;
     let is_saved = changes.is_empty();
@@ -339,7 +357,7 @@ fn load<V: Settings>(path: &Path, recent: &RecentChanges) -> io::Result<(Listed<
             version = version.next();
         }
     }
-    Ok(((version, entries), is_saved))
+    Ok(Loaded { listed: (version, entries), is_saved, is_own })
 }
 
 /// Bytes of a table with one entry in a request.

@@ -1,5 +1,7 @@
 //! Writes strings and doubles in JSON as fastjson does. Verified with fastjson 1.2.69.
 
+use crate::engine::util::text::search::first_of;
+
 /// Which characters are escaped in JSON strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Escapes {
@@ -20,13 +22,10 @@ pub fn push_string(out: &mut Vec<u8>, text: &str, escapes: Escapes) {
     out.push(b'"');
 }
 
-/// Whether `text` needs no escapes. Has no branches, so that the compiler can process many bytes at
-/// a time.
+/// Whether `text` needs no escapes.
 fn is_plain(text: &str, escapes: Escapes) -> bool {
     let slash = if escapes == Escapes::Browser { b'/' } else { b'"' };
-    text.bytes().fold(true, |plain, byte| {
-        plain & (0x20..0x7f).contains(&byte) & (byte != b'"') & (byte != b'\\') & (byte != slash)
-    })
+    text.is_ascii() && first_of(text.as_bytes(), 0x20, [b'"', b'\\', slash, 0x7f]).is_none()
 }
 
 fn push_escaped(out: &mut Vec<u8>, text: &str, escapes: Escapes) {
