@@ -53,7 +53,8 @@ impl From<End> for LocalState {
 ///
 /// --input jsonl reads what `consume -o jsonl` and `dlq export` write: body or bodyHex, tag, keys,
 /// properties and queueId. --input csv reads a table with a header row. With a column `body`, the
-/// other columns are tag, keys or properties; without one, each row is sent as a JSON object.
+/// other columns are tag, keys or properties; without one, each row is sent as a JSON object of
+/// strings. To compare one as a number, use --where '(.body.amount | tonumber) > 100' in `rmq consume`.
 ///
 /// With --transaction, each message is first stored as a half message, which consumers cannot see,
 /// and then committed or rolled back. With `unknown`, the command does neither, and the broker
