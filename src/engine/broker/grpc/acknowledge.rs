@@ -53,9 +53,9 @@ pub async fn acknowledge(
     let (all, mut entries) = (std::mem::take(&mut request.entries), Vec::new());
     let series: Vec<_> = all.chunk_by(|a, b| broker_of(a) == broker_of(b)).collect();
     for series in series {
-        let part = AckMessageRequest { entries: series.to_vec(), ..request.clone() };
+        request.entries = series.to_vec();
         let broker = &broker_of(&series[0]).unwrap_or_default();
-        let passed = Passed { name: "AckMessage", request: &part, topic: &topic, broker };
+        let passed = Passed { name: "AckMessage", request: &request, topic: &topic, broker };
         let here = || acknowledge_here(&call, (&topic, &group), series);
         let answer = forward::serve_unary(&call, passed, here).await;
         match answer.unwrap_or_else(Answer::refused) {

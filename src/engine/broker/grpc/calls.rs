@@ -1,17 +1,22 @@
 //! Passes each call to its handler.
 
+use std::future::ready;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Instant;
 
-use futures_util::{StreamExt, stream};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, stream};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::CONTENT_TYPE;
 use hyper::{Request, Response, StatusCode};
 use prost::Message;
 use tonic::body::Body;
+use tonic::codec::{BufferSettings, Codec};
 use tonic::server::Grpc;
-use tonic_prost::ProstCodec;
+use tonic_prost::{ProstDecoder, ProstEncoder};
+use tower::util::ServiceFn;
 
 use super::caller::{Call, identify};
 use super::sessions::Sessions;
@@ -19,15 +24,19 @@ use super::status::Answer;
 use super::{acknowledge, receive, routes, send, settings, telemetry, transaction};
 use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
 use crate::engine::protocol::grpc::definition::{Code, Status};
+use crate::engine::remoting::http::{Answering, boxed};
 use crate::engine::remoting::passing::link::{MAX_LEN, SERVICE};
 use crate::engine::util::addresses::Ends;
 
-/// Answers one call that arrived on `connection`.
-pub async fn answer(
-    sessions: Arc<Sessions>,
-    connection: Ends,
-    request: Request<Incoming>,
-) -> Response<Body> {
+/// Initial size in bytes of the buffers of a call, which grow as needed. The allocator has a much
+/// faster path for such sizes than for tonic's default of 8 KiB.
+const FIRST_BUFFER: usize = 1000;
+/// Bytes of a streamed answer from which they are passed to the connection; tonic's default.
+const YIELD_AFTER: usize = 32 << 10;
+
+/// Answers one call that arrived on `connection`. Each kind of call has a future of its own size: a
+/// common one would be as large as the largest, and be copied for every call.
+pub fn answer(sessions: &Arc<Sessions>, connection: Ends, request: Request<Incoming>) -> Answering {
     let kind = request.headers().get(CONTENT_TYPE).map(|kind| kind.as_bytes());
     if !kind.is_some_and(|kind| kind.starts_with(b"application/grpc")) {
         let mut refusal = Response::new(Body::empty());
@@ -35,33 +44,34 @@ pub async fn answer(
             true => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             false => StatusCode::NOT_FOUND,
         };
-        return refusal;
+        return Box::pin(ready(boxed(refusal)));
     }
-    let path = request.uri().path().to_owned();
+    let path = request.uri().path();
     let name = path.strip_prefix(SERVICE).unwrap_or_default();
-    let caller = identify(&sessions, connection, name, request.headers());
+    let caller = identify(sessions, connection, name, request.headers());
     match name {
-        "QueryRoute" => unary("QueryRoute", caller, request, routes::query_route).await,
-        "QueryAssignment" => {
-            unary("QueryAssignment", caller, request, routes::query_assignment).await
-        }
-        "Heartbeat" => unary("Heartbeat", caller, request, settings::heartbeat).await,
+        "QueryRoute" => unary("QueryRoute", caller, request, routes::query_route),
+        "QueryAssignment" => unary("QueryAssignment", caller, request, routes::query_assignment),
+        "Heartbeat" => unary("Heartbeat", caller, request, settings::heartbeat),
         "NotifyClientTermination" => {
-            unary("NotifyClientTermination", caller, request, settings::terminate).await
+            unary("NotifyClientTermination", caller, request, settings::terminate)
         }
-        "SendMessage" => unary("SendMessage", caller, request, send::send).await,
-        "RecallMessage" => unary("RecallMessage", caller, request, send::recall).await,
-        "EndTransaction" => unary("EndTransaction", caller, request, transaction::end).await,
-        "AckMessage" => unary("AckMessage", caller, request, acknowledge::acknowledge).await,
+        "SendMessage" => unary("SendMessage", caller, request, send::send),
+        "RecallMessage" => unary("RecallMessage", caller, request, send::recall),
+        "EndTransaction" => unary("EndTransaction", caller, request, transaction::end),
+        "AckMessage" => unary("AckMessage", caller, request, acknowledge::acknowledge),
         "ChangeInvisibleDuration" => {
-            unary("ChangeInvisibleDuration", caller, request, acknowledge::change_invisible).await
+            unary("ChangeInvisibleDuration", caller, request, acknowledge::change_invisible)
         }
         "ForwardMessageToDeadLetterQueue" => {
-            unary("ForwardMessageToDeadLetterQueue", caller, request, acknowledge::bury).await
+            unary("ForwardMessageToDeadLetterQueue", caller, request, acknowledge::bury)
         }
-        "ReceiveMessage" => receive_messages(caller, request).await,
-        "Telemetry" => exchange_commands(caller, request).await,
-        _ => tonic::Status::unimplemented(format!("{path} is not implemented")).into_http(),
+        "ReceiveMessage" => Box::pin(receive_messages(caller, request).map(boxed)),
+        "Telemetry" => Box::pin(exchange_commands(caller, request).map(boxed)),
+        _ => {
+            let status = tonic::Status::unimplemented(format!("{path} is not implemented"));
+            Box::pin(ready(boxed(status.into_http::<Body>())))
+        }
     }
 }
 
@@ -83,44 +93,70 @@ impl Timing {
     }
 }
 
-fn grpc<Q, A>() -> Grpc<ProstCodec<A, Q>>
+/// Decodes requests `Q` and encodes answers `A`, with buffers of [`FIRST_BUFFER`] bytes.
+struct SmallBuffers<Q, A>(PhantomData<fn(A) -> Q>);
+
+impl<Q: Message + Default + 'static, A: Message + 'static> Codec for SmallBuffers<Q, A> {
+    type Encode = A;
+    type Decode = Q;
+    type Encoder = ProstEncoder<A>;
+    type Decoder = ProstDecoder<Q>;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        ProstEncoder::new(BufferSettings::new(FIRST_BUFFER, YIELD_AFTER))
+    }
+
+    fn decoder(&mut self) -> Self::Decoder {
+        ProstDecoder::new(BufferSettings::new(FIRST_BUFFER, YIELD_AFTER))
+    }
+}
+
+fn grpc<Q, A>() -> Grpc<SmallBuffers<Q, A>>
 where
     Q: Message + Default + 'static,
     A: Message + 'static,
 {
-    Grpc::new(ProstCodec::default()).max_decoding_message_size(MAX_LEN)
+    Grpc::new(SmallBuffers(PhantomData)).max_decoding_message_size(MAX_LEN)
+}
+
+/// A service for one call: tonic decodes the request, and passes it to `serve`.
+fn once<Q, A, F>(
+    serve: impl FnOnce(tonic::Request<Q>) -> F,
+) -> ServiceFn<impl FnMut(tonic::Request<Q>) -> BoxFuture<'static, Result<A, tonic::Status>>>
+where
+    F: Future<Output = Result<A, tonic::Status>> + Send + 'static,
+{
+    let mut serve = Some(serve);
+    tower::service_fn(move |request| serve.take().expect("a call has one request")(request).boxed())
 }
 
 /// Answers a call with one request and one answer.
-async fn unary<Q, A, F>(
+fn unary<Q, A, F>(
     name: &'static str,
     caller: Result<Call, Status>,
     request: Request<Incoming>,
     handler: fn(Call, Q) -> F,
-) -> Response<Body>
+) -> Answering
 where
     Q: Message + Default + 'static,
     A: Answer,
-    F: Future<Output = Result<A, Status>> + Send,
+    F: Future<Output = Result<A, Status>> + Send + 'static,
 {
-    let service = tower::service_fn(move |request: tonic::Request<Q>| {
-        let caller = caller.clone();
-        async move {
-            let (headers, _, request) = request.into_parts();
-            let answer = match caller {
-                Ok(call) => {
-                    let timing = Timing::begin(name, &call);
-                    let answer =
-                        handler(Call { headers: headers.into_headers(), ..call }, request).await;
-                    timing.end(answer.as_ref().map_or_else(Some, A::status));
-                    answer
-                }
-                Err(refusal) => Err(refusal),
-            };
-            Ok::<_, tonic::Status>(tonic::Response::new(answer.unwrap_or_else(A::refused)))
-        }
+    let service = once(move |request: tonic::Request<Q>| async move {
+        let (headers, _, request) = request.into_parts();
+        let answer = match caller {
+            Ok(call) => {
+                let timing = Timing::begin(name, &call);
+                let answer =
+                    handler(Call { headers: headers.into_headers(), ..call }, request).await;
+                timing.end(answer.as_ref().map_or_else(Some, A::status));
+                answer
+            }
+            Err(refusal) => Err(refusal),
+        };
+        Ok(tonic::Response::new(answer.unwrap_or_else(A::refused)))
     });
-    grpc::<Q, A>().unary(service, request).await
+    Box::pin(async move { boxed(grpc::<Q, A>().unary(service, request).await) })
 }
 
 /// Answers ReceiveMessage: a status, the messages, and the time.
@@ -128,25 +164,21 @@ async fn receive_messages(
     caller: Result<Call, Status>,
     request: Request<Incoming>,
 ) -> Response<Body> {
-    let service = tower::service_fn(move |request: tonic::Request<_>| {
-        let caller = caller.clone();
-        async move {
-            let (headers, _, request) = request.into_parts();
-            let parts = match caller {
-                Ok(call) => {
-                    let timing = Timing::begin("ReceiveMessage", &call);
-                    let parts =
-                        receive::receive(Call { headers: headers.into_headers(), ..call }, request)
-                            .await;
-                    timing.end(parts.as_ref().map_or_else(Some, |parts| parts.first()?.status()));
-                    parts
-                }
-                Err(refusal) => Err(refusal),
-            };
-            let parts = parts.unwrap_or_else(|refusal| vec![Answer::refused(refusal)]);
-            let parts = parts.into_iter().map(Ok);
-            Ok::<_, tonic::Status>(tonic::Response::new(stream::iter(parts)))
-        }
+    let service = once(move |request: tonic::Request<_>| async move {
+        let (headers, _, request) = request.into_parts();
+        let parts = match caller {
+            Ok(call) => {
+                let timing = Timing::begin("ReceiveMessage", &call);
+                let parts =
+                    receive::receive(Call { headers: headers.into_headers(), ..call }, request)
+                        .await;
+                timing.end(parts.as_ref().map_or_else(Some, |parts| parts.first()?.status()));
+                parts
+            }
+            Err(refusal) => Err(refusal),
+        };
+        let parts = parts.unwrap_or_else(|refusal| vec![Answer::refused(refusal)]);
+        Ok(tonic::Response::new(stream::iter(parts.into_iter().map(Ok))))
     });
     grpc().server_streaming(service, request).await
 }

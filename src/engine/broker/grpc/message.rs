@@ -6,7 +6,7 @@ use prost_types::Timestamp;
 use crate::engine::protocol::grpc::definition::{
     Digest, DigestType, Encoding, Message, MessageType, Resource, SystemProperties,
 };
-use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::upper_hex;
 use crate::engine::util::clock::TimestampMs;
@@ -44,22 +44,21 @@ pub fn milliseconds(time: &Timestamp) -> TimestampMs {
 
 /// The type of a message with these `properties` (`TopicMessageType.parseFromMessageProperty`).
 pub fn type_of(properties: &str) -> MessageType {
-    let has = |names: &[&str]| names.iter().any(|name| property_value(properties, name).is_some());
-    if property_value(properties, property::TRANSACTION_PREPARED) == Some("true") {
-        MessageType::Transaction
-    } else if has(&[
+    let names = [
+        property::TRANSACTION_PREPARED,
+        property::SHARDING_KEY,
+        property::PRIORITY,
         property::DELAY,
         property::TIMER_DELIVER_MS,
         property::TIMER_DELAY_MS,
         property::TIMER_DELAY_SECONDS,
-    ]) {
-        MessageType::Delay
-    } else if has(&[property::SHARDING_KEY]) {
-        MessageType::Fifo
-    } else if has(&[property::PRIORITY]) {
-        MessageType::Priority
-    } else {
-        MessageType::Normal
+    ];
+    match property_values(properties, names) {
+        [Some("true"), ..] => MessageType::Transaction,
+        [_, _, _, delays @ ..] if delays.iter().any(Option::is_some) => MessageType::Delay,
+        [_, Some(_), ..] => MessageType::Fifo,
+        [_, _, Some(_), ..] => MessageType::Priority,
+        _ => MessageType::Normal,
     }
 }
 
@@ -67,11 +66,19 @@ pub fn type_of(properties: &str) -> MessageType {
 pub fn translate(message: &ReceivedMessage, topic: Option<Resource>) -> Message {
     let own = message.properties().filter(|(name, _)| !is_reserved(name));
     let user_properties = own.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    let text = |name| message.property(name).map(str::to_owned);
-    let due = text(property::TIMER_DELIVER_MS).and_then(|due| due.parse().ok()).map(TimestampMs);
+    let names = [
+        property::TAGS,
+        property::TIMER_DELIVER_MS,
+        property::SHARDING_KEY,
+        property::PRIORITY,
+        property::TRACE_CONTEXT,
+    ];
+    let [tag, due, message_group, priority, trace_context] =
+        property_values(&message.properties, names);
+    let due = due.and_then(|due| due.parse().ok()).map(TimestampMs);
     let checksum = upper_hex(&Md5::digest(&message.body));
     let properties = SystemProperties {
-        tag: text(property::TAGS),
+        tag: tag.map(str::to_owned),
         keys: message.keys().map(str::to_owned).collect(),
         message_id: message.message_id(),
         body_digest: Some(Digest { r#type: DigestType::Md5.into(), checksum }),
@@ -85,9 +92,9 @@ pub fn translate(message: &ReceivedMessage, topic: Option<Resource>) -> Message 
         queue_id: message.queue_id.0,
         queue_offset: Some(message.queue_offset.0),
         delivery_attempt: Some(message.reconsume_times.saturating_add(1)),
-        message_group: text(property::SHARDING_KEY),
-        priority: message.property(property::PRIORITY).and_then(|priority| priority.parse().ok()),
-        trace_context: text(property::TRACE_CONTEXT),
+        message_group: message_group.map(str::to_owned),
+        priority: priority.and_then(|priority| priority.parse().ok()),
+        trace_context: trace_context.map(str::to_owned),
         ..SystemProperties::default()
     };
     Message {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use hyper::Request;
 use hyper::body::Incoming;
+use hyper::{Method, Request};
 
 use crate::engine::broker::grpc::Sessions;
 use crate::engine::broker::{Broker, grpc};
@@ -26,13 +26,17 @@ impl BrokerHttp {
 
 impl HttpService for BrokerHttp {
     fn answer(&self, mut request: Request<Incoming>, ends: Ends) -> Answering {
+        // Pages are requested with GET or HEAD.
+        if request.method() == Method::POST {
+            Arrival::attach_to_call(&mut request);
+            return grpc::answer(&self.sessions, ends, request);
+        }
         let (sessions, monitor) = (self.sessions.clone(), self.monitor.clone());
         Box::pin(async move {
-            if let Some(page) = monitor.answer(&request).await {
-                return boxed(page);
+            match monitor.answer(&request).await {
+                Some(page) => boxed(page),
+                None => grpc::answer(&sessions, ends, request).await,
             }
-            Arrival::attach_to_call(&mut request);
-            boxed(grpc::answer(sessions, ends, request).await)
         })
     }
 }
