@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::lists::KvTable;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
+use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
 use rmq::engine::protocol::headers::messages::transaction::EndTransactionHeader;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::connection::{Connection, Router};
@@ -110,6 +110,38 @@ async fn a_send_that_waits_too_long_is_given_up_and_not_stored() {
     assert_eq!(stored(&broker, "T"), ["after", "before", "hangs"].map(str::to_owned).into());
     let info = runtime_info(&mut raw).await;
     assert_eq!(info["putMessageFailedTimes"], "20");
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_sends_of_a_large_round_are_all_answered_with_their_own_offsets() {
+    let root = tempfile::tempdir().unwrap();
+    let (broker, gate) = gated(&root, "").await;
+    let mut raw = Raw::connect(&broker.address).await;
+    assert_eq!(raw.ask(&send("before"), 0).await.code, 0);
+    let (mut stuck, shut) = hang(&broker, &gate, &send("hangs")).await;
+    let mut producers = Vec::new();
+    for number in 0..50 {
+        let mut producer = Raw::connect(&broker.address).await;
+        producer.send(&send(&number.to_string()), number).await;
+        producers.push((number, producer));
+    }
+    let wait = Wait::begin();
+    while runtime_info(&mut raw).await["sendThreadPoolQueueSize"] != "50" {
+        wait.check("not all sends wait");
+    }
+    drop(shut);
+    assert_eq!(stuck.frame().await.code, 0);
+    let mut offsets = Vec::new();
+    for (number, mut producer) in producers {
+        let answer = producer.frame().await;
+        assert_eq!((answer.code, answer.opaque), (0, number));
+        offsets.push(answer.header::<SendMessageReply>().unwrap().queue_offset.0 as usize);
+    }
+    let messages = broker.stored("T", 0);
+    for (number, offset) in offsets.into_iter().enumerate() {
+        assert_eq!(messages[offset].body, number.to_string());
+    }
     broker.broker.stop().await;
 }
 

@@ -43,7 +43,7 @@ pub use self::append::group::{
 pub use self::append::group_log::{GroupLog, GroupLogError};
 pub use self::append::overdue::FlowRules;
 pub use self::append::replica::Replica;
-pub use self::append::replica_error::ReplicaError;
+pub use self::append::replica::error::ReplicaError;
 pub use self::append::waiting_groups::{AppendedBy, WaitingAppends};
 pub use self::cleaning::rules::{CleaningRules, Moment};
 pub use self::disk::mmap::{WritableRegion, release_free_memory, resolve_without_plugins};
@@ -362,6 +362,12 @@ impl Store {
     /// such a helper waits for the disk, and must not block.
     pub fn allow_helpers(&self, on_block: impl Fn() + Send + Sync + 'static) {
         self.appender.submissions.waiting.allow_helpers(Box::new(on_block));
+    }
+
+    /// Lets `executor` report results while the append thread is in demand. Only the first call has an
+    /// effect.
+    pub(crate) fn report_through(&self, executor: append::reports::Executor) {
+        drop(self.appender.submissions.executor.set(executor));
     }
 
     /// Appends the waiting groups on the calling thread, unless another thread does. Blocks if the disk

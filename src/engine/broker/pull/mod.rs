@@ -29,12 +29,16 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Head, HeaderForm, Reply};
 use crate::engine::store::{ReadResult, ReadStatus, Store};
+use crate::engine::util::generics::spawn;
 
 /// Interval at which held pulls are checked for timeouts.
 const TICK: Duration = Duration::from_millis(100);
 /// Maximum time that a pull is held, even if it asks for more. Clients ask for 20 s or less, and
 /// pull again if there was no message.
 const LONGEST_WAIT: Duration = Duration::from_secs(120);
+
+/// Most held pulls that one task answers. A message for more consumers is sent by several threads.
+const WOKEN_BY_TASK: usize = 64;
 
 /// Whether a pull runs for the first time, which decides what it may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -307,7 +311,11 @@ pub async fn answer_held(
 }
 
 /// Runs held pulls again. Each of them is answered now, even without messages.
-fn wake(broker: &Arc<Broker>, pulls: Vec<HeldPull>) {
+fn wake(broker: &Arc<Broker>, mut pulls: Vec<HeldPull>) {
+    while pulls.len() > WOKEN_BY_TASK {
+        let (broker, part) = (broker.clone(), pulls.split_off(pulls.len() - WOKEN_BY_TASK));
+        spawn(async move { wake(&broker, part) });
+    }
     for HeldPull { connection, frame, room, .. } in pulls {
         serve_on(broker, &connection, frame, Attempt::Woken, Thread::OfConnection);
         drop(room);

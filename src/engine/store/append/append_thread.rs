@@ -4,7 +4,7 @@
 //! store time of the records, and writes them with one call per file. While the thread is idle, a
 //! helper can run a round in its place (`waiting_groups.rs`). Where Apache reports how long its
 //! append lock is held, rmq reports the duration of the current round. On a slave, no groups are
-//! submitted, and `replica.rs` writes the log.
+//! submitted, and `replica/` writes the log.
 
 use std::io::IoSlice;
 use std::ops::Range;
@@ -17,6 +17,7 @@ use super::flush::{Flusher, Waiting};
 use super::group::{AppendStatus, Appended, Group, RefusedReason, Results};
 use super::group_log::uncommitted::Uncommitted;
 use super::refusals::Refusals;
+use super::reports::Reports;
 use super::writer::LogWriter;
 use crate::engine::protocol::message::record;
 use crate::engine::protocol::message::record::{BLANK_HEAD_LEN, MIN_RECORD_LEN};
@@ -131,6 +132,8 @@ impl Appender {
         let is_flushed = matches!(self.next, NextStep::Flush(_));
         let mut groups = Vec::with_capacity(works.len());
         let mut waiting = Vec::new();
+        // Several groups show that producers have waited for this thread.
+        let mut reports = Reports::new(&self.submissions.executor, works.len() > 1);
         for work in works {
             let Work { group: Group { entries, mut sink, .. }, results } = work;
             let must_wait = |result: &Appended| {
@@ -145,10 +148,11 @@ impl Appender {
                 }
                 waiting.push(Waiting::new(sink, late));
             } else {
-                sink.done(&results);
+                reports.add(sink, &results);
             }
             groups.push((entries, results));
         }
+        drop(reports);
         let round = AppendedRound { groups, end: written.end };
         match &self.next {
             NextStep::Flush(flusher) => flusher.flush_for(waiting, round),

@@ -145,6 +145,12 @@ pub trait AppendSink: Send {
     /// here or to [`AppendSink::flushed`]. Runs on a thread of the store and must not block.
     fn done(&mut self, results: &[Appended]);
 
+    /// Whether [`AppendSink::done`] may run on another thread, after dispatch and after the results
+    /// of later groups.
+    fn may_be_deferred(&self) -> bool {
+        false
+    }
+
     /// Receives the results of entries that waited for a flush. The next flush starts only after
     /// this call returns, so slow work must move to another thread.
     fn flushed(&mut self, results: &[Appended]) {

@@ -7,16 +7,18 @@ pub mod group;
 pub mod group_log;
 pub mod next_file;
 pub mod overdue;
-pub mod overlap;
 pub mod refusals;
 pub mod replica;
-pub mod replica_error;
+pub mod reports;
 pub mod space;
 pub mod spare_buffers;
 pub mod waiting_groups;
 pub mod writer;
 
+use std::sync::OnceLock;
+
 use self::overdue::RoundTimer;
+use self::reports::Executor;
 use self::spare_buffers::SpareBuffers;
 use self::waiting_groups::WaitingGroups;
 
@@ -28,6 +30,8 @@ pub struct Submissions {
     pub spare: SpareBuffers,
     /// Shows whether the append thread is stuck in a write.
     pub round: RoundTimer,
+    /// Reports results in place of the append thread.
+    pub executor: OnceLock<Executor>,
 }
 
 impl Submissions {
@@ -37,6 +41,7 @@ impl Submissions {
             waiting: WaitingGroups::new(max_bytes, max_requests),
             spare: SpareBuffers::default(),
             round: RoundTimer::default(),
+            executor: OnceLock::new(),
         }
     }
 

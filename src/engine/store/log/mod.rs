@@ -3,7 +3,7 @@
 //! Invariants: data before the offset `written` never changes, and consists of complete records and
 //! of blank records, which fill the end of a file. Readers never read beyond `written`. The offset
 //! `flushed` is never greater than `written`. On a master, only the append thread changes
-//! `written`; on a slave, only `replica.rs` does.
+//! `written`; on a slave, only `replica/` does.
 
 pub mod directories;
 pub mod read_ahead;

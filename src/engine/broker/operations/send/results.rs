@@ -237,6 +237,10 @@ impl<P: Producer> AppendSink for Results<P> {
         self.tell(results, When::Now);
     }
 
+    fn may_be_deferred(&self) -> bool {
+        true
+    }
+
     fn flushed(&mut self, results: &[Appended]) {
         self.tell(results, When::Soon);
     }

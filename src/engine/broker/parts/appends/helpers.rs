@@ -14,7 +14,7 @@ use crate::engine::store::{AppendedBy, Group, Refused, Store};
 /// Largest request that a network thread appends, in bytes.
 const MOST_BYTES: usize = 16 << 10;
 
-/// The threads that may append in place of the append thread.
+/// The threads that may append and answer in place of the append thread.
 pub struct AppendHelpers {
     store: Arc<Store>,
     runtime: Handle,
@@ -26,8 +26,9 @@ impl AppendHelpers {
         if runtime.metrics().num_workers() > 1 {
             // Only one idle thread of tokio waits for the network, and that may be the blocked one. A new
             // task wakes another thread, which then takes over the network and the queued tasks.
-            let runtime = runtime.clone();
-            store.allow_helpers(move || drop(runtime.spawn(async {})));
+            let (waker, executor) = (runtime.clone(), runtime.clone());
+            store.allow_helpers(move || drop(waker.spawn(async {})));
+            store.report_through(Box::new(move |job| drop(executor.spawn(async { job() }))));
         }
         Self { store, runtime }
     }

@@ -9,7 +9,7 @@
 
 use std::ops::Range;
 
-use super::replica_error::ReplicaError;
+use super::error::ReplicaError;
 use crate::engine::protocol::message::record::BLANK_HEAD_LEN;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::error::StoreError;

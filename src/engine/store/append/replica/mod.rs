@@ -8,14 +8,16 @@
 //! - On each connection, nothing is appended until the master has sent the slave's newest record
 //!   again with the same content (`overlap.rs`).
 
+pub mod error;
+mod overlap;
+
 use std::io::IoSlice;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::overlap;
-use super::overlap::Overlap;
+use self::error::ReplicaError;
+use self::overlap::Overlap;
 use super::refusals::Refusals;
-use super::replica_error::ReplicaError;
 use super::writer::LogWriter;
 use crate::engine::protocol::message::record::{
     BLANK_HEAD_LEN, BLANK_MAGIC, RECORD_HEAD_LEN, Record, RecordHead, blank_head, is_message_magic,
