@@ -49,7 +49,7 @@ def sends(size: int = 128, connections: int = 4, window: int = 64, batch: int = 
         cluster = turn.cluster
         if cluster.system.kind == "kafka":
             servers = ",".join(f"127.0.0.1:{port}" for port in cluster.ports)
-            return turn.java_load("KafkaLoad", secs, servers, connections, window, size)
+            return turn.java_load("KafkaLoad", secs, servers, new_topic(), connections, window, size)
         kind = "nats-send" if cluster.system.kind == "nats" else "send"
         count = MAX_BYTES // (size + OVERHEAD // min(batch, 4)) // (10 if turn.is_warm_up else 1)
         return turn.load(kind, secs, size=size, connections=connections, window=window, batch=batch, count=count)
@@ -90,7 +90,8 @@ def java_clients(name: str) -> Measure:
     def measure(turn: Turn, secs: float) -> Sample:
         cluster, topic = turn.cluster, new_topic()
         if not turn.java_client:
-            checked(turn.load("send", 60, topic=topic, connections=1, count=1))
+            # A load without messages only creates the topic.
+            read_line(turn.start(cluster.load_command("send", topic=topic, count=0)), "{")
             cluster.wait_for_route(topic)
         port = cluster.grpc_port if name == "SdkLoad" else cluster.namesrv_port
         return turn.java_load(name, secs, f"127.0.0.1:{port}", topic)

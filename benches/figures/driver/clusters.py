@@ -1,6 +1,7 @@
 """Starts each system in each setup. A cluster owns its processes and its directory."""
 
 import json
+import os
 import re
 import shutil
 import socket
@@ -9,6 +10,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
@@ -67,6 +69,10 @@ class Cluster:
     def stop(self) -> None:
         for process in self.processes:
             process.kill()
+        # Deleting thousands of topics can take minutes, so they stay until the run has printed its results.
+        for topics in self.home.glob("*/store/consumequeue"):
+            if len(os.listdir(topics)) > 1000:
+                topics.rename(tempfile.mkdtemp(prefix="topics-", dir=self.home.parent))
         shutil.rmtree(self.home, ignore_errors=True)
 
     def spawn(self, name: str, command: Sequence[object], is_server: bool = True) -> None:
@@ -121,6 +127,12 @@ class Cluster:
         self.wait_for_route(topic)
         self.wait_for_ports(*self.ports)
         return time.monotonic() - began
+
+
+def delete_topics(scratch: Path) -> None:
+    """Deletes the topics that `Cluster.stop` has left. Many threads help, because each one waits for the disk."""
+    with ThreadPoolExecutor(32) as pool:
+        pool.map(shutil.rmtree, list(scratch.glob("topics-*/*")))
 
 
 def write_properties(path: Path, settings: dict[str, object]) -> Path:

@@ -2,7 +2,7 @@
 
 use std::fmt::Arguments;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -132,17 +132,20 @@ impl Connection {
     }
 
     /// Returns by how many messages the topics have grown from `before`. Brokers fill their queues
-    /// after they have answered, so this waits up to 20 s for the `expected` number.
+    /// after they have answered, so this waits for `expected` until nothing has changed for 20 s.
     pub async fn growth(
         &mut self,
         options: &Options,
         before: usize,
         expected: usize,
     ) -> Result<usize> {
-        let began = std::time::Instant::now();
+        let (mut previous, mut changed) = (0, Instant::now());
         loop {
             let growth = self.stored(options).await?.saturating_sub(before);
-            if growth >= expected || began.elapsed().as_secs() >= 20 {
+            if growth > previous {
+                (previous, changed) = (growth, Instant::now());
+            }
+            if growth >= expected || changed.elapsed().as_secs() >= 20 {
                 return Ok(growth);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
