@@ -13,6 +13,11 @@ check:
     cargo clippy --all-targets -- -D warnings
     cargo test
 
+# Measure rmq beside the floor and other brokers; see benches/README.md
+figures *ARGS:
+    cargo build --release
+    benches/figures/run {{ARGS}}
+
 # Refresh completions/, man/, docs/json.md and docs/configuration.md from the tables in the source
 gen:
     cargo build

@@ -1,10 +1,10 @@
 #!/bin/bash
 # Measures what copies of messages cost, with a slave and in a group with failover; rmq beside Apache's broker.
 #
-#   replication.sh RMQ SENDS [APACHE]
+#   replication.sh RMQ FIGURES [APACHE]
 #
 # RMQ      the rmq binary
-# SENDS    the load generator: the executable that `cargo bench --no-run --bench sends` names
+# FIGURES  the load generator: the binary of the crate in figures/
 # APACHE   class path of Apache's broker; without it rmq alone is measured
 #
 # SPAN     seconds of each figure; 6
@@ -15,7 +15,7 @@
 # seconds from its start, and from when its log begins to grow, until it has all.
 set -euo pipefail
 [ $# -ge 2 ] || { sed -n '2,15p' "$0" | sed 's/^# \{0,1\}//'; exit 2; }
-rmq=$(realpath "$1") sends=$(realpath "$2") apache=${3-}
+rmq=$(realpath "$1") figures=$(realpath "$2") apache=${3-}
 : "${SPAN:=6}" "${BEHIND:=1024}"
 work=$(mktemp -d "${TMPDIR:-/tmp}/replication.XXXXXX")
 pids=()
@@ -44,7 +44,8 @@ log_end() { # PORT
 }
 follows() { [ "$(log_end "$slave_port")" = "$(log_end "$master_port")" ]; }
 grows() { [ "$(log_end "$slave_port" || true)" -gt "$1" ] 2>/dev/null; }
-accepts() { [[ $("$sends" "127.0.0.1:$master_port" 1 1 10 1x) == *'{0: 1}'* ]]; }
+send() { "$figures" load send --address "127.0.0.1:$master_port" "$@" | tail -n 1; }
+accepts() { [[ $(send --connections 1 --count 1 2>/dev/null) == *'"errors":0,'* ]]; }
 has_leader() { # sets master_port
   master_port=$(HOME=$work "$rmq" mqadmin clusterList -n "127.0.0.1:$ns" 2>/dev/null | awk '$3 == "0" { sub(/.*:/, "", $4); print $4 }')
   [ -n "$master_port" ]
@@ -71,7 +72,7 @@ broker() { # KIND NAME PORT ROLE ID [SETTING]...: sets started
 
 load() { # TITLE CONNECTIONS WINDOW BYTES
   sync -f "$work"
-  printf '%-42s %s\n' "$1:" "$("$sends" "127.0.0.1:$master_port" "${@:2}" "$SPAN")"
+  printf '%-42s %s\n' "$1:" "$(send --connections "$2" --window "$3" --size "$4" --secs "$SPAN")"
 }
 loads() { # TITLE
   await 60 accepts
@@ -111,7 +112,7 @@ pair() { # KIND
   await 60 follows
   stop "$slave"
   before=$(log_end "$master_port")
-  "$sends" "127.0.0.1:$master_port" 4 64 4096 $((BEHIND * 1048576 / 4200))x >/dev/null
+  send --size 4096 --count $((BEHIND * 1048576 / 4200)) --secs 600 >/dev/null
   began=$EPOCHREALTIME
   broker "$kind" slave "$slave_port" SLAVE 1
   slave=$started

@@ -2,7 +2,6 @@
 
 import itertools
 import os
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -90,8 +89,7 @@ def java_clients(name: str) -> Measure:
     def measure(turn: Turn, secs: float) -> Sample:
         cluster, topic = turn.cluster, new_topic()
         if not turn.java_client:
-            # A load without messages only creates the topic.
-            read_line(turn.start(cluster.load_command("send", topic=topic, count=0)), "{")
+            read_line(turn.start(cluster.load_command("create", topic=topic)), "{")
             cluster.wait_for_route(topic)
         port = cluster.grpc_port if name == "SdkLoad" else cluster.namesrv_port
         return turn.java_load(name, secs, f"127.0.0.1:{port}", topic)
@@ -135,7 +133,10 @@ def beside_old_reader(turn: Turn, secs: float) -> Sample:
 
 
 def start_and_idle(turn: Turn, secs: float) -> Sample:
-    time.sleep(2)
+    # Work that follows the start is not idle time. Apache 5.5 keeps one core busy for several seconds.
+    for _ in range(30):
+        if turn.idle(1) < 200:
+            break
     idle = turn.idle(secs)
     memory = sum(server.anonymous_mib() for server in turn.cluster.servers)
     return Sample({"start_secs": turn.cluster.start_secs, "idle_mib": memory, "idle_cpu_ms": idle})

@@ -36,8 +36,8 @@ def verdicts(results: Results) -> str:
     rows = [["goal", "limit", *(word for rmq in results.binaries() for word in (rmq, ""))]]
     for same in zip(*(goals(results, rmq) for rmq in results.binaries())):
         if any(goal.measured is not None for goal in same):
-            limit = ("≥ " if same[0].is_minimum else "≤ ") + number(same[0].limit)
-            rows.append([same[0].title, limit, *(word for goal in same for word in (number(goal.measured), goal.verdict()))])
+            cells = (word for goal in same for word in (number(goal.measured), goal.verdict()))
+            rows.append([f"{same[0].case} {same[0].figure}", same[0].bound(), *cells])
     return aligned(rows)
 
 

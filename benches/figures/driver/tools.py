@@ -1,6 +1,7 @@
 """Builds and fetches the programs of a run. They are kept in the cache directory of the user."""
 
 import os
+import re
 import shutil
 import subprocess
 from functools import cache
@@ -30,6 +31,11 @@ def call(*command: object, **environment: str) -> None:
         raise Failure(f"'{words[0]}' is not installed; install it, or choose other --systems and --cases")
     if subprocess.run(words, env={**os.environ, **environment}, stdin=subprocess.DEVNULL, check=False).returncode != 0:
         raise Failure(f"'{' '.join(words)}' failed")
+
+
+def pom_version(name: str) -> str:
+    """The first version in the Maven file of a set of jars."""
+    return str(re.findall(r">(\d+\.\d+\.\d+)<", JARS[name][0].read_text().partition("</modelVersion>")[2])[0])
 
 
 def checksum(*files: Path) -> str:

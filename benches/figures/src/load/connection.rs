@@ -107,6 +107,12 @@ impl Connection {
         self.sum_of_offsets(1).await.map(drop)
     }
 
+    pub async fn create_group(&mut self, group: &str) -> Result<()> {
+        let config = serde_json::json!({ "groupName": group }).to_string();
+        put_request(&mut self.out, frame::CREATE_GROUP, 1, format_args!(""), config.as_bytes());
+        self.sum_of_offsets(1).await.map(drop)
+    }
+
     fn request_max_offset(&mut self, topic: &str, queue: usize) {
         self.request(frame::MAX_OFFSET, format_args!(r#""topic":"{topic}","queueId":"{queue}""#));
     }

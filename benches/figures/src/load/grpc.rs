@@ -30,10 +30,11 @@ async fn clients(options: &'static Options, subscribe: bool) -> Result<Vec<Clien
     Ok(clients)
 }
 
-/// Creates the topic. Returns the connection and the number of stored messages.
-async fn prepare(options: &Options) -> Result<(Connection, usize)> {
+/// Creates the topic and its group. Returns the connection and the number of stored messages.
+pub async fn prepare(options: &Options) -> Result<(Connection, usize)> {
     let mut admin = Connection::open(options).await?;
     admin.create_topic(&options.topic).await?;
+    admin.create_group(&options.topic).await?;
     let stored = admin.stored(options).await?;
     Ok((admin, stored))
 }

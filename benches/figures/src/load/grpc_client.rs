@@ -106,8 +106,11 @@ impl Client {
         let subscription = Proto::new().bytes(1, self.resource()).bytes(2, entry);
         let settings = Proto::new().number(1, 3).bytes(4, seconds(3)).bytes(6, subscription);
         let (call, sent) = self.start(Method::Telemetry, Proto::new().bytes(2, settings)).await?;
-        let mut commands = call.0.await?.into_body();
-        commands.data().await.ok_or("the server did not answer the settings")??;
+        let (head, mut commands) = call.0.await?.into_parts();
+        if commands.data().await.transpose()?.is_none() {
+            let trailers = commands.trailers().await?.unwrap_or(head.headers);
+            return Err(format!("the server rejected the settings with {trailers:?}").into());
+        }
         Ok((sent, commands))
     }
 

@@ -17,6 +17,8 @@ use crate::Result;
 
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum Kind {
+    /// Only create the topic, and a consumer group with the same name
+    Create,
     /// Send with the remoting protocol
     Send,
     /// Pull the last --count messages of the topic
@@ -105,6 +107,7 @@ pub fn run(options: Options) -> Result<()> {
         tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
     let load = runtime.spawn(async move {
         match options.kind {
+            Kind::Create => grpc::prepare(options).await.map(|_| tally::Tally::default()),
             Kind::Send => sends::run(options).await,
             Kind::Pull => pulls::read_stored(options).await,
             Kind::Deliver => pulls::deliver(options).await,

@@ -53,6 +53,7 @@ impl Tally {
         json!({
             "messages": self.messages,
             "secs": self.elapsed.as_secs_f64(),
+            "rate": (self.messages as f64 / self.elapsed.as_secs_f64()).round(),
             "p50_us": percentile(0.5),
             "p99_us": percentile(0.99),
             "p999_us": percentile(0.999),

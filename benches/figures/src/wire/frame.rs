@@ -6,6 +6,7 @@ use std::io::Write;
 pub const PULL: i64 = 11;
 pub const CREATE_TOPIC: i64 = 17;
 pub const MAX_OFFSET: i64 = 30;
+pub const CREATE_GROUP: i64 = 200;
 pub const SEND: i64 = 310;
 pub const SEND_BATCH: i64 = 320;
 pub const SUCCESS: i64 = 0;
