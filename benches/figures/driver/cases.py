@@ -98,14 +98,15 @@ def java_clients(name: str) -> Measure:
 
 
 def many_topics(turn: Turn, secs: float) -> Sample:
-    topics = 20_000
     if turn.is_warm_up:
-        # Creates every queue.
-        return checked(turn.load("send", 120, topic="Many", topics=topics, count=4 * topics))
-    count = MAX_BYTES // (128 + OVERHEAD)
-    many = turn.load("send", secs, topic="Many", topics=topics, count=count)
+        return turn.load("send", secs)
+    # rmq flushes its queues after every 256 MiB of log. A shorter load would leave out this work.
+    topics, count = 20_000, 2_000_000
+    one = checked(turn.load("send", 300, count=count))
+    # Creates every queue.
+    checked(turn.load("send", 300, topic="Many", topics=topics, count=4 * topics))
     os.sync()
-    one = checked(turn.load("send", secs, count=count))
+    many = turn.load("send", 300, topic="Many", topics=topics, count=count)
     many.figures["cpu_against_one_topic"] = many.figures["cpu_us"] / one.figures["cpu_us"]
     return many
 

@@ -86,9 +86,9 @@ class Turn:
         return cpu, sum((server.cpu_ns_by_thread() for server in named), Counter())
 
     def compiler_secs(self) -> float:
-        """CPU time that the JIT compilers of servers and client have used so far."""
+        """Time for which the JIT compilers of servers and client have had work so far."""
         processes = self.cluster.servers + ([self.java_client] if self.java_client else [])
-        times = (item for process in processes for item in process.cpu_ns_by_thread().items())
+        times = (item for process in processes for item in process.cpu_ns_by_thread(with_waiting=True).items())
         return sum(ns for name, ns in times if "CompilerThre" in name) / 1e9
 
     def idle(self, secs: float) -> float:

@@ -58,13 +58,14 @@ class Process:
         # The id of the clock that clock_getcpuclockid(3) returns. /proc counts only in steps of 10 ms.
         return time.clock_gettime(~self.child.pid << 3 | 2)
 
-    def cpu_ns_by_thread(self) -> Counter[str]:
-        """Nanoseconds of CPU time for each thread name, without the number at its end."""
+    def cpu_ns_by_thread(self, with_waiting: bool = False) -> Counter[str]:
+        """CPU time for each thread name without its number. `with_waiting` adds the time spent waiting for a core."""
         times: Counter[str] = Counter()
         for task in Path(f"/proc/{self.child.pid}/task").glob("*"):
             with suppress(OSError):
                 name = re.sub(r"[-_#\d]*\n", "", (task / "comm").read_text())
-                times[name] += int((task / "schedstat").read_text().split()[0])
+                running, waiting, _ = map(int, (task / "schedstat").read_text().split())
+                times[name] += running + waiting if with_waiting else running
         return times
 
     def anonymous_mib(self) -> float:

@@ -28,7 +28,7 @@ def this_machine() -> str:
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
     cpu = model[1] if model else platform.machine()
-    return f"{len(os.sched_getaffinity(0))} × {cpu}, {memory:.0f} GiB, Linux {platform.release().split('-')[0]}"
+    return f"{cpu}, {len(os.sched_getaffinity(0))} CPUs, {memory:.0f} GiB, Linux {platform.release().split('-')[0]}"
 
 
 @dataclass

@@ -20,8 +20,8 @@ from .processes import Failure
 SHORT_WARM_UP, WARM_UP_STEP = 0.2, 1.0
 # A step is steady if its rate is at most this factor above that of all earlier steps ...
 MAX_GROWTH = 1.1
-# ... and the JIT compilers have used at most this share of one core.
-MAX_COMPILER_SHARE = 0.1
+# ... and the JIT compilers have had work for at most this share of the time.
+MAX_COMPILER_SHARE = 0.2
 STEADY_STEPS = 2
 
 
