@@ -38,6 +38,10 @@ pub struct Open {
     pub order_key: i32,
     #[serde(default)]
     pub recipient: Recipient,
+    /// Milliseconds by which `visible` was moved back when it was loaded, because `popped` was in the
+    /// future. It is saved without them, or each load would subtract them again.
+    #[serde(skip)]
+    moved_ms: i64,
 }
 
 /// The consumer that receives messages.
@@ -222,7 +226,10 @@ impl Cursor {
     ) {
         let visible = TimestampMs(now.0.saturating_add(invisible_ms));
         let deliveries = self.deliveries(offset).saturating_add(1);
-        self.set(offset, Open { popped: now, visible, deliveries, order_key, recipient });
+        self.set(
+            offset,
+            Open { popped: now, visible, deliveries, order_key, recipient, moved_ms: 0 },
+        );
     }
 
     /// Keeps the new message at `offset` open without delivering it.
@@ -286,7 +293,7 @@ impl Cursor {
             visible: TimestampMs(now.0.saturating_add(invisible_ms.max(0))),
             deliveries: (open.deliveries - i32::from(invisible_ms < 0)).max(0),
             order_key: open.order_key,
-            recipient: Recipient::default(),
+            ..Open::default()
         };
         self.set(delivery.offset, changed);
         Ok(())
@@ -319,11 +326,11 @@ impl Cursor {
         }
         let (mut open, mut closed) = (Vec::new(), Vec::new());
         if saved.is_none() {
-            open.extend(self.open.iter().map(|(offset, open)| (*offset, open.clone())));
+            open.extend(self.open.iter().map(|(offset, open)| (*offset, open.to_save())));
         }
         for offset in unsaved {
             match self.open.get(&offset) {
-                Some(entry) => open.push((offset, entry.clone())),
+                Some(entry) => open.push((offset, entry.to_save())),
                 None => closed.push(offset),
             }
         }
@@ -357,8 +364,8 @@ impl Cursor {
         self.next = self.next.max(change.next);
         for (offset, mut open) in change.open.into_iter().filter(|(at, _)| *at < change.next) {
             // The clock was set back, or the clock of the previous master was ahead.
-            let ahead = open.popped.since(now).max(0);
-            open.visible = TimestampMs(open.visible.0.saturating_sub(ahead));
+            open.moved_ms = open.popped.since(now).max(0);
+            open.visible = TimestampMs(open.visible.0.saturating_sub(open.moved_ms));
             if open.recipient.owner.is_some() {
                 // The owner needs time to connect again.
                 open.visible = TimestampMs(now.0 + RENEWAL_MS);
@@ -370,6 +377,12 @@ impl Cursor {
 }
 
 impl Open {
+    /// A copy with both times on the clock of the delivery.
+    fn to_save(&self) -> Self {
+        let visible = TimestampMs(self.visible.0.saturating_add(self.moved_ms));
+        Self { visible, moved_ms: 0, ..self.clone() }
+    }
+
     /// Adjusts the time at which the message is visible before `recipient` looks for messages.
     fn renew(
         &mut self,
@@ -427,6 +440,18 @@ mod tests {
     fn offsets(cursor: &mut Cursor, now: i64, selection: Selection) -> Vec<i64> {
         let plan = cursor.plan(at(now), 999, (&Recipient::default(), selection), &|_| true);
         plan.again.into_iter().map(|offset| offset.0).collect()
+    }
+
+    #[test]
+    fn restarts_after_the_clock_was_set_back_keep_the_invisible_time() {
+        let mut cursor = delivered(&[0]);
+        for _ in 0..3 {
+            cursor.forget_saved();
+            let changes = std::mem::take(&mut cursor).take_changes();
+            changes.into_iter().for_each(|change| cursor.apply(change, at(-4)));
+            assert!(offsets(&mut cursor, 5, Selection::Any).is_empty());
+            assert_eq!(offsets(&mut cursor, 6, Selection::Any), [0]);
+        }
     }
 
     #[test]
