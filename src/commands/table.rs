@@ -29,7 +29,7 @@ use super::administration::export::{
 use super::administration::find::Find;
 use super::administration::group::{
     clients::GroupClients, create::GroupCreate, delete::GroupDelete, describe::GroupDescribe,
-    list::GroupList, progress::GroupProgress, running_info::GroupRunningInfo,
+    lag::GroupLag, list::GroupList, progress::GroupProgress, running_info::GroupRunningInfo,
 };
 use super::administration::kv::{delete::KvDelete, get::KvGet, list::KvList, put::KvPut};
 use super::administration::namesrv_config::{get::NamesrvConfigGet, set::NamesrvConfigSet};
@@ -64,9 +64,10 @@ use super::messages::dlq::{
     discard::DlqDiscard, export::DlqExport, list::DlqList, resend::DlqResend,
 };
 use super::messages::message::{
-    by_key::MessageByKey, by_offset::MessageByOffset, consume_directly::MessageConsumeDirectly,
-    get::MessageGet, list::MessageList, recall::MessageRecall, resend::MessageResend,
-    trace::MessageTrace, waiting::MessageWaiting,
+    browse::MessageBrowse, by_key::MessageByKey, by_offset::MessageByOffset,
+    consume_directly::MessageConsumeDirectly, get::MessageGet, list::MessageList,
+    recall::MessageRecall, resend::MessageResend, timeline::MessageTimeline, trace::MessageTrace,
+    waiting::MessageWaiting,
 };
 use super::messages::{consume::Consume, produce::Produce};
 use super::parser::{Row, Table, command, view};
@@ -118,9 +119,11 @@ const SECTIONS: &[(&str, &[Row])] = &[
         view::<MessageByKey>               ("message by-key",           "queryMsgByKey"),
         view::<MessageByOffset>            ("message by-offset",        "queryMsgByOffset"),
         view::<MessageList>                ("message list",             "printMsg, printMsgByQueue"),
+        view::<MessageBrowse>              ("message browse",           ""),
         command::<MessageResend>           ("message resend",           "queryMsgById"),
         command::<MessageConsumeDirectly>  ("message consume-directly", "queryMsgById"),
         view::<MessageTrace>               ("message trace",            "queryMsgTraceById"),
+        view::<MessageTimeline>            ("message timeline",         ""),
         view::<MessageWaiting>             ("message waiting",          ""),
         command::<MessageRecall>           ("message recall",           ""),
         view::<DlqList>                    ("dlq list",                 ""),
@@ -150,6 +153,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<TopicOrder>              ("topic order",              "updateOrderConf"),
         command::<TopicDelete>             ("topic delete",             "deleteTopic"),
         view::<GroupList>                  ("group list",               ""),
+        view::<GroupLag>                   ("group lag",                ""),
         view::<GroupDescribe>              ("group describe",           "getConsumerConfig"),
         view::<GroupProgress>              ("group progress",           "consumerProgress"),
         view::<GroupClients>               ("group clients",            "consumerConnection"),

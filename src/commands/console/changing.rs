@@ -1,130 +1,187 @@
 //! Shows what a change would do, and makes it after a confirmation.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use maud::Markup;
+use axum::response::Response;
 use serde_json::Value;
+use tokio::time::Instant;
 
-use super::access::User;
+use super::data::cache::Answer;
+use super::data::panel;
+use super::data::template::{Values, filled, gaps, typed};
 use super::journal::ConsoleChange;
-use super::layout::{self, Values};
 use super::pages::{Change, Page};
-use super::panel::Outcome;
-use super::site::{Site, Viewer, html, refused};
-use super::template::{filled, typed};
+use super::scene;
+use super::site::{Site, Viewer, refused};
+use super::views::change::{self, Stage};
+use crate::commands::cli::common_args::GlobalArgs;
+use crate::commands::cli::error::CommandError;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
+use crate::commands::output::progress::Meter;
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use crate::engine::util::generics::{CollectSorted, spawn_blocking};
 use crate::engine::util::text::escaping::printable;
 
-/// Most bytes that a form proposes. The browser sends them back in an address.
-const LONGEST_PROPOSAL: usize = 16 << 10;
+/// Most bytes that a form proposes.
+const LONGEST_PROPOSAL: usize = 256 << 10;
 /// Option of commands that only shows what they would change.
 const DRY_RUN: &str = "--dry-run";
 
 impl Site {
-    /// Shows what a change would do. If the form is incomplete, shows it with proposals.
+    /// Shows what a change would do. If the form is incomplete, or the address has `edit`, shows the form.
     pub async fn preview(&self, page: &'static Page, values: &Values, viewer: &Viewer) -> Response {
-        let Some((number, change)) = chosen(page, values) else { return refused("unknown change") };
-        let reader = self.reader(&viewer.user, viewer.language);
-        let content = match filled(change.command, &values.all()) {
+        let Some(change) = chosen(page, values) else { return refused("unknown change") };
+        let has_form = gaps(change.command).any(|gap| !values.path.contains_key(gap.name));
+        let is_edited = has_form && values.query.contains_key("edit");
+        let words = filled(change.command, &values.all()).filter(|_| !is_edited);
+        let stage = match words {
             Some(words) => {
-                let effect = match change.has_preview {
-                    true => {
-                        let mut words = words.clone();
-                        let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-                        words.insert(end, DRY_RUN.to_owned());
-                        self.outcome(words, viewer.user.clone(), Format::Html).await
-                    }
-                    false => None,
-                };
-                reader.preview(page, number, &words, effect.as_ref(), values)
+                let effect = self.effect(change, &words, values, viewer).await;
+                Stage::Preview { words, effect }
             }
-            None => {
-                let proposals = self.proposals(change, values, viewer).await;
-                let form = reader.change_form(number, change, values, Some(&proposals));
-                reader.changed(change, None, None, &form)
-            }
+            None => Stage::Form(proposals(self.subject(change, values, viewer).await)),
         };
-        html(reader.page(page, &content, values))
+        self.show(page, change, values, viewer, &stage).await
     }
 
-    /// What the form of `change` contains at first.
-    async fn proposals(
+    /// Runs the command with `--dry-run`. Without this option, checks its words and its subject.
+    async fn effect(
         &self,
         change: &Change,
+        words: &[String],
         values: &Values,
         viewer: &Viewer,
-    ) -> BTreeMap<String, String> {
-        let words = change.filled_by.and_then(|command| filled(command, &values.all()));
-        let Some(words) = words else { return BTreeMap::new() };
-        let found = self.outcome(words, viewer.user.clone(), Format::Json).await;
-        let result = found.map(|outcome| outcome.json()["result"].take());
-        let Some(Value::Object(fields)) = result else { return BTreeMap::new() };
-        let text = |value: Value| match value {
-            // A form would change such a text. Without a proposal, the original is kept.
-            Value::String(text) if text.len() > LONGEST_PROPOSAL || printable(&text) != text => {
-                None
-            }
-            Value::String(text) => Some(text),
-            Value::Array(items) => {
-                Some(items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "))
-            }
-            _ => None,
-        };
-        fields.into_iter().filter_map(|(name, value)| Some((name, text(value)?))).collect_sorted()
+    ) -> Option<Answer> {
+        if change.has_preview {
+            let mut words = words.to_vec();
+            let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+            words.insert(end, DRY_RUN.to_owned());
+            return Some(Answer::of(self.ask(words, viewer)).await);
+        }
+        if let Err(error) = panel::parsed(self.table, words) {
+            return Some(Answer::failed(error));
+        }
+        self.subject(change, values, viewer).await.filter(|subject| subject.error.is_some())
     }
 
-    /// Makes a change that a form of the console has confirmed.
-    pub async fn change(&self, page: &'static Page, values: &Values, viewer: &Viewer) -> Response {
+    /// Runs the command that describes what `change` applies to.
+    async fn subject(&self, change: &Change, values: &Values, viewer: &Viewer) -> Option<Answer> {
+        let words = filled(change.filled_by?, &values.all())?;
+        Some(Answer::of(self.ask(words, viewer)).await)
+    }
+
+    /// Makes a change that a form of the console has confirmed, or previews it.
+    pub async fn change(
+        self: Arc<Self>,
+        page: &'static Page,
+        values: &Values,
+        viewer: &Arc<Viewer>,
+    ) -> Response {
         if !viewer.user.may_change {
             return refused("this user may not change anything");
         }
-        let change = chosen(page, values).map(|(_, change)| change);
+        // The body of a message can be too long for an address.
+        if values.query.contains_key("preview") || values.query.contains_key("edit") {
+            return self.preview(page, values, viewer).await;
+        }
+        let change = chosen(page, values);
         let words = change.and_then(|change| filled(change.command, &values.all()));
         let Some((change, words)) = change.zip(words) else {
             return refused("the form is incomplete");
         };
-        let confirmed = values.query.get("confirmed").map(String::as_str);
-        let reader = self.reader(&viewer.user, viewer.language);
-        if change.is_final && confirmed != layout::subject(page, values) {
-            let outcome = Outcome::refused("the typed name is another one; nothing was changed");
-            let content = reader.changed(change, Some(&words), Some(&outcome), &Markup::default());
-            return (StatusCode::FORBIDDEN, html(reader.page(page, &content, values)))
-                .into_response();
+        if let Some(reason) = objection(page, change, values, viewer) {
+            let stage = Stage::Done { words, answer: Answer::failed(CommandError::usage(reason)) };
+            let mut response = self.show(page, change, values, viewer, &stage).await;
+            *response.status_mut() = StatusCode::FORBIDDEN;
+            return response;
         }
-        let mut user = viewer.user.clone();
-        user.global.yes = true;
-        let outcome = self.outcome(words.clone(), user, Format::Html).await;
+        let (site, author, command) = (self.clone(), viewer.clone(), words.clone());
+        let token = values.get("token").to_owned();
+        // The thread also finishes and records a change whose browser has left.
+        let answer = Answer::of(spawn_blocking(move || site.make(&command, &token, &author))).await;
+        self.show(page, change, values, viewer, &Stage::Done { words, answer }).await
+    }
+
+    /// Runs the command of a change, and records it. Blocks.
+    fn make(&self, words: &[String], token: &str, viewer: &Viewer) -> Answer {
+        let (began, meter) = (Instant::now(), Arc::new(Meter::default()));
+        self.meters.lock().insert(token.to_owned(), meter.clone());
+        let global = GlobalArgs { yes: true, ..viewer.user.global.clone() };
+        let (format, asked) = (Format::Json, Asked::default());
+        let outcome = panel::run_with(
+            self.table,
+            global,
+            words,
+            format,
+            asked,
+            Some(meter),
+            &|row, matches, cli| row.run(matches, cli),
+        );
+        self.meters.lock().remove(token);
+        self.cache.clear();
         let record = ConsoleChange {
             time: TimestampMs::now(),
             user: viewer.user.name.clone(),
             address: viewer.address.clone(),
-            command: typed(&words),
-            done: outcome.as_ref().is_some_and(Outcome::is_done),
+            command: typed(words),
+            done: outcome.error.is_none(),
         };
-        if let Err(error) = record.record_in(&self.name_servers) {
+        if let Err(error) = record.record_in(&viewer.cluster.name_servers) {
             tracing::error!(?record, %error, "a change is missing in the records");
         }
-        let Some(outcome) = outcome else {
-            return refused("the command has failed; its cause is in the log");
-        };
-        let content = reader.changed(change, Some(&words), Some(&outcome), &Markup::default());
-        html(reader.page(page, &content, values))
+        Answer::new(outcome, began)
     }
 
-    /// Runs a command to its end. `None` after a panic.
-    async fn outcome(&self, words: Vec<String>, user: User, format: Format) -> Option<Outcome> {
-        let asked = Asked { most_rows: usize::MAX, ..Asked::default() };
-        self.run(words, user, format, asked).await.ok()
+    async fn show(
+        &self,
+        page: &'static Page,
+        change: &'static Change,
+        values: &Values,
+        viewer: &Viewer,
+        stage: &Stage,
+    ) -> Response {
+        scene::respond(self, page, values, viewer, &|scene| change::page(scene, change, stage))
+            .await
     }
 }
 
-/// The change that a form has chosen, with its number.
-fn chosen(page: &'static Page, values: &Values) -> Option<(usize, &'static Change)> {
-    let number = values.query.get("change")?.parse().ok()?;
-    Some((number, page.changes.get(number)?))
+/// Why a confirmed change must not be made.
+fn objection(
+    page: &Page,
+    change: &Change,
+    values: &Values,
+    viewer: &Viewer,
+) -> Option<&'static str> {
+    // Another tab of the browser can have switched the context since the preview.
+    if values.get("previewed-in") != viewer.cluster.context.as_deref().unwrap_or_default() {
+        return Some("the preview was for another cluster; nothing was changed");
+    }
+    let is_confirmed = values.get("confirmed") == page.confirmation(change, values);
+    (change.is_final && !is_confirmed)
+        .then_some("the typed name is another one; nothing was changed")
+}
+
+/// What a form contains at first: the fields of its `subject`.
+fn proposals(subject: Option<Answer>) -> BTreeMap<String, String> {
+    let Some(Value::Object(fields)) = subject.map(|answer| answer.result) else {
+        return BTreeMap::new();
+    };
+    let text = |value: Value| match value {
+        // A form would change such a text. Without a proposal, the original is kept.
+        Value::String(text) if text.len() > LONGEST_PROPOSAL || printable(&text) != text => None,
+        Value::String(text) => Some(text),
+        Value::Array(items) => {
+            Some(items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "))
+        }
+        _ => None,
+    };
+    fields.into_iter().filter_map(|(name, value)| Some((name, text(value)?))).collect_sorted()
+}
+
+/// The change that a form has chosen.
+fn chosen(page: &'static Page, values: &Values) -> Option<&'static Change> {
+    page.changes.get(values.get("change").parse::<usize>().ok()?)
 }

@@ -12,13 +12,15 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::access::{User, cookie};
+use super::access::{User, cookie, has_account};
+use super::data::clusters::{self, Cluster, Reach};
 use super::live;
 use super::site::{Site, Viewer, html, refused};
-use crate::commands::cli::common_args::GlobalArgs;
+use super::ui::frame;
 use crate::commands::output::Format;
 use crate::commands::output::html::encoded;
 use crate::commands::output::language::Language;
+use crate::engine::util::generics::spawn_blocking;
 use crate::engine::util::monitor::Monitor;
 
 /// Headers of all answers. Browsers run no script and load no file from elsewhere, whatever a message
@@ -92,7 +94,7 @@ pub async fn identify(State(site): State<Arc<Site>>, mut request: Request, next:
     let wants_json = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let wants_json = wants_json.contains("application/json");
     let address = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|info| info.0.ip());
-    let Some(user) = site.access.user(headers, address).await else {
+    let Some(mut user) = site.access.user(headers, address).await else {
         return match () {
             () if query.contains_key("live") => live::signed_out(),
             () if wants_json => StatusCode::UNAUTHORIZED.into_response(),
@@ -103,21 +105,66 @@ pub async fn identify(State(site): State<Arc<Site>>, mut request: Request, next:
         };
     };
     let chosen = query.get("language").map(|code| language_of(code));
+    let switched = query.get("context").map(|name| encoded(name));
+    let wanted = switched.as_deref().or_else(|| cookie(headers, &site.context_cookie));
+    let (wanted, reach, own) = (wanted.map(str::to_owned), reach(&site, &user), site.clone());
+    let Ok((cluster, own_name, contexts)) =
+        spawn_blocking(move || choice(&own, reach, wanted)).await
+    else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
+    if cluster.context.is_some() {
+        user.global = cluster.global.clone();
+    }
+    let context = cluster.context.as_deref().map(encoded).unwrap_or_default();
     let viewer = Viewer {
         user,
         language: chosen.unwrap_or_else(|| language(headers)),
         format: if wants_json { Format::Json } else { Format::Html },
         address: address.map(|address| address.to_string()).unwrap_or_default(),
+        cluster,
+        own_name,
+        contexts,
     };
     request.extensions_mut().insert(Arc::new(viewer));
     let mut response = next.run(request).await;
-    if let Some(chosen) = chosen
-        && let Ok(value) =
-            format!("{LANGUAGE}={}; Path=/; Max-Age=31536000; SameSite=Lax", chosen.code()).parse()
-    {
-        response.headers_mut().append(SET_COOKIE, value);
+    let cookies = [
+        chosen.map(|chosen| format!("{LANGUAGE}={}; Max-Age=31536000", chosen.code())),
+        switched.map(|_| format!("{}={context}", site.context_cookie)),
+    ];
+    for cookie in cookies.into_iter().flatten() {
+        if let Ok(value) = format!("{cookie}; Path=/; SameSite=Lax").parse() {
+            response.headers_mut().append(SET_COOKIE, value);
+        }
     }
     response
+}
+
+/// The contexts to which `user` can switch. An account is valid in one cluster only.
+fn reach(site: &Site, user: &User) -> Reach {
+    match &user.name {
+        None => Reach::Open,
+        Some(_) if site.has_all_contexts && !user.is_account => Reach::All,
+        Some(_) => Reach::None,
+    }
+}
+
+/// Returns the cluster of the context with the encoded name `wanted`, or the console's own one. Also
+/// returns the name of the own cluster, and the other contexts within `reach`.
+fn choice(
+    site: &Site,
+    reach: Reach,
+    wanted: Option<String>,
+) -> (Arc<Cluster>, String, Vec<String>) {
+    let (own, mut contexts) = (&site.clusters.own, clusters::contexts(reach));
+    let same = contexts.iter().find(|(_, context)| context.namesrv == own.name_servers);
+    let name = own.global.context.as_ref().or(same.map(|(name, _)| name));
+    let name = name.unwrap_or(&own.name_servers).clone();
+    contexts.remove(&name);
+    let found = contexts.iter().find(|(name, _)| Some(encoded(name)) == wanted);
+    let cluster = found.map(|(name, context)| site.clusters.open(name, context));
+    let cluster = cluster.filter(|cluster| reach == Reach::All || !has_account(&cluster.global));
+    (cluster.unwrap_or_else(|| own.clone()), name, contexts.into_keys().collect())
 }
 
 fn language_of(code: &str) -> Language {
@@ -135,19 +182,13 @@ fn found(address: &str) -> Response {
     (StatusCode::SEE_OTHER, [(LOCATION, location)]).into_response()
 }
 
-/// Nobody, for the page on which one signs in.
-fn stranger() -> User {
-    User::anonymous(GlobalArgs::without_options(), false)
-}
-
 /// Answers with the form of a login.
 pub async fn sign_in_form(
-    State(site): State<Arc<Site>>,
     headers: HeaderMap,
     Query(query): Query<BTreeMap<String, String>>,
 ) -> Response {
     let next = query.get("next").map_or("/", String::as_str);
-    html(site.reader(&stranger(), language(&headers)).sign_in(None, next))
+    html(frame::sign_in(language(&headers), None, next))
 }
 
 /// Checks a login.
@@ -173,7 +214,7 @@ pub async fn sign_in(
             response
         }
         Err(problem) => {
-            let page = site.reader(&stranger(), language(&headers)).sign_in(Some(&problem), next);
+            let page = frame::sign_in(language(&headers), Some(&problem), next);
             (StatusCode::FORBIDDEN, html(page)).into_response()
         }
     }

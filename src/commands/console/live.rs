@@ -1,4 +1,4 @@
-//! Sends new results of a page's panels to the browser as soon as they differ (server-sent events).
+//! Sends a page, or the results of its panels, to the browser as soon as they differ (server-sent events).
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -11,9 +11,11 @@ use futures_util::stream::{self, BoxStream, StreamExt, select_all};
 use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::layout::Values;
+use super::data::template::Values;
 use super::pages::Page;
+use super::scene::{self, Feed};
 use super::site::{Site, Viewer};
+use super::views;
 
 /// Pause after a panel whose command has panicked.
 const AFTER_PANIC: Duration = Duration::from_secs(60);
@@ -50,7 +52,7 @@ pub fn results(
                 loop {
                     tokio::time::sleep(wait).await;
                     // A panel whose form is not filled has no results.
-                    let (_, running) = site.start(page, number, &values, &viewer)?;
+                    let running = site.start(page, number, &values, &viewer)?;
                     let Ok(outcome) = running.await else {
                         wait = AFTER_PANIC;
                         continue;
@@ -71,8 +73,47 @@ pub fn results(
         results.boxed()
     });
     let panels: Vec<BoxStream<'static, Result<Event, Infallible>>> = panels.collect();
+    until_signed_out(select_all(panels).boxed(), &viewer, permit)
+}
+
+/// Streams the HTML of `page` until the login of the viewer ends.
+pub fn page(
+    site: Arc<Site>,
+    page: &'static Page,
+    values: Values,
+    viewer: Arc<Viewer>,
+    permit: OwnedSemaphorePermit,
+) -> Response {
+    let shared = Arc::new((site, values, viewer.clone()));
+    let pages = stream::unfold((Feed::live(), String::new()), move |(mut feed, last)| {
+        let shared = shared.clone();
+        async move {
+            let (site, values, viewer) = &*shared;
+            loop {
+                if !last.is_empty() {
+                    feed.next_results().await;
+                }
+                let html = scene::draw(site, page, values, viewer, &mut feed, &views::page).0;
+                if !viewer.user.is_admitted().await {
+                    return Some((signed_out_event(), (feed, html)));
+                }
+                if html != last {
+                    let data = json!({ "html": html }).to_string();
+                    return Some((Ok(Event::default().data(data)), (feed, html)));
+                }
+            }
+        }
+    });
+    until_signed_out(pages.boxed(), &viewer, permit)
+}
+
+fn until_signed_out(
+    results: BoxStream<'static, Result<Event, Infallible>>,
+    viewer: &Viewer,
+    permit: OwnedSemaphorePermit,
+) -> Response {
     // The permit is given back when the browser leaves.
-    let results = select_all(panels).map(move |event| {
+    let results = results.map(move |event| {
         let _ = &permit;
         event
     });

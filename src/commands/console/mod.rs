@@ -1,21 +1,21 @@
 //! `rmq console`: the web console of a cluster.
 //!
-//! A page is a list of commands (`pages.rs`). Each command runs in this process (`panel.rs`), and its
-//! results are written as HTML or JSON. The console therefore has no requests and no tables of its own.
+//! Pages (`views/`) show the JSON results of commands (`data/sources.rs`), which run in this process. The
+//! console therefore has no requests to brokers of its own. `pages.rs` lists the addresses and the changes.
 
 mod access;
 mod changing;
-mod chart;
+mod chinese;
+mod data;
 mod entrance;
-mod history;
 pub mod journal;
-mod layout;
 mod live;
 mod pages;
-mod panel;
+mod scene;
 mod server;
 mod site;
-mod template;
+mod ui;
+mod views;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -25,15 +25,18 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use futures_util::future::join_all;
 use http_body_util::BodyExt;
 use hyper::Request;
 use hyper::body::Incoming;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+use tokio::time::MissedTickBehavior;
 use tower::ServiceExt;
 
 use self::access::{Access, Passwords, has_account, password_file};
-use self::history::{History, PERIOD_S, Sample};
+use self::data::clusters::Clusters;
+use self::data::history::{PERIOD_S, Sample};
 use self::site::{MOST_LIVE_PAGES, Site};
 use super::cli::common_args::GlobalArgs;
 use super::cli::error::{CommandError, CommandResult, Kind};
@@ -81,6 +84,12 @@ pub struct Console {
     /// Do not serve /metrics, /healthz and /readyz, which need no login
     #[arg(long)]
     no_metrics: bool,
+    /// Let admin and viewer switch to all contexts, also those with an account; requires a login
+    #[arg(long)]
+    all_contexts: bool,
+    /// .proto file with the types of message bodies, which pages can then show as JSON
+    #[arg(long, value_name = "FILE")]
+    proto: Option<String>,
 }
 
 impl Console {
@@ -88,7 +97,10 @@ impl Console {
     pub fn serve(&self, table: &'static Table, cli: &Cli) -> CommandResult {
         // Reports wrong options now, not on each page.
         let config = cli.client_config()?;
-        let is_public = !self.bind.is_loopback();
+        if let Some(file) = &self.proto {
+            std::fs::metadata(file).map_err(|e| CommandError::io(format!("reading {file}"), &e))?;
+        }
+        let is_public = !self.bind.is_loopback() || self.all_contexts;
         let needs_passwords = is_public
             || config.credentials.is_some()
             || !self.hosts.is_empty()
@@ -106,13 +118,16 @@ impl Console {
             if needs_passwords {
                 cli.out.text(&new_passwords(self.new_passwords)?)?;
             }
-            let access = access(&cli.global, address.port()).restricted(is_public, self.read_only);
+            let site = site(table, &cli.global, config.namesrv.to_string(), address.port());
             let site = Site {
+                access: site.access.restricted(is_public, self.read_only),
                 hosts: self.hosts.clone(),
                 is_monitored: !self.no_metrics,
-                ..site(table, config.namesrv.to_string(), access)
+                has_all_contexts: self.all_contexts,
+                proto: self.proto.clone(),
+                ..site
             };
-            run(site, cli.global.clone(), listener, stopping.asked()).await;
+            run(site, listener, stopping.asked()).await;
             Ok(())
         })
     }
@@ -139,23 +154,21 @@ pub(super) fn passwords_beside() -> CommandResult<String> {
     if has_account(&global) { new_passwords(false) } else { Ok(String::new()) }
 }
 
-fn access(global: &GlobalArgs, port: u16) -> Access {
-    Access::new(global.clone(), port, password_file(&directory()))
-}
-
 /// Directory with the files of the consoles of this user.
 fn directory() -> PathBuf {
     state_dir::state_dir().join("console")
 }
 
-fn site(table: &'static Table, name_servers: String, access: Access) -> Site {
-    let name: String =
-        name_servers.chars().map(|c| if c.is_alphanumeric() { c } else { '-' }).take(100).collect();
+fn site(table: &'static Table, global: &GlobalArgs, name_servers: String, port: u16) -> Site {
     Site {
         table,
-        access,
-        history: Arc::new(History::open(directory().join(format!("history-{name}.json")))),
-        name_servers,
+        clusters: Clusters::new(global.clone(), name_servers, directory()),
+        access: Access::new(global.clone(), port, password_file(&directory())),
+        cache: Arc::default(),
+        meters: parking_lot::Mutex::default(),
+        proto: None,
+        has_all_contexts: false,
+        context_cookie: format!("rmq-context-{port}"),
         hosts: Vec::new(),
         is_monitored: true,
         live_pages: Arc::new(Semaphore::new(MOST_LIVE_PAGES)),
@@ -172,15 +185,12 @@ pub async fn serve_beside(
 ) {
     let port = listener.local_addr().map_or(0, |address| address.port());
     let name_servers = global.namesrv.clone().unwrap_or_default();
-    let site = site(table, name_servers, access(&global, port));
-    run(site, global, listener, stopped).await;
+    run(site(table, &global, name_servers, port), listener, stopped).await;
 }
 
 /// The console on the port of a standalone server. Browsers on other machines always have to sign in.
 pub struct SharedConsole {
-    table: &'static Table,
-    global: GlobalArgs,
-    history: Arc<History>,
+    site: Arc<Site>,
     pages: Router,
 }
 
@@ -193,9 +203,8 @@ impl SharedConsole {
         cli: &Cli,
     ) -> CommandResult<Self> {
         cli.out.text(&new_passwords(false)?)?;
-        let site = site(table, global.namesrv.clone().unwrap_or_default(), access(&global, port));
-        let history = site.history.clone();
-        Ok(Self { table, global, history, pages: server::router(Arc::new(site)) })
+        let site = Arc::new(site(table, &global, global.namesrv.clone().unwrap_or_default(), port));
+        Ok(Self { pages: server::router(site.clone()), site })
     }
 
     /// Answers requests of browsers.
@@ -206,8 +215,8 @@ impl SharedConsole {
     /// Records figures for the charts until `stopped` ends.
     pub async fn record(self, stopped: impl Future<Output = ()>) {
         tokio::select! {
-            () = record(self.table, &self.global, &self.history) => {}
-            () = stopped => self.history.save(),
+            () = record(&self.site) => {}
+            () = stopped => save(&self.site),
         }
     }
 }
@@ -237,36 +246,39 @@ impl HttpService for Pages {
 }
 
 /// Serves `site`, and records figures for its charts.
-async fn run(
-    site: Site,
-    global: GlobalArgs,
-    listener: TcpListener,
-    stopped: impl Future<Output = ()>,
-) {
-    let (table, history) = (site.table, site.history.clone());
-    let pages = Arc::new(Pages(server::router(Arc::new(site))));
+async fn run(site: Site, listener: TcpListener, stopped: impl Future<Output = ()>) {
+    let site = Arc::new(site);
+    let pages = Arc::new(Pages(server::router(site.clone())));
     tokio::select! {
         () = serve_port(listener, pages) => {}
-        () = record(table, &global, &history) => {}
+        () = record(&site) => {}
         () = stopped => {}
     }
-    history.save();
+    save(&site);
 }
 
-async fn record(table: &'static Table, global: &GlobalArgs, history: &Arc<History>) {
+fn save(site: &Site) {
+    site.clusters.all().iter().for_each(|cluster| cluster.history.save());
+}
+
+async fn record(site: &Site) {
     tokio::time::sleep(FIRST_SAMPLE).await;
     let mut times = tokio::time::interval(Duration::from_secs(PERIOD_S));
+    times.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for number in 1_u64.. {
         times.tick().await;
-        let (global, history) = (global.clone(), history.clone());
-        let sampled = spawn_blocking(move || {
-            history.add(TimestampMs::now(), Sample::take(table, &global));
-            if number.is_multiple_of(SAVED_EVERY) {
-                history.save();
-            }
-            allocator::release();
+        site.cache.sweep();
+        let table = site.table;
+        let sampled = site.clusters.all().into_iter().map(|cluster| {
+            spawn_blocking(move || {
+                cluster.history.add(TimestampMs::now(), Sample::take(table, &cluster.global));
+                if number.is_multiple_of(SAVED_EVERY) {
+                    cluster.history.save();
+                }
+                allocator::release();
+            })
         });
         // A panic was reported. The next sample may succeed.
-        drop(sampled.await);
+        drop(join_all(sampled).await);
     }
 }

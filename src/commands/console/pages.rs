@@ -1,22 +1,25 @@
-//! The pages of the web console. A page is a list of commands whose results it shows, and of commands that
-//! change something.
+//! The addresses of the web console, with their JSON and the changes that they offer.
 //!
-//! To add something to the console, add a row here. `template.rs` explains the words in braces. They are
-//! parts of the page's address, or else the page asks for them.
+//! The JSON of a page consists of panels: results of commands. `views/` has the HTML of each page.
+//! Addresses name panels and changes by their numbers, so new ones are added at the end of a list.
+//! `data/template.rs` explains the words in braces. They are parts of the address, or a form asks for them.
+
+use super::data::sources::{self, ON_DEMAND, Source};
+use super::data::template::Values;
 
 /// A page.
 pub struct Page {
     /// Its address. Words in braces stand for any text.
     pub path: &'static str,
-    /// Its title. Pages without words in braces are in the menu.
+    /// Its title.
     pub title: &'static str,
-    /// What it shows.
+    /// The parts of its JSON.
     pub panels: &'static [Panel],
     /// What it can change.
     pub changes: &'static [Change],
 }
 
-/// A part of a page.
+/// A part of the JSON of a page.
 pub struct Panel {
     pub heading: &'static str,
     /// The command whose results are shown, without `rmq`. For a chart, the names of its lines in the
@@ -44,6 +47,7 @@ pub struct Change {
     /// The page to return to, if the change removes what this page shows.
     pub parent: Option<&'static str>,
     /// A command whose results fill the form: those whose JSON keys are names of gaps.
+    /// Without `--dry-run`, its error is that of the preview.
     pub filled_by: Option<&'static str>,
 }
 
@@ -63,10 +67,11 @@ const fn chart(heading: &'static str, lines: &'static str) -> Panel {
     Panel { is_chart: true, ..panel(heading, lines, 30) }
 }
 
-/// Period of panels that change only with what is typed into their forms.
-const ON_DEMAND: u64 = 3600;
+const fn of(heading: &'static str, source: Source) -> Panel {
+    panel(heading, source.command, source.period)
+}
 
-/// All pages, in the order of the menu.
+/// All pages.
 #[rustfmt::skip]
 pub const PAGES: &[Page] = &[
     page("/", "Overview", &[
@@ -87,8 +92,10 @@ pub const PAGES: &[Page] = &[
         panel("All settings",            "broker config get --broker={broker}", 60),
     ]).changes(&[
         change("Change a setting",       "broker config set --broker={broker} -- {setting}"),
-        change("Stop sends to it",       "broker wipe-write -- {broker}"),
-        change("Allow sends to it",      "broker add-write -- {broker}"),
+        change("Stop sends",             "broker wipe-write -- {broker}"),
+        change("Allow sends",            "broker add-write -- {broker}"),
+        change("Transfer the leader",    "cluster transfer-leader --to={member?} -- {broker}"),
+        change("Drain the broker",       "broker drain -- {broker}"),
     ]),
     page("/topics", "Topics", &[
         panel("Topics",                  "topic list", 10),
@@ -107,7 +114,8 @@ pub const PAGES: &[Page] = &[
         panel("Settings",                "topic describe -- {topic}", 60),
         panel("Route",                   "topic route -- {topic}", 60),
     ]).changes(&[
-        change("Send a message",         "produce --tag={tag?} --key={keys?} -- {topic} {body}").at_once(),
+        change("Send a message",         "produce --tag={tag?} --key={keys?} -- {topic} {body}").at_once()
+            .filled_by(sources::ROUTE.command),
         change("Change the queues",      "topic update --queues={queues} -- {topic}"),
         change("Delete the topic",       "topic delete -- {topic}").named().leading_to("/topics"),
     ]),
@@ -133,7 +141,7 @@ pub const PAGES: &[Page] = &[
         panel("Settings",                "group describe -- {group}", 60),
         panel("Dead letters",            "dlq list -- {group}", 60).wide(),
     ]).changes(&[
-        change("Move to a time",         "offset reset --to-time={time} -- {group} {topic}").named(),
+        change("Reset offsets",          "offset reset --to-time={time=1h} --all-topics{!topic} -- {group} {topic?}").named(),
         change("Skip the lag",           "offset skip -- {group} {topic}").named(),
         change("Copy the offsets to another group", "offset clone -- {group} {to} {topic}"),
         change("Resend all dead letters", "dlq resend --all -- {group}"),
@@ -144,8 +152,18 @@ pub const PAGES: &[Page] = &[
         chart("Dead letters over time",  "dead letters"),
         panel("Groups with dead letters", "dlq list --sort-by=-MESSAGES", 10),
     ]),
+    page("/dead-letters/{group}", "Dead letters", &[
+        of("Dead letters",               sources::LETTERS),
+    ]).changes(&[
+        change("Resend selected",        "dlq resend --id={ids+} -- {group}"),
+        change("Discard selected",       "dlq discard --id={ids+} -- {group}"),
+        change("Resend all",             "dlq resend --all --where={where?} --proto={proto?} --type={type?} --rate={rate?} -- {group}"),
+        change("Discard all",            "dlq discard --all --where={where?} --proto={proto?} --type={type?} -- {group}").named(),
+    ]),
     page("/waiting", "Waiting", &[
         panel("Delayed messages and open transactions", "message waiting", 5),
+    ]).changes(&[
+        change("Recall selected",        "message recall -- {ids+}").named(),
     ]),
     page("/clients", "Clients", &[
         panel("Producers and consumers", "client list", 10),
@@ -166,7 +184,7 @@ pub const PAGES: &[Page] = &[
     page("/explain", "Explain", &[
         panel("Code or error message",   "explain -- {text}", ON_DEMAND),
     ]),
-    page(FIND, "Found", &[
+    page(FIND, "Search", &[
         panel("Found",                   "find -- {text}", ON_DEMAND),
     ]),
 ];
@@ -179,11 +197,20 @@ impl Page {
         Self { changes, ..self }
     }
 
-    /// Whether the menu has the page.
-    pub fn is_in_menu(&self) -> bool {
-        !self.path.contains('{') && self.path != FIND
+    /// What the page is about: the last word of its path. `None` for pages in the menu.
+    pub fn subject<'v>(&self, values: &'v Values) -> Option<&'v str> {
+        let word = self.path.rsplit('{').next()?;
+        values.path.get(word.trim_end_matches('}')).map(String::as_str)
+    }
+
+    /// The text that confirms a final change: the subject, or else the verb of the command.
+    pub fn confirmation<'v>(&self, change: &Change, values: &'v Values) -> &'v str {
+        self.subject(values).or(change.command.split(' ').nth(1)).unwrap_or_default()
     }
 }
+
+/// The page for all other addresses.
+pub const NOT_FOUND: Page = page("", "Not found", &[]);
 
 impl Panel {
     /// Shows only `rows` rows at a time.
@@ -216,5 +243,58 @@ impl Change {
     /// For a change whose form `command` fills.
     const fn filled_by(self, command: &'static str) -> Self {
         Self { filled_by: Some(command), ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::PAGES;
+    use super::sources::SOURCES;
+    use crate::commands::console::data::panel::parsed;
+    use crate::commands::console::data::template::{filled, gaps};
+    use crate::commands::table::COMMANDS;
+
+    /// Parses `command` with its necessary gaps, and once with each of the others too.
+    fn check(command: &'static str, preview: &str, is_view: bool) {
+        let value = |name| match name {
+            "setting" | "permission" => "a=PUB",
+            "from" | "until" | "time" => "10m",
+            "before" | "after" => "1:broker-a:0:7",
+            // Valid as a name and as a number.
+            _ => "7",
+        };
+        let optional = gaps(command).filter(|gap| gap.is_optional).map(|gap| Some(gap.name));
+        for chosen in optional.chain([None]) {
+            // The file and the type of protobuf come together.
+            let is_chosen = |name| match chosen {
+                Some("proto" | "type") => matches!(name, "proto" | "type"),
+                _ => chosen == Some(name),
+            };
+            let given = gaps(command).filter(|gap| !gap.is_optional || is_chosen(gap.name));
+            let values = given.map(|gap| (gap.name.to_owned(), value(gap.name).to_owned()));
+            let mut words = filled(command, &values.collect::<BTreeMap<_, _>>()).unwrap();
+            let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+            words.splice(end..end, preview.split_whitespace().map(str::to_owned));
+            let (row, _) = parsed(&COMMANDS, &words).unwrap_or_else(|e| panic!("{words:?}: {e}"));
+            assert_eq!(row.is_view, is_view, "{command}");
+        }
+    }
+
+    #[test]
+    fn every_command_of_a_page_is_valid() {
+        SOURCES.iter().for_each(|source| check(source.command, "", true));
+        for page in PAGES {
+            for panel in page.panels.iter().filter(|panel| !panel.is_chart) {
+                check(panel.command, "", true);
+            }
+            for change in page.changes {
+                check(change.command, if change.has_preview { "--dry-run" } else { "" }, false);
+                if let Some(command) = change.filled_by {
+                    check(command, "", true);
+                }
+            }
+        }
     }
 }

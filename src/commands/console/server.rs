@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{DefaultBodyLimit, Extension, Query, RawPathParams, State};
 use axum::http::StatusCode;
@@ -11,32 +10,30 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Form, Router};
-use serde_json::{Map, Value};
-use tokio::time::{Instant, timeout_at};
+use maud::Markup;
+use serde_json::{Map, Value, json};
 
+use super::data::cache::Answer;
+use super::data::sources::{MESSAGE, SOURCES};
+use super::data::template::{Values, filled};
 use super::entrance::{enter, identify, sign_in, sign_in_form, sign_out};
-use super::layout::{Section, Values};
-use super::live;
-use super::pages::{PAGES, Page};
+use super::pages::{NOT_FOUND, PAGES, Page};
 use super::site::{Site, Viewer, html};
-use super::template::filled;
-use crate::commands::cli::error::Kind;
+use super::views::message::body_of;
+use super::{live, scene, views};
+use crate::commands::cli::error::{CommandError, Kind};
 use crate::commands::output::Format;
 use crate::commands::output::html::{Asked, encoded};
-use crate::engine::util::generics::CollectSorted;
+use crate::engine::util::generics::{CollectSorted, spawn_blocking};
 use crate::engine::util::monitor::Monitor;
-
-/// A page waits no longer for its panels. The browser gets the missing ones later.
-const PATIENCE: Duration = Duration::from_millis(150);
-
-/// Limit for everything else. Commands end earlier by themselves.
-const LONGEST: Duration = Duration::from_secs(3600);
 
 /// Path of the login form.
 pub const SIGN_IN: &str = "/sign-in";
 
 /// Most bytes in the form of a login.
 const LONGEST_LOGIN: usize = 64 << 10;
+
+type Pairs = Vec<(String, String)>;
 
 /// All pages.
 pub fn router(site: Arc<Site>) -> Router {
@@ -47,21 +44,23 @@ pub fn router(site: Arc<Site>) -> Router {
         let show = async |State(site): State<Arc<Site>>,
                           Extension(viewer): Extension<Arc<Viewer>>,
                           path: RawPathParams,
-                          Query(query): Query<BTreeMap<String, String>>| {
-            let values = Values { path: owned(&path), query };
+                          Query(query): Query<Pairs>| {
+            let values = site.values(&path, query);
             site.answer(page, values, viewer).await
         };
         let change = async |State(site): State<Arc<Site>>,
                             Extension(viewer): Extension<Arc<Viewer>>,
                             path: RawPathParams,
-                            Form(query): Form<BTreeMap<String, String>>| {
-            let values = Values { path: owned(&path), query };
+                            Form(form): Form<Pairs>| {
+            let values = site.values(&path, form);
             site.change(page, &values, &viewer).await
         };
         pages = pages.route(page.path, get(show).post(change));
     }
     let monitor = Arc::new(Monitor::new(&site));
     pages
+        .route("/progress", get(progress))
+        .fallback(not_found)
         .layer(from_fn_with_state(site.clone(), identify))
         .route("/console.css", get(css))
         .route("/console.js", get(js))
@@ -71,21 +70,51 @@ pub fn router(site: Arc<Site>) -> Router {
         .with_state(site)
 }
 
-fn owned(path: &RawPathParams) -> BTreeMap<String, String> {
-    path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect_sorted()
+async fn not_found(
+    State(site): State<Arc<Site>>,
+    Extension(viewer): Extension<Arc<Viewer>>,
+) -> Response {
+    if viewer.format == Format::Json {
+        return StatusCode::NOT_FOUND.into_response();
+    }
+    scene::respond(&site, &NOT_FOUND, &Values::default(), &viewer, &views::page).await
+}
+
+/// Answers with the progress of the change whose form has this token.
+async fn progress(
+    State(site): State<Arc<Site>>,
+    Query(query): Query<BTreeMap<String, String>>,
+) -> Response {
+    let meter = query.get("token").and_then(|token| site.meters.lock().get(token).cloned());
+    let (done, total) = meter.map_or((0, None), |meter| *meter.lock());
+    json_response(&json!({ "done": done, "total": total }))
 }
 
 impl Site {
-    /// Answers a request for a page, for a part of it, or for the preview of a change.
+    fn values(&self, path: &RawPathParams, pairs: Pairs) -> Values {
+        let path = path.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let mut query = BTreeMap::<String, String>::new();
+        for (name, value) in pairs {
+            match query.get_mut(&name).filter(|_| name == "ids") {
+                // Each selected message has a check box of this name.
+                Some(ids) => ids.extend([" ", &value]),
+                None => drop(query.insert(name, value)),
+            }
+        }
+        query.retain(|name, _| name != "language" && name != "context");
+        Values { path: path.collect_sorted(), query, proto: self.proto.clone() }
+    }
+
+    /// Answers a request for a page, its updates, its data, or the preview of a change.
     async fn answer(
         self: Arc<Self>,
         page: &'static Page,
         mut values: Values,
         viewer: Arc<Viewer>,
     ) -> Response {
-        values.query.remove("language");
         if let Some(late) = values.query.remove("live") {
             return match self.live_pages.clone().try_acquire_owned() {
+                Ok(permit) if late == "page" => live::page(self, page, values, viewer, permit),
                 Ok(permit) => live::results(self, page, Arc::new(values), viewer, &late, permit),
                 Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
             };
@@ -94,54 +123,48 @@ impl Site {
             return self.preview(page, &values, &viewer).await;
         }
         let only = values.query.remove("panel").and_then(|number| number.parse::<usize>().ok());
-        match values.query.remove("as").zip(only) {
-            Some((format, number)) => self.export(page, number, &values, &viewer, &format).await,
-            None => self.show(page, only, &values, &viewer).await,
+        let source =
+            SOURCES.iter().find(|known| known.name.eq_ignore_ascii_case(values.get("source")));
+        let panel = only.and_then(|number| page.panels.get(number));
+        let command = panel.map(|panel| panel.command).or(source.map(|source| source.command));
+        match (values.get("as"), command) {
+            ("body", _) => self.download_body(&values, &viewer).await,
+            ("", _) | (_, None) if only.is_some() || viewer.format == Format::Json => {
+                self.panels(page, only, &values, &viewer).await
+            }
+            ("", _) | (_, None) => {
+                scene::respond(&self, page, &values, &viewer, &views::page).await
+            }
+            (format, Some(command)) => self.export(command, &values, &viewer, format).await,
         }
     }
 
-    /// Answers with all panels of `page`, or with one of them.
-    async fn show(
+    /// Answers with the results of all panels of `page`, or with those of one.
+    async fn panels(
         &self,
         page: &'static Page,
         only: Option<usize>,
         values: &Values,
         viewer: &Viewer,
     ) -> Response {
-        let numbers =
-            (0..page.panels.len()).filter(|number| only.is_none_or(|only| only == *number));
-        let running: Vec<_> = numbers
-            .map(|number| (number, self.start(page, number, values, viewer).unzip()))
-            .collect();
-        let is_patient = only.is_some() || viewer.format == Format::Json;
-        let deadline = Instant::now() + if is_patient { LONGEST } else { PATIENCE };
-        let mut sections = Vec::new();
-        for (number, (words, task)) in running {
-            let outcome = match task {
-                Some(task) => timeout_at(deadline, task).await.ok().and_then(Result::ok),
-                None => None,
-            };
-            sections.push(Section { panel: &page.panels[number], number, words, outcome });
+        let numbers = (0..page.panels.len()).filter(|at| only.is_none_or(|only| only == *at));
+        let started = |at: usize| Some((&page.panels[at], self.start(page, at, values, viewer)?));
+        let running: Vec<_> = numbers.filter_map(started).collect();
+        let (mut results, mut markup) = (Map::new(), Markup::default());
+        for (panel, task) in running {
+            let Ok(outcome) = task.await else { continue };
+            match viewer.format {
+                Format::Json => drop(results.insert(panel.heading.to_owned(), outcome.json())),
+                _ => markup = outcome.html(viewer.language),
+            }
         }
-        if viewer.format == Format::Json {
-            return json(&sections);
-        }
-        let reader = self.reader(&viewer.user, viewer.language);
-        if only.is_some() {
-            return html(reader.results(&sections, values));
-        }
-        let mut content = reader.panels(&sections, values);
-        if viewer.user.may_change {
-            content.0.push_str(&reader.changes(page, values).0);
-        }
-        html(reader.page(page, &content, values))
+        if viewer.format == Format::Json { json_response(&results.into()) } else { html(markup) }
     }
 
-    /// Answers with the results of a panel as a file.
+    /// Answers with the results of `command` as a file.
     async fn export(
         &self,
-        page: &'static Page,
-        number: usize,
+        command: &'static str,
         values: &Values,
         viewer: &Viewer,
         format: &str,
@@ -151,12 +174,13 @@ impl Site {
             "csv" => (Format::Csv, "text/csv; charset=utf-8", "csv", "\u{feff}"),
             _ => (Format::Json, "application/json", "json", ""),
         };
-        let words = page.panels.get(number).and_then(|panel| filled(panel.command, &values.all()));
-        let Some(words) = words else { return StatusCode::NOT_FOUND.into_response() };
+        let Some(words) = filled(command, &values.all()) else {
+            return StatusCode::NOT_FOUND.into_response();
+        };
         let name = words.iter().take_while(|word| !word.starts_with('-')).take(2);
         let name = name.map(|word| encoded(word)).collect::<Vec<_>>().join("-");
         let name = format!("attachment; filename=\"{name}.{ending}\"");
-        let Ok(outcome) = self.run(words, viewer.user.clone(), format, Asked::default()).await
+        let Ok(outcome) = spawn_blocking(self.job(words, viewer, format, Asked::default())).await
         else {
             return StatusCode::INTERNAL_SERVER_ERROR.into_response();
         };
@@ -165,25 +189,35 @@ impl Site {
                 ([(CONTENT_TYPE, kind), (CONTENT_DISPOSITION, &name)], format!("{mark}{text}"))
                     .into_response()
             }
-            Err(error) => (status_of(error.kind), format!("{error}\n")).into_response(),
+            Err(error) => failure(&error),
         }
+    }
+
+    /// Answers with the bytes of the body of a message.
+    async fn download_body(&self, values: &Values, viewer: &Viewer) -> Response {
+        let Some(words) = filled(MESSAGE.command, &values.all()) else {
+            return StatusCode::NOT_FOUND.into_response();
+        };
+        let answer = Answer::of(self.ask(words, viewer)).await;
+        if let Some(error) = &answer.error {
+            return failure(error);
+        }
+        let name = format!("attachment; filename=\"{}.bin\"", encoded(values.get("id")));
+        let headers = [(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, &name)];
+        (headers, body_of(&answer.result)).into_response()
     }
 }
 
-fn status_of(kind: Kind) -> StatusCode {
-    match kind {
+fn failure(error: &CommandError) -> Response {
+    let status = match error.kind {
         Kind::Usage => StatusCode::BAD_REQUEST,
         Kind::NotFound => StatusCode::NOT_FOUND,
         Kind::Refused => StatusCode::FORBIDDEN,
         _ => StatusCode::BAD_GATEWAY,
-    }
+    };
+    (status, format!("{error}\n")).into_response()
 }
 
-/// The results of each command by its heading.
-fn json(sections: &[Section]) -> Response {
-    let results = sections.iter().filter_map(|section| {
-        Some((section.panel.heading.to_owned(), section.outcome.as_ref()?.json()))
-    });
-    let text = Value::Object(results.collect::<Map<_, _>>()).to_string();
-    ([(CONTENT_TYPE, "application/json")], text).into_response()
+fn json_response(value: &Value) -> Response {
+    ([(CONTENT_TYPE, "application/json")], value.to_string()).into_response()
 }

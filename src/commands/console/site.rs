@@ -1,26 +1,31 @@
 //! What all pages of the console use: the commands, the logins, and the history of the cluster.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use maud::Markup;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use super::access::{Access, User};
-use super::chart;
-use super::history::{History, Line};
+use super::data::cache::{Answer, Cache};
+use super::data::clusters::{Cluster, Clusters};
+use super::data::panel::{self, Outcome};
+use super::data::template::{Values, filled};
 use super::journal;
-use super::layout::{Reader, Values};
 use super::pages::Page;
-use super::panel::{self, Outcome};
-use super::template::filled;
+use crate::commands::cli::error::CommandError;
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
 use crate::commands::output::language::Language;
+use crate::commands::output::progress::Meter;
 use crate::commands::parser::Table;
 use crate::engine::util::generics::{spawn, spawn_blocking};
 use crate::engine::util::monitor::{Labels, Metrics, Monitored};
@@ -31,10 +36,17 @@ pub const MOST_LIVE_PAGES: usize = 100;
 /// What all pages use.
 pub struct Site {
     pub table: &'static Table,
-    /// Addresses of the name servers.
-    pub name_servers: String,
+    pub clusters: Clusters,
     pub access: Access,
-    pub history: Arc<History>,
+    pub cache: Arc<Cache>,
+    /// Progress of the running changes, by the token of their forms.
+    pub meters: Mutex<HashMap<String, Arc<Meter>>>,
+    /// The `.proto` file with the types of bodies.
+    pub proto: Option<String>,
+    /// Whether `admin` and `viewer` can switch to all contexts.
+    pub has_all_contexts: bool,
+    /// Name of the cookie with the context. Browsers send cookies to all ports of a host.
+    pub context_cookie: String,
     /// Names of this machine in addresses of pages, besides `localhost`.
     pub hosts: Vec<String>,
     /// Whether `/metrics`, `/healthz` and `/readyz` are served.
@@ -49,71 +61,69 @@ pub struct Viewer {
     pub format: Format,
     /// Address of the browser.
     pub address: String,
+    /// The cluster that the pages show.
+    pub cluster: Arc<Cluster>,
+    /// Name of the console's own cluster: that of a context, or the addresses of its name servers.
+    pub own_name: String,
+    /// The other contexts to which the user can switch.
+    pub contexts: Vec<String>,
 }
 
 impl Site {
-    /// For whom pages are written.
-    pub fn reader<'r>(&'r self, user: &'r User, language: Language) -> Reader<'r> {
-        Reader { user, language, name_servers: &self.name_servers }
-    }
-
-    /// Starts to collect the results of a panel. Returns the words of its command too; `None` if `values`
-    /// lacks some of them.
+    /// Starts to collect the results of a panel; `None` if `values` lacks words of its command.
     pub fn start(
         &self,
         page: &'static Page,
         number: usize,
         values: &Values,
         viewer: &Viewer,
-    ) -> Option<(Vec<String>, JoinHandle<Outcome>)> {
+    ) -> Option<JoinHandle<Outcome>> {
         let panel = page.panels.get(number)?;
         let words = filled(panel.command, &values.all())?;
-        let (format, language) = (viewer.format, viewer.language);
         if panel.is_chart {
-            let (history, names) = (self.history.clone(), words.join(" "));
-            let user = viewer.user.clone();
-            let drawn = spawn(async move {
+            let (cluster, user) = (viewer.cluster.clone(), viewer.user.clone());
+            return Some(spawn(async move {
                 // Brokers show their figures to every account, but the history may have been recorded
                 // with an account while this user has none.
                 if user.is_refused_by_brokers().await {
-                    return Outcome::refused(
-                        "the brokers refuse this user; sign in with an account",
-                    );
+                    let reason = "the brokers refuse this user; sign in with an account";
+                    return Outcome::failed(CommandError::usage(reason));
                 }
-                let lines = names.split(" + ").map(|name| (name.to_owned(), history.line(name)));
-                let lines: Vec<(String, Line)> = lines.collect();
-                Outcome::of(match format {
-                    Format::Json => chart::data(&lines).to_string(),
-                    _ => chart::drawn(&lines, language).0,
-                })
-            });
-            return Some((words, drawn));
+                let line = |name: &str| (name.to_owned(), json!(cluster.history.line(name)));
+                Outcome::of(words.join(" ").split(" + ").map(line).collect::<Value>().to_string())
+            }));
         }
-        let (most_rows, is_wide) = (panel.most_rows, panel.is_wide);
+        let (most_rows, is_wide, language) = (panel.most_rows, panel.is_wide, viewer.language);
         let query = values.query.clone();
         let asked = Asked { query, table: number, most_rows, is_wide, language };
-        let running = self.run(words.clone(), viewer.user.clone(), format, asked);
-        Some((words, running))
+        Some(spawn_blocking(self.job(words, viewer, viewer.format, asked)))
     }
 
-    /// Runs a command for `user` on a thread of its own.
-    pub fn run(
+    /// Runs a command for `viewer` on a thread of its own, and parses its results.
+    pub fn ask(&self, words: Vec<String>, viewer: &Viewer) -> JoinHandle<Answer> {
+        let (job, began) =
+            (self.job(words, viewer, Format::Json, Asked::default()), Instant::now());
+        spawn_blocking(move || Answer::new(job(), began))
+    }
+
+    /// Returns a function that runs a command for `viewer`, and blocks meanwhile.
+    pub fn job(
         &self,
         words: Vec<String>,
-        user: User,
+        viewer: &Viewer,
         format: Format,
         asked: Asked,
-    ) -> JoinHandle<Outcome> {
-        let (table, name_servers) = (self.table, self.name_servers.clone());
-        spawn_blocking(move || {
+    ) -> impl FnOnce() -> Outcome + Send + use<> {
+        let (table, user, cluster) = (self.table, viewer.user.clone(), viewer.cluster.clone());
+        move || {
             let global = user.global.clone();
             if words != journal::COMMAND {
                 return panel::run(table, global, &words, format, asked);
             }
             // No broker checks who reads this file.
-            let show = |cli: &Cli| journal::show_to(&user, table, &name_servers, cli);
-            panel::run_with(table, global, &words, format, asked, &|_, _, cli| show(cli))
-        })
+            let show = |cli: &Cli| journal::show_to(&user, table, &cluster.name_servers, cli);
+            panel::run_with(table, global, &words, format, asked, None, &|_, _, cli| show(cli))
+        }
     }
 }
 
@@ -128,7 +138,7 @@ impl Monitored for Site {
     }
 
     fn collect(&self, metrics: &mut Metrics) {
-        let newest = self.history.newest();
+        let newest = self.clusters.own.history.newest();
         let of = |name: &str, label: &'static str| {
             let lines = newest.iter().filter_map(|(line, figure)| {
                 let name = line.strip_prefix(name)?.strip_prefix(' ')?;

@@ -49,7 +49,7 @@ pub struct MessageView {
     /// When the producer created the message.
     born_timestamp: TimestampMs,
     /// When the broker stored the message.
-    store_timestamp: TimestampMs,
+    pub(super) store_timestamp: TimestampMs,
     /// Address of the producer, `ip:port`.
     born_host: String,
     /// Address of the broker that stored the message, `ip:port`.

@@ -16,7 +16,7 @@ pub mod view;
 pub mod watch;
 
 use std::io::{self, IsTerminal, Write};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -28,6 +28,7 @@ use serde_json::Value;
 
 use self::frame::Frame;
 use self::html::Asked;
+use self::progress::Meter;
 use self::selection::ViewArgs;
 use self::spreadsheet::csv_text;
 use self::view::{Grid, Heading, View};
@@ -81,13 +82,26 @@ pub struct Printer {
     frame: Mutex<Frame>,
     /// What a browser asks for. `None` for a terminal.
     asked: Option<Asked>,
+    /// Notes and warnings for a browser, if the results are no HTML.
+    notes: Mutex<Vec<String>>,
+    /// Receives the progress for a browser.
+    meter: Option<Arc<Meter>>,
 }
 
 impl Printer {
     /// Creates a printer for these options.
     pub fn new(format: Format, colour: Colour, quiet: bool) -> Self {
         let (view, frame) = (ViewArgs::default(), Mutex::new(Frame::default()));
-        Self { format, colour, quiet, view, frame, asked: None }
+        Self {
+            format,
+            colour,
+            quiet,
+            view,
+            frame,
+            asked: None,
+            notes: Mutex::default(),
+            meter: None,
+        }
     }
 
     /// Creates a printer that collects everything for a browser, until [`Printer::collected`].
@@ -101,6 +115,16 @@ impl Printer {
     pub fn collected(&self) -> String {
         let text = self.frame.lock().text.take().unwrap_or_default();
         String::from_utf8_lossy(&text).into_owned()
+    }
+
+    /// Returns the collected notes and warnings.
+    pub(crate) fn collected_notes(&self) -> Vec<String> {
+        std::mem::take(&mut self.notes.lock())
+    }
+
+    /// Reports the progress of long work to `meter`.
+    pub(crate) fn with_meter(self, meter: Option<Arc<Meter>>) -> Self {
+        Self { meter, ..self }
     }
 
     /// Applies the options for rows and columns.
@@ -325,6 +349,8 @@ impl Printer {
         if self.asked.is_some() {
             if let (Some(frame), Format::Html) = (frame, self.format) {
                 frame.extend_from_slice(html::note(text).0.as_bytes());
+            } else {
+                self.notes.lock().push(text.to_owned());
             }
             return;
         }

@@ -12,6 +12,9 @@ const TICK: Duration = Duration::from_millis(80);
 /// Time after which a progress bar appears.
 const LONG: Duration = Duration::from_millis(500);
 
+/// How much of some work is done, and its total if that is known.
+pub(crate) type Meter = parking_lot::Mutex<(u64, Option<u64>)>;
+
 /// A spinner or progress bar, which disappears when this value is dropped. Empty without a
 /// terminal.
 pub struct Progress(Option<ProgressBar>);
@@ -86,6 +89,9 @@ impl<'p> Bar<'p> {
 
     /// Sets how much is done.
     pub fn set(&mut self, done: u64) {
+        if let Some(meter) = &self.out.meter {
+            *meter.lock() = (done, self.total);
+        }
         if !self.wanted {
             return;
         }

@@ -88,7 +88,12 @@ impl Admin {
 
     /// Returns the sum of a statistic over all masters of `topic`: messages per second, and
     /// messages per day.
-    async fn sum_of_masters(&self, topic: &TopicName, name: &str, key: &str) -> Result<(f64, i64)> {
+    pub(super) async fn sum_of_masters(
+        &self,
+        topic: &TopicName,
+        name: &str,
+        key: &str,
+    ) -> Result<(f64, i64)> {
         let (mut tps, mut day) = (0.0, 0_i64);
         for master in self.masters_of_topic(topic).await? {
             if let Some(figures) = self.statistic(&master.address, name, key).await? {

@@ -15,6 +15,9 @@ pub mod standalone;
 pub mod state_dir;
 mod throwaway;
 
+/// The SQL92 expressions of brokers, for commands that filter messages themselves.
+pub(crate) use crate::engine::broker::filter::Expression as SqlExpression;
+
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;

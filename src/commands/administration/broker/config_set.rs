@@ -9,6 +9,7 @@ use crate::commands::output::changes::{ChangeRow, Way, conclude_outcomes, with_o
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::node::settings;
+use crate::engine::util::config_keys::SetError;
 
 /// Change the configuration of running brokers
 ///
@@ -49,6 +50,13 @@ impl Command for BrokerConfigSet {
                     ChangeRow::planned(name, address, before, Some(value.clone()))
                 })
                 .collect();
+            // Without --dry-run, the brokers decide.
+            if self.dry_run
+                && let Err(error @ SetError::Invalid { .. }) =
+                    settings::check_broker_value(key, value)
+            {
+                return Err(CommandError::usage(error.to_string()));
+            }
             if way.is_only_shown(&plan) {
                 return cli.out.list(&plan);
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::changes::ChangeRow;
 use crate::engine::admin::Admin;
@@ -29,6 +29,29 @@ pub struct TransferLeader {
     /// The broker that should lead, such as n2 [default: the most complete one]
     #[arg(long, value_name = "MEMBER")]
     to: Option<String>,
+    /// Check the group and the member, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl TransferLeader {
+    /// Checks that the group with this `leader` has a member that can take over.
+    fn check(&self, leader: Option<&BrokerRow>) -> CommandResult {
+        let Some(place) = leader.and_then(|row| row.group.as_ref()) else {
+            let headline =
+                format!("`{}` is no group with automatic failover and a leader", self.group);
+            return Err(CommandError::not_found(headline).hint("rmq cluster list"));
+        };
+        match &self.to {
+            Some(to) if !place.members.contains(to) => {
+                Err(CommandError::not_found(format!("the group has no member `{to}`")))
+            }
+            Some(to) if place.silent.contains(to) => {
+                Err(CommandError::failed(format!("member `{to}` does not answer the leader")))
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Waits until the name server knows that `member` leads `group`, for up to [`PATIENCE`].
@@ -66,6 +89,12 @@ impl Command for TransferLeader {
                 brokers.iter().find(|row| row.broker_name == group && row.broker_id == MASTER_ID);
             let before = leader.and_then(|row| Some(row.group.as_ref()?.member.clone()));
             let address = leader.map(|row| row.address.clone()).unwrap_or_default();
+            if self.dry_run {
+                self.check(leader)?;
+                let after =
+                    self.to.clone().unwrap_or_else(|| "the most complete member".to_owned());
+                return cli.out.list(&[ChangeRow::planned(&group, address, before, Some(after))]);
+            }
             let after = admin.transfer_leader(&group, self.to.as_deref()).await?;
             until_registered(&admin, &group, &after).await;
             let row = ChangeRow::planned(&group, address, before, Some(after));

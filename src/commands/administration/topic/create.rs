@@ -14,6 +14,7 @@ use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::route::{BrokerData, ClusterInfo, MASTER_ID};
 use crate::engine::protocol::bodies::topic_config::{MESSAGE_TYPE, TopicType};
+use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::{BrokerName, TopicName};
 
 /// Create a topic on all masters of a cluster
@@ -70,6 +71,9 @@ impl Command for TopicCreate {
             ..TopicSpec::new(self.topic.as_str())
         };
         cli.block_on(async {
+            if self.dry_run {
+                check_topic(&spec.topic).map_err(ClientError::from)?;
+            }
             let info = admin.cluster_info().await?;
             let target = self.target.one(&info)?;
             refuse_slave(&info, &target)?;

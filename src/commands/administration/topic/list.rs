@@ -7,6 +7,7 @@ use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
+use crate::engine::admin::topics::usage::TopicUsage;
 use crate::engine::admin::view::TopicRow;
 use crate::engine::protocol::name_rules::is_system_topic;
 use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
@@ -22,17 +23,34 @@ pub struct TopicList {
     /// Also show type, clusters and consumer groups of each topic; hide retry and dlq topics
     #[arg(short = 'c', long)]
     groups: bool,
+    /// Show size, rate and largest lag of each topic; hide internal topics
+    #[arg(long, conflicts_with = "groups")]
+    usage: bool,
+    /// With --usage, include internal topics
+    #[arg(long, requires = "usage")]
+    internal: bool,
 }
 
 impl Command for TopicList {
     const EXAMPLES: &'static [&'static str] =
         &["rmq topic list", "rmq topic list --groups", "rmq topic list -o name"];
     const EXITS: &'static [Kind] = &[Kind::Failed, Kind::Partial, Kind::Unreachable, Kind::Refused];
-    const JSON: &'static [JsonForm] =
-        &[JsonForm::rows::<NameRow>(""), JsonForm::rows::<TopicRow>("with --groups")];
+    const JSON: &'static [JsonForm] = &[
+        JsonForm::rows::<NameRow>(""),
+        JsonForm::rows::<TopicRow>("with --groups"),
+        JsonForm::rows::<TopicUsage>("with --usage"),
+    ];
 
     fn run(self, cli: &Cli) -> CommandResult {
         let admin = Admin::with_config(cli.client_config()?);
+        if self.usage {
+            let rows = cli.block_on(async { Ok(admin.topic_usage(self.internal).await?) })?;
+            cli.out.list(&rows)?;
+            return conclude(
+                "topics have incomplete data",
+                rows.iter().map(|row| (row.topic.as_str(), row.error.as_ref())),
+            );
+        }
         if self.groups {
             let rows = cli.block_on(async { Ok(admin.topic_list_with_groups().await?) })?;
             cli.out.list(&rows)?;
@@ -98,6 +116,24 @@ impl View for TopicRow {
             Column::text("TYPE", |r| or_dash(r.message_type)),
             Column::text("CLUSTERS", |r| joined(&r.clusters)),
             Column::text("GROUPS", |r| joined(&r.groups)),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.topic.to_string()
+    }
+}
+
+impl View for TopicUsage {
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("TOPIC", |r: &Self| r.topic.to_string()),
+            Column::number("QUEUES", |r| r.queues.to_string()),
+            Column::number("MESSAGES", |r| r.messages.to_string()),
+            Column::number("IN/s", |r| format!("{:.2}", r.in_tps)),
+            Column::number("GROUPS", |r| r.groups.to_string()),
+            Column::number("LAG", |r| r.largest_lag.to_string()),
+            Column::text("SLOWEST GROUP", |r| or_dash(r.slowest_group.as_ref())),
         ]
     }
 

@@ -4,7 +4,7 @@
 pub(crate) mod discard;
 pub mod export;
 pub mod list;
-mod pending;
+pub(super) mod pending;
 pub mod resend;
 
 use crate::commands::cli::error::CommandError;

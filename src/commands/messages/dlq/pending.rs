@@ -38,13 +38,13 @@ pub(super) struct Selection {
 }
 
 /// The handled letters in the queues of a group's dead-letter topic.
-pub(super) struct Marks {
+pub(crate) struct Marks {
     admin: Admin,
     queues: BTreeMap<MessageQueue, Handled>,
 }
 
 impl Marks {
-    pub(super) async fn load(admin: &Admin, group: &GroupName) -> CommandResult<Self> {
+    pub(crate) async fn load(admin: &Admin, group: &GroupName) -> CommandResult<Self> {
         let session = admin.session();
         let load = async || -> Result<_> {
             let route = session.routes.refresh(&session.namesrv, &dead_letter_topic(group)).await?;
@@ -59,7 +59,7 @@ impl Marks {
         Ok(Self { admin: admin.clone(), queues })
     }
 
-    pub(super) fn is_pending(&self, queue: &MessageQueue, message: &ReceivedMessage) -> bool {
+    pub(crate) fn is_pending(&self, queue: &MessageQueue, message: &ReceivedMessage) -> bool {
         self.queues.get(queue).is_none_or(|handled| !handled.contains(message.queue_offset))
     }
 
@@ -67,6 +67,11 @@ impl Marks {
     pub(super) fn start(&self) -> Start {
         let first = self.queues.values().map(Handled::first_pending).min();
         first.map_or(Start::First, |offset| Start::Offset(offset.0))
+    }
+
+    /// An offset before which no queue has a pending letter.
+    pub(crate) fn first_pending(&self) -> i64 {
+        self.queues.values().map(|handled| handled.first_pending().0).min().unwrap_or(0)
     }
 
     /// Marks a letter. [`Marks::store`] makes this last.

@@ -1,5 +1,6 @@
 //! `rmq message`: find, show and resend single messages.
 
+pub(crate) mod browse;
 pub mod by_key;
 pub mod by_offset;
 pub mod consume_directly;
@@ -7,6 +8,7 @@ pub mod get;
 pub mod list;
 pub(crate) mod recall;
 pub mod resend;
+pub(crate) mod timeline;
 pub mod trace;
 pub mod waiting;
 

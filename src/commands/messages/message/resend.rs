@@ -7,9 +7,11 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::messages::message_view::MessageView;
 use crate::commands::messages::send_view::SendView;
 use crate::engine::admin::messages::by_id::waits_for;
+use crate::engine::client::error::ClientError;
 use crate::engine::client::produce::outgoing::Message;
 use crate::engine::client::produce::producer::{Producer, ProducerConfig};
 use crate::engine::protocol::message::properties::property;
+use crate::engine::protocol::name_rules::check_topic;
 
 /// Group of the producer that sends the copy.
 const GROUP: &str = "ReSendMsgById";
@@ -55,6 +57,7 @@ impl Command for MessageResend {
             let finder = Finder::new(&admin).await?;
             let message = finder.find(&self.message).await?;
             if self.dry_run {
+                self.to.as_deref().map_or(Ok(()), check_topic).map_err(ClientError::from)?;
                 return cli.out.list(&[finder.view(&message)]);
             }
             let to = self.to.as_deref().or(waits_for(&message)).unwrap_or(&message.topic);

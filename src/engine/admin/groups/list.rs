@@ -24,6 +24,11 @@ type Progress = HashMap<GroupName, Vec<ConsumeStats>>;
 impl Admin {
     /// Returns all groups that brokers know or that have a retry topic, with their members and their lag.
     pub async fn group_list(&self) -> Result<Vec<GroupRow>> {
+        self.groups_with(false).await
+    }
+
+    /// Like [`Admin::group_list`]. `with_internal` adds the groups of the system.
+    pub(super) async fn groups_with(&self, with_internal: bool) -> Result<Vec<GroupRow>> {
         let groups: Arc<[GroupName]> = self.group_names().await?.into();
         // The master of each name, or a slave in its place.
         let mut brokers = self.all_brokers().await?;
@@ -39,7 +44,8 @@ impl Admin {
         });
         let parts = Arc::new(parts.await);
         let known = parts.iter().filter_map(|(_, progress)| progress.as_ref().ok());
-        let known = known.flat_map(|progress| progress.keys()).filter(|group| is_user_group(group));
+        let known = known.flat_map(|progress| progress.keys());
+        let known = known.filter(|group| with_internal || is_user_group(group));
         let groups: BTreeSet<GroupName> = groups.iter().chain(known).cloned().collect_sorted();
         let rows = for_all(groups, |group| {
             let (admin, parts, missing) = (self.clone(), parts.clone(), missing.clone());

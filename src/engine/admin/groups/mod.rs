@@ -8,5 +8,6 @@ pub mod list;
 pub mod members;
 mod names;
 pub mod offset;
+pub(crate) mod outlook;
 pub mod reset;
 mod reset_in_broker;

@@ -83,7 +83,7 @@ impl Admin {
         errors.pop().map_or(Ok(first), Err)
     }
 
-    async fn with_unique_id(
+    pub(super) async fn with_unique_id(
         &self,
         topics: Vec<TopicName>,
         id: &str,

@@ -1,10 +1,12 @@
 //! Finds and copies messages, and reads their traces.
 
 pub(crate) mod by_id;
+pub(crate) mod cursor;
 pub(crate) mod dead_letters;
 pub mod find;
 pub mod message;
 pub(crate) mod store_host;
+pub(crate) mod timeline;
 pub mod trace;
 pub(crate) mod transfer;
 pub mod waiting;

@@ -8,3 +8,4 @@ pub(crate) mod static_plan;
 mod static_topic;
 pub mod tables;
 pub mod topic;
+pub(crate) mod usage;

@@ -209,6 +209,16 @@ pub fn broker_keys() -> Vec<&'static str> {
     BrokerConfig::KEYS.iter().map(|key| key.name).collect()
 }
 
+/// The description of the broker's key `name`; `None` if rmq does not have the key.
+pub(crate) fn broker_key(name: &str) -> Option<&'static Key> {
+    BrokerConfig::key(name)
+}
+
+/// Checks whether a broker accepts `value` for the key `name`.
+pub(crate) fn check_broker_value(name: &str, value: &str) -> Result<(), SetError> {
+    BrokerConfig::default().set(name, value)
+}
+
 /// Like [`broker_keys`], for name servers.
 pub fn namesrv_keys() -> Vec<&'static str> {
     NamesrvConfig::KEYS.iter().map(|key| key.name).collect()

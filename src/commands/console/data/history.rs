@@ -7,12 +7,14 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::fields::Fields;
 use super::panel;
 use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
 use crate::commands::parser::Table;
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::{INPUT_LOG, versioned};
 
 /// Seconds between two samples.
@@ -35,11 +37,24 @@ const RECORDED: &[(&str, Reader)] = &[
             sample.add("in", &row["load"]["inTps"]);
         }
         sample.add("out", &row["load"]["outTps"]);
+        if row.has("load") {
+            sample.0.insert(node_line(row.text("brokerName"), &node_name(row)), 1.0);
+        }
     }),
     ("group list", |row, sample| sample.set("lag of", &row["group"], &row["diffTotal"])),
     ("stats --active", |row, sample| sample.set("in of", &row["topic"], &row["inTps"])),
     ("dlq list", |row, sample| sample.add("dead letters", &row["messages"])),
 ];
+
+/// Name of a row of `rmq cluster list` among the nodes of its broker: the member, or the id.
+pub fn node_name(row: &Value) -> String {
+    row["group"]["member"].as_str().map_or_else(|| row["brokerId"].to_string(), str::to_owned)
+}
+
+/// Name of the line that has a figure while `node` of `broker` answers.
+pub fn node_line(broker: &str, node: &str) -> String {
+    format!("node {broker} {node}")
+}
 
 /// Figures of one moment, by line.
 #[derive(Default)]
@@ -109,12 +124,21 @@ impl History {
         for (name, line) in lines.iter_mut() {
             line.push_back(sample.0.remove(name).unwrap_or(MISSING));
         }
-        for (name, figure) in sample.0 {
-            if lines.len() < MOST_LINES {
-                let mut line = VecDeque::from(vec![MISSING; times.len() - 1]);
-                line.push_back(figure);
-                lines.insert(name, line);
-            }
+        // In a large cluster, the lines of the whole cluster come first, and idle lines make room.
+        let mut new: Vec<(String, f32)> = sample.0.into_iter().collect();
+        new.order_by_key(|(name, figure)| (name.contains(" of "), *figure == 0.0));
+        let is_idle = |name: &str, figure: f32| name.contains(" of ") && figure <= 0.0;
+        let busy = new.iter().filter(|(name, figure)| !is_idle(name, *figure)).count();
+        let mut surplus = (lines.len() + busy).saturating_sub(MOST_LINES);
+        lines.retain(|name, line| {
+            let is_dropped = surplus > 0 && line.iter().all(|figure| is_idle(name, *figure));
+            surplus -= usize::from(is_dropped);
+            !is_dropped
+        });
+        for (name, figure) in new.into_iter().take(MOST_LINES.saturating_sub(lines.len())) {
+            let mut line = VecDeque::from(vec![MISSING; times.len() - 1]);
+            line.push_back(figure);
+            lines.insert(name, line);
         }
         if times.len() > MOST_SAMPLES {
             times.pop_front();
@@ -131,6 +155,34 @@ impl History {
         let Some(line) = samples.lines.get(name) else { return Line::new() };
         let both = samples.times.iter().copied().zip(line.iter().copied());
         both.filter(|(_, figure)| *figure != MISSING).collect()
+    }
+
+    /// The figures of the line `name` since `from`. A missing figure is zero if the brokers answered at
+    /// that time, because commands leave out idle topics. Empty if there was no room for the line.
+    pub fn since(&self, name: &str, from: TimestampMs) -> Line {
+        let samples = self.samples.read();
+        let (own, answered) = (samples.lines.get(name), samples.lines.get("in"));
+        if own.is_none() && samples.lines.len() >= MOST_LINES {
+            return Line::new();
+        }
+        let times = samples.times.iter().enumerate().filter(|(_, time)| **time >= from);
+        let point = |(at, time): (usize, &TimestampMs)| {
+            let of =
+                |line: Option<&VecDeque<f32>>| line?.get(at).copied().filter(|f| *f != MISSING);
+            Some((*time, of(own).or(of(answered).map(|_| 0.0))?))
+        };
+        times.filter_map(point).collect()
+    }
+
+    /// For each line that begins with `prefix`: the rest of its name, and the time of its last figure.
+    pub fn last_seen(&self, prefix: &str) -> Vec<(String, TimestampMs)> {
+        let samples = self.samples.read();
+        let seen = samples.lines.iter().filter_map(|(name, line)| {
+            let rest = name.strip_prefix(prefix)?.to_owned();
+            let at = line.iter().rposition(|figure| *figure != MISSING)?;
+            Some((rest, *samples.times.get(at)?))
+        });
+        seen.collect()
     }
 
     /// The newest figure of each line.
@@ -157,6 +209,23 @@ mod tests {
     use serde_json::json;
 
     use super::{History, MOST_LINES, MOST_SAMPLES, Sample, TimestampMs};
+
+    #[test]
+    fn idle_times_are_zero_and_idle_lines_make_room() {
+        let directory = tempfile::tempdir().unwrap();
+        let history = History::open(directory.path().join("history.json"));
+        let add = |time, figures: &[(&str, f32)]| {
+            let figures = figures.iter().map(|(name, figure)| ((*name).to_owned(), *figure));
+            let idle = (0..MOST_LINES).map(|group| (format!("lag of {group}"), 0.0));
+            history.add(TimestampMs(time), Sample(idle.chain(figures).collect()));
+        };
+        add(1, &[("in", 0.0), ("out", 0.0)]);
+        add(2, &[]);
+        add(3, &[("in", 5.0), ("in of T", 5.0)]);
+        let line = history.since("in of T", TimestampMs(0));
+        assert_eq!(line, [(TimestampMs(1), 0.0), (TimestampMs(3), 5.0)]);
+        assert_eq!(history.line("out").len(), 1);
+    }
 
     #[test]
     fn lines_are_bounded_and_survive_a_restart() {

@@ -2,6 +2,8 @@
 //!
 //! `{name}` must be filled, `{name?}` may stay empty, `{name*}` is passed on even if it is empty, and
 //! a form proposes 8 for `{name=8}`. Each word of the command stays one argument, whatever fills it.
+//! `{name+}` repeats its word for each word of the value. `--flag{name!}` passes the flag if `name` has
+//! a value, and `--flag{!name}` if it has none.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +12,34 @@ use crate::engine::util::text::escaping::quoted;
 
 /// The field in which a browser names the time zone of its page.
 pub const ZONE: &str = "zone";
+
+/// The values in an address or a form.
+#[derive(Clone, Default)]
+pub struct Values {
+    pub path: BTreeMap<String, String>,
+    pub query: BTreeMap<String, String>,
+    /// The `.proto` file of the console.
+    pub proto: Option<String>,
+}
+
+impl Values {
+    /// All values. Those of the path have priority, and no request can name a file.
+    pub fn all(&self) -> BTreeMap<String, String> {
+        let mut all = self.query.clone();
+        all.extend(self.path.clone());
+        all.remove("proto");
+        match self.proto.clone().filter(|_| !self.get("type").is_empty()) {
+            Some(file) => all.insert("proto".to_owned(), file),
+            None => all.remove("type"),
+        };
+        all
+    }
+
+    /// The value of `name`; empty if there is none.
+    pub fn get(&self, name: &str) -> &str {
+        self.path.get(name).or(self.query.get(name)).map_or("", String::as_str)
+    }
+}
 
 /// A gap in a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,22 +51,13 @@ pub struct Gap {
     pub is_optional: bool,
     /// Whether an empty text is a value.
     pub may_be_empty: bool,
+    /// Whether the value is a list, separated by spaces.
+    pub is_list: bool,
+    /// For a flag: whether it is passed if the gap has a value, or if it has none.
+    pub flag_if_filled: Option<bool>,
 }
 
 impl Gap {
-    /// An example for the field of a form.
-    pub fn example(self) -> Option<&'static str> {
-        match self.name {
-            _ if self.is_time() => Some("10m, 2026-01-31 12:00:00"),
-            "body" if self.is_optional => Some("empty: keep the body"),
-            "setting" => Some("fileReservedTime=72"),
-            "permission" => Some("TopicTest=PUB|SUB"),
-            "queues" => Some("on each broker"),
-            "sql" => Some("a > 5 AND b = 'x'"),
-            _ => None,
-        }
-    }
-
     /// Whether its text is a time.
     pub fn is_time(self) -> bool {
         matches!(self.name, "from" | "until" | "time")
@@ -54,11 +75,16 @@ impl Gap {
             Some((name, proposal)) => (name, Some(proposal)),
             None => (gap, None),
         };
-        let (is_optional, may_be_empty) = (name.ends_with('?'), name.ends_with('*'));
-        Some((
-            before,
-            Self { name: name.trim_end_matches(['?', '*']), proposal, is_optional, may_be_empty },
-        ))
+        let flag_if_filled = name.contains('!').then(|| name.ends_with('!'));
+        let gap = Self {
+            name: name.trim_matches(['?', '*', '+', '!']),
+            proposal,
+            is_optional: name.ends_with('?') || flag_if_filled.is_some(),
+            may_be_empty: name.ends_with('*'),
+            is_list: name.ends_with('+'),
+            flag_if_filled,
+        };
+        Some((before, gap))
     }
 }
 
@@ -75,6 +101,11 @@ pub fn filled(command: &'static str, values: &BTreeMap<String, String>) -> Optio
             words.push(word.to_owned());
             continue;
         };
+        if let Some(if_filled) = gap.flag_if_filled {
+            let is_filled = values.get(gap.name).is_some_and(|value| !value.is_empty());
+            words.extend((is_filled == if_filled).then(|| before.to_owned()));
+            continue;
+        }
         let mut value = match values.get(gap.name) {
             Some(value) if !value.is_empty() || gap.may_be_empty => value.clone(),
             _ if gap.is_optional => continue,
@@ -91,7 +122,10 @@ pub fn filled(command: &'static str, values: &BTreeMap<String, String>) -> Optio
         if let Some(zone) = values.get(ZONE).filter(|zone| gap.is_time() && !zone.is_empty()) {
             value = in_zone(&value, zone);
         }
-        words.push(format!("{before}{value}"));
+        match gap.is_list {
+            true => words.extend(value.split(' ').map(|item| format!("{before}{item}"))),
+            false => words.push(format!("{before}{value}")),
+        }
     }
     Some(words)
 }
@@ -128,6 +162,14 @@ mod tests {
         assert_eq!(words, ["produce", "--count=2", "--", "-T", body]);
         assert_eq!(typed(&words), r"rmq produce --count=2 -- -T 'it'\''s --tag=x'");
         assert_eq!(typed(&["topic".into(), "list".into()]), "rmq topic list");
+    }
+
+    #[test]
+    fn flags_and_lists_follow_their_values() {
+        let command = "x --on{a!} --off{!a} --id={ids+}";
+        let with = |a: &str| BTreeMap::from([("a".into(), a.into()), ("ids".into(), "1 2".into())]);
+        assert_eq!(filled(command, &with("1")).unwrap(), ["x", "--on", "--id=1", "--id=2"]);
+        assert_eq!(filled(command, &with("")).unwrap(), ["x", "--off", "--id=1", "--id=2"]);
     }
 
     #[test]

@@ -1,0 +1,63 @@
+//! `rmq group lag`: show whether consumer groups keep up with their topics.
+
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::or_dash;
+use crate::commands::output::changes::conclude;
+use crate::commands::output::view::{Column, View};
+use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
+
+/// Show whether consumer groups keep up, and when they catch up
+///
+/// Compares the rate at which each group consumes with the rate of its topics, both over the last
+/// minute. A group is up to date if it consumes its lag within 10 s. For a group that filters by tag,
+/// the estimate is too pessimistic, because brokers do not count the skipped messages.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GroupLag {
+    /// Include the groups of brokers and tools
+    #[arg(long)]
+    internal: bool,
+}
+
+impl Command for GroupLag {
+    const EXAMPLES: &'static [&'static str] = &["rmq group lag", "rmq group lag --sort-by=-LAG"];
+    const EXITS: &'static [Kind] = &[Kind::Failed, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<GroupOutlook>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let rows = cli.with_admin(async |admin| Ok(admin.group_outlook(self.internal).await?))?;
+        if rows.is_empty() {
+            cli.out.note("No consumer groups");
+        }
+        cli.out.list(&rows)?;
+        conclude(
+            "consumer groups have incomplete data",
+            rows.iter().map(|own| (own.row.group.as_str(), own.row.error.as_ref())),
+        )
+    }
+}
+
+impl View for GroupOutlook {
+    fn columns() -> Vec<Column<Self>> {
+        let state = |r: &Self| match r.pace {
+            Pace::UpToDate => "up to date".to_owned(),
+            Pace::CatchingUp => "catching up".to_owned(),
+            Pace::FallingBehind => "falling behind".to_owned(),
+            Pace::Offline => "offline".to_owned(),
+            Pace::Unknown => "unknown".to_owned(),
+        };
+        vec![
+            Column::text("GROUP", |r: &Self| r.row.group.to_string()),
+            Column::text("STATE", state),
+            Column::number("LAG", |r| r.row.diff_total.to_string()),
+            Column::number("IN/s", |r| or_dash(r.in_tps.map(|rate| format!("{rate:.2}")))),
+            Column::number("CONSUMED/s", |r| format!("{:.2}", r.row.consume_tps)),
+            Column::number("CATCHES UP(s)", |r| or_dash(r.catch_up_ms.map(|ms| ms / 1000))),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.row.group.to_string()
+    }
+}

@@ -1,0 +1,97 @@
+//! Checks that every text of the console has a translation.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::{
+    COMMANDS, Language, OF_COMMANDS, OF_PAGES, PAGES, Piece, fixed, lines, pieces, translated,
+};
+use crate::commands::cli::common_args::GlobalArgs;
+use crate::commands::console::data::fields::Fields;
+use crate::commands::console::data::panel;
+use crate::commands::console::pages;
+use crate::commands::output::Format;
+use crate::commands::output::html::Asked;
+use crate::commands::table;
+use crate::engine::node::settings::{broker_key, broker_keys};
+use crate::engine::util::config_keys::When;
+
+/// The string literals in the code of the files in `folder`, without tests and comments.
+fn literals(folder: &str) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for file in Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).read_dir().unwrap() {
+        let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
+        let code = text.split("#[cfg(test)]").next().unwrap().lines();
+        for line in code.filter(|line| !line.trim_start().starts_with("//")) {
+            let line = line.replace("\\\"", "").replace("'\"'", "");
+            found.extend(line.split('"').skip(1).step_by(2).map(str::to_owned));
+        }
+    }
+    found
+}
+
+#[test]
+fn every_text_of_a_page_is_translated_and_every_translation_is_used() {
+    let mut texts = literals("src/commands/console/views");
+    texts.extend(literals("src/commands/console/ui"));
+    // Texts for readers begin with a capital letter and a small one, or have a numbered hole.
+    texts.retain(|text| {
+        matches!(text.as_bytes(), [b'A'..=b'Z', b'a'..=b'z' | b' ', ..]) || text.contains("{0}")
+    });
+    for page in pages::PAGES.iter().chain([&pages::NOT_FOUND]) {
+        texts.extend(page.changes.iter().map(|c| c.heading).chain([page.title]).map(str::to_owned));
+    }
+    let known: BTreeSet<String> = OF_PAGES.keys().map(|text| (*text).to_owned()).collect();
+    assert_eq!(texts.difference(&known).collect::<Vec<_>>(), [""; 0], "without a translation");
+    assert_eq!(known.difference(&texts).collect::<Vec<_>>(), [""; 0], "not used");
+}
+
+#[test]
+fn every_rule_explanation_and_setting_is_translated() {
+    let (global, words) = (GlobalArgs::without_options(), ["explain".to_owned()]);
+    let all = panel::run(&table::COMMANDS, global, &words, Format::Json, Asked::default()).json();
+    assert!(all.list("result").len() > 100);
+    let fields = ["meaning", "cause", "fix"];
+    let texts = all.list("result").iter().flat_map(|row| fields.map(|field| row.text(field)));
+    let keys = broker_keys().into_iter().filter_map(broker_key);
+    let meanings = keys.filter(|key| key.when != When::Never).map(|key| key.doc);
+    let missing: Vec<_> = texts.chain(meanings).filter(|t| !OF_COMMANDS.contains_key(t)).collect();
+    assert_eq!(missing, [""; 0]);
+}
+
+#[test]
+fn every_detail_of_a_finding_is_translated() {
+    let known: Vec<String> =
+        OF_COMMANDS.keys().map(|text| fixed(&pieces(text)).join("{}")).collect();
+    let mut missing = literals("src/engine/doctor/checks");
+    missing.retain(|text| {
+        let shape = fixed(&pieces(text)).join("{}");
+        let has_word =
+            shape.split(' ').any(|w| w.len() > 2 && w.bytes().all(|b| b.is_ascii_lowercase()));
+        // A short part of a sentence is translated with the sentence.
+        has_word && shape.contains(' ') && !known.iter().any(|known| known.contains(&shape))
+    });
+    assert_eq!(missing, BTreeSet::new());
+}
+
+#[test]
+fn translations_keep_their_holes() {
+    let holes = |text| -> BTreeSet<&str> {
+        let name = |piece| if let Piece::Hole(name) = piece { Some(name) } else { None };
+        pieces(text).into_iter().filter_map(name).collect()
+    };
+    for (english, chinese) in COMMANDS.into_iter().chain([PAGES]).flat_map(lines) {
+        assert_eq!(holes(english), holes(chinese), "{english}");
+    }
+}
+
+#[test]
+fn finished_texts_keep_their_names_and_figures() {
+    let chinese = |text| translated(Language::Chinese, text);
+    assert_eq!(chinese("30 messages on broker-a"), "broker-a 上有 30 条消息");
+    assert_eq!(
+        chinese("`rmq doctor route done` finds the cause"),
+        "运行 `rmq doctor route done` 查找原因"
+    );
+    assert_eq!(chinese("an unknown text"), "an unknown text");
+}

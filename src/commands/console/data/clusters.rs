@@ -1,0 +1,100 @@
+//! The clusters of a console: its own one, and those of the contexts to which users have switched.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::history::History;
+use crate::commands::administration::context::{Context, Contexts};
+use crate::commands::cli::common_args::GlobalArgs;
+
+/// Most contexts with a history, besides the console's own cluster.
+const MOST_RECORDED: usize = 8;
+
+/// A cluster that the console shows.
+pub struct Cluster {
+    /// The context to which a user has switched; `None` for the console's own cluster.
+    pub context: Option<String>,
+    /// Addresses of the name servers.
+    pub name_servers: String,
+    pub global: GlobalArgs,
+    pub history: History,
+}
+
+/// Which contexts a user can switch to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    None,
+    /// Those without an account and without a certificate, which every local program can reach too.
+    Open,
+    All,
+}
+
+pub struct Clusters {
+    pub own: Arc<Cluster>,
+    /// Directory of the histories.
+    directory: PathBuf,
+    /// The clusters of contexts, with the settings from which they were opened.
+    others: Mutex<BTreeMap<String, (Context, Arc<Cluster>)>>,
+}
+
+impl Clusters {
+    pub fn new(global: GlobalArgs, name_servers: String, directory: PathBuf) -> Self {
+        let history = History::open(directory.join(file_name(&name_servers)));
+        let own = Arc::new(Cluster { context: None, name_servers, global, history });
+        Self { own, directory, others: Mutex::default() }
+    }
+
+    /// The own cluster, and those that users have opened.
+    pub fn all(&self) -> Vec<Arc<Cluster>> {
+        let others = self.others.lock();
+        let others = others.values().map(|(_, cluster)| cluster);
+        [&self.own].into_iter().chain(others).cloned().collect()
+    }
+
+    /// Returns the cluster of the context `name`. Can read a file.
+    pub fn open(&self, name: &str, context: &Context) -> Arc<Cluster> {
+        let mut others = self.others.lock();
+        if let Some((_, cluster)) = others.get(name).filter(|(known, _)| known == context) {
+            return cluster.clone();
+        }
+        // The account and the certificates in the console's options are for its own cluster only.
+        let global = GlobalArgs {
+            context: Some(name.to_owned()),
+            access_key: context.access_key.clone(),
+            secret_key: context.secret_key.clone(),
+            timeout: self.own.global.timeout,
+            ..GlobalArgs::without_options()
+        };
+        let cluster = Arc::new(Cluster {
+            context: Some(name.to_owned()),
+            name_servers: context.namesrv.clone(),
+            global,
+            history: History::open(self.directory.join(file_name(&context.namesrv))),
+        });
+        if others.len() >= MOST_RECORDED && !others.contains_key(name) {
+            others.pop_first();
+        }
+        others.insert(name.to_owned(), (context.clone(), cluster.clone()));
+        cluster
+    }
+}
+
+fn file_name(name_servers: &str) -> String {
+    let plain = |c: char| if c.is_alphanumeric() { c } else { '-' };
+    format!("history-{}.json", name_servers.chars().map(plain).take(100).collect::<String>())
+}
+
+/// Reads the contexts that are within `reach`.
+pub fn contexts(reach: Reach) -> BTreeMap<String, Context> {
+    if reach == Reach::None {
+        return BTreeMap::new();
+    }
+    // Each command reports a file that cannot be read.
+    let mut contexts = Contexts::load().map(|all| all.contexts).unwrap_or_default();
+    contexts
+        .retain(|_, own| reach == Reach::All || (own.access_key.is_none() && own.cert.is_none()));
+    contexts
+}

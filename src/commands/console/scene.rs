@@ -1,0 +1,306 @@
+//! Gives a view the results of commands, the values of its address, and the language of its reader.
+//!
+//! A view is a function without waits. It asks for results, and draws those that have arrived. Asking
+//! starts the missing commands, and the view is drawn again when they end: for a moment before the page is
+//! sent, and afterwards for the stream of its updates.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use futures_util::future::{join_all, select_all};
+use maud::{Markup, html};
+use serde_json::Value;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::chinese;
+use super::data::cache::{Answer, Key};
+use super::data::fields::Fields;
+use super::data::history::History;
+use super::data::sources::{BROKERS, ON_DEMAND, Source};
+use super::data::template::{Values, filled};
+use super::pages::Page;
+use super::site::{Site, Viewer, html};
+use crate::commands::cli::error::{CommandError, Kind};
+use crate::commands::output::html::encoded;
+
+/// A page waits no longer for results. The browser gets the missing ones later.
+const PATIENCE: Duration = Duration::from_millis(80);
+/// Time for the result that decides whether the subject of a page exists.
+const PATIENCE_FOR_SUBJECT: Duration = Duration::from_secs(1);
+/// Time for all results, if the address has `wait`.
+const LONGEST_WAIT: Duration = Duration::from_secs(60);
+/// A new page runs its commands again if their results are older.
+const FRESH: Duration = Duration::from_secs(1);
+/// Longest and shortest time between two drawings of an open page.
+const TICK: Duration = Duration::from_secs(2);
+const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
+
+/// Draws a whole page.
+pub type View<'v> = &'v (dyn Fn(&Scene) -> Markup + Sync);
+
+/// How much a page needs a result.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Need {
+    /// The page does not wait.
+    Aside,
+    Content,
+    /// The status of the response depends on the result.
+    Subject,
+}
+
+/// The results that one page has used, and the commands that it waits for.
+#[derive(Default)]
+pub struct Feed {
+    is_live: bool,
+    /// Whether the page waits for new results although it has older ones.
+    is_patient: bool,
+    held: HashMap<Vec<String>, Arc<Answer>>,
+    running: Vec<(Need, watch::Receiver<()>)>,
+    is_missing: bool,
+}
+
+impl Feed {
+    /// For a page that a browser has open.
+    pub fn live() -> Self {
+        Self { is_live: true, ..Self::default() }
+    }
+
+    /// Waits until the page may look different.
+    pub async fn next_results(&mut self) {
+        let ends: Vec<_> =
+            self.running.iter_mut().map(|(_, end)| Box::pin(end.changed())).collect();
+        match ends.is_empty() {
+            true => sleep(TICK).await,
+            false => drop(timeout(TICK, select_all(ends)).await),
+        }
+        sleep(SHORTEST_PAUSE).await;
+    }
+}
+
+/// Draws `view` with the results that are there.
+pub fn draw(
+    site: &Site,
+    page: &'static Page,
+    values: &Values,
+    viewer: &Viewer,
+    feed: &mut Feed,
+    view: View,
+) -> Markup {
+    feed.running.clear();
+    feed.is_missing = false;
+    let scene = Scene { site, page, values, viewer, feed: RefCell::new(std::mem::take(feed)) };
+    let markup = view(&scene);
+    *feed = scene.feed.into_inner();
+    markup
+}
+
+/// Answers with `view`, after a short wait for its results.
+pub async fn respond(
+    site: &Site,
+    page: &'static Page,
+    values: &Values,
+    viewer: &Viewer,
+    view: View<'_>,
+) -> Response {
+    let is_patient = values.query.contains_key("wait");
+    let (began, mut feed) = (Instant::now(), Feed { is_patient, ..Feed::default() });
+    loop {
+        let markup = draw(site, page, values, viewer, &mut feed, view);
+        let need = feed.running.iter().map(|(need, _)| *need).max().unwrap_or(Need::Aside);
+        let patience = match need {
+            Need::Aside => Duration::ZERO,
+            _ if is_patient => LONGEST_WAIT,
+            Need::Content => PATIENCE,
+            Need::Subject => PATIENCE_FOR_SUBJECT,
+        };
+        if began.elapsed() >= patience {
+            let status = if feed.is_missing { StatusCode::NOT_FOUND } else { StatusCode::OK };
+            return (status, html(markup)).into_response();
+        }
+        let ends = feed.running.iter_mut().filter(|(own, _)| *own == need);
+        let ends: Vec<_> = ends.map(|(_, end)| end.changed()).collect();
+        drop(timeout_at(began + patience, join_all(ends)).await);
+    }
+}
+
+/// The results of a command, as far as they have arrived.
+pub struct Data {
+    pub source: Source,
+    pub words: Vec<String>,
+    pub answer: Option<Arc<Answer>>,
+}
+
+impl Data {
+    pub fn value(&self) -> &Value {
+        self.answer.as_ref().map_or(&Value::Null, |answer| &answer.result)
+    }
+
+    pub fn rows(&self) -> &[Value] {
+        self.value().as_array().map_or(&[], Vec::as_slice)
+    }
+
+    pub fn error(&self) -> Option<&CommandError> {
+        self.answer.as_ref()?.error.as_ref()
+    }
+
+    pub fn is_late(&self) -> bool {
+        self.answer.is_none()
+    }
+
+    /// Whether the command has printed results, which can be incomplete.
+    pub fn is_known(&self) -> bool {
+        !self.value().is_null()
+    }
+
+    /// Whether the command has reported that something does not exist.
+    pub fn is_not_found(&self) -> bool {
+        self.error().is_some_and(|error| error.kind == Kind::NotFound)
+    }
+}
+
+/// Everything that a view can use.
+pub struct Scene<'s> {
+    site: &'s Site,
+    pub page: &'static Page,
+    pub values: &'s Values,
+    pub viewer: &'s Viewer,
+    feed: RefCell<Feed>,
+}
+
+impl Scene<'_> {
+    /// The results of `source`, with the values of the address.
+    pub fn ask(&self, source: Source) -> Data {
+        self.ask_with(source, &[])
+    }
+
+    /// Like [`Scene::ask`], with other values for some gaps.
+    pub fn ask_with(&self, source: Source, others: &[(&str, &str)]) -> Data {
+        self.data(source, &self.values_with(others), Need::Content)
+    }
+
+    /// Like [`Scene::ask`], for results that must not delay the page.
+    pub fn peek(&self, source: Source) -> Data {
+        self.data(source, &self.values.path, Need::Aside)
+    }
+
+    /// Like [`Scene::ask`], for the result that shows whether the subject of the page exists.
+    pub fn require(&self, source: Source) -> Data {
+        self.require_with(source, &[])
+    }
+
+    /// Like [`Scene::require`], with other values for some gaps.
+    pub fn require_with(&self, source: Source, others: &[(&str, &str)]) -> Data {
+        self.data(source, &self.values_with(others), Need::Subject)
+    }
+
+    fn values_with(&self, others: &[(&str, &str)]) -> BTreeMap<String, String> {
+        let mut values = self.values.all();
+        values.extend(others.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+        values
+    }
+
+    fn data(&self, source: Source, values: &BTreeMap<String, String>, need: Need) -> Data {
+        let Some(words) = filled(source.command, values) else {
+            let answer = Answer::failed(CommandError::usage("the address is incomplete"));
+            return Data { source, words: Vec::new(), answer: Some(Arc::new(answer)) };
+        };
+        let mut feed = self.feed.borrow_mut();
+        let (period, held) = (Duration::from_secs(source.period), feed.held.get(&words).cloned());
+        if held.as_ref().is_some_and(|held| !feed.is_live || held.ended.elapsed() < period) {
+            return Data { source, words, answer: held };
+        }
+        let Viewer { user, cluster, .. } = self.viewer;
+        let (context, is_account) = (cluster.context.clone(), user.is_account);
+        let key = Key { context, user: user.name.clone(), is_account, words: words.clone() };
+        let age = if feed.is_live || need == Need::Aside { period } else { FRESH };
+        let entry = self.site.cache.get(key, age, || self.site.ask(words.clone(), self.viewer));
+        let Some(running) = entry.running else {
+            feed.held.extend(entry.last.clone().map(|answer| (words.clone(), answer)));
+            return Data { source, words, answer: entry.last };
+        };
+        // Older results bridge the time, unless they would never be replaced or can cause a wrong 404.
+        let is_usable = |last: &Arc<Answer>| need != Need::Subject || last.error.is_none();
+        let answer =
+            entry.last.filter(|last| source.period < ON_DEMAND && is_usable(last)).or(held);
+        let need = match &answer {
+            Some(last) if last.took > PATIENCE && !feed.is_patient => Need::Aside,
+            Some(_) => need.min(Need::Content),
+            None => need,
+        };
+        feed.running.push((need, running));
+        Data { source, words, answer }
+    }
+
+    /// Gives the response the status 404.
+    pub fn set_missing(&self) {
+        self.feed.borrow_mut().is_missing = true;
+    }
+
+    /// The recorded figures, unless the brokers refuse their figures to this user.
+    pub fn history(&self) -> Option<&History> {
+        let brokers = self.ask(BROKERS);
+        let is_refused = brokers.rows().iter().any(|row| row["error"]["refused"] == true);
+        let is_shown = brokers.rows().iter().any(|row| row.has("load"));
+        (is_shown && !is_refused).then_some(&self.viewer.cluster.history)
+    }
+
+    /// The value of `name` in the address; empty if there is none.
+    pub fn get(&self, name: &str) -> &str {
+        self.values.get(name)
+    }
+
+    /// The address of this page, without a query.
+    pub fn path(&self) -> String {
+        let part = |part: &str| match part.strip_prefix('{') {
+            Some(name) => encoded(self.get(name.trim_end_matches('}'))),
+            None => part.to_owned(),
+        };
+        let path = self.page.path.split('/').map(part).collect::<Vec<_>>().join("/");
+        if path.is_empty() { "/".to_owned() } else { path }
+    }
+
+    /// The address of this page with other values. Empty values are left out.
+    pub fn with(&self, others: &[(&str, &str)]) -> String {
+        let kept = self.values.query.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let kept = kept.filter(|(name, _)| *name != "wait" && others.iter().all(|o| o.0 != *name));
+        address(&self.path(), kept.chain(others.iter().copied()))
+    }
+
+    /// Returns a fixed text in the language of the reader.
+    pub fn say(&self, english: &'static str) -> &'static str {
+        chinese::say(self.viewer.language, english)
+    }
+
+    /// Like [`Scene::say`]. `{0}`, `{1}` and so on are replaced by `parts`.
+    pub fn fill(&self, english: &'static str, parts: &[&dyn Display]) -> String {
+        let part = |piece| match piece {
+            chinese::Piece::Text(text) => text.to_owned(),
+            chinese::Piece::Hole(name) => name
+                .parse()
+                .ok()
+                .and_then(|at: usize| parts.get(at))
+                .map_or_else(String::new, |p| p.to_string()),
+        };
+        chinese::pieces(self.say(english)).into_iter().map(part).collect()
+    }
+
+    /// Returns a text of a command in the language of the reader, with its commands as code.
+    pub fn told(&self, english: &str) -> Markup {
+        let text = chinese::translated(self.viewer.language, english);
+        html! { (crate::commands::output::html::with_code(&text)) }
+    }
+}
+
+/// An address with a query. Empty values are left out.
+pub fn address<'q>(path: &str, query: impl IntoIterator<Item = (&'q str, &'q str)>) -> String {
+    let pairs = query.into_iter().filter(|(_, value)| !value.is_empty());
+    let pairs: Vec<_> =
+        pairs.map(|(name, v)| format!("{}={}", encoded(name), encoded(v))).collect();
+    if pairs.is_empty() { path.to_owned() } else { format!("{path}?{}", pairs.join("&")) }
+}

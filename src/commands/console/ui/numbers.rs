@@ -1,0 +1,93 @@
+//! Writes numbers, sizes, periods and times for people.
+
+use maud::{Markup, html};
+
+use crate::commands::console::scene::Scene;
+use crate::engine::util::clock::TimestampMs;
+
+/// Stands for a value that is not known.
+pub const DASH: &str = "–";
+
+/// A whole number with separators: `1,497`.
+pub fn count(number: i64) -> String {
+    let digits = number.unsigned_abs().to_string();
+    let mut text = String::from(if number < 0 { "−" } else { "" });
+    for (at, digit) in digits.chars().enumerate() {
+        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// A number with a decimal place only if it is small: `0.4`, `12`, `1,240`.
+pub fn decimal(number: f64) -> String {
+    match number {
+        _ if number > 0.0 && number < 0.05 => "<0.1".to_owned(),
+        _ if number.abs() < 10.0 => format!("{number:.1}").trim_end_matches(".0").to_owned(),
+        _ => count(number.round() as i64),
+    }
+}
+
+/// Messages per second.
+pub fn rate(s: &Scene, number: Option<f64>) -> String {
+    number.map_or_else(|| DASH.to_owned(), |number| s.fill("{0}/s", &[&decimal(number)]))
+}
+
+/// A share from 0 to 1: `17 %`.
+pub fn percent(share: Option<f64>) -> String {
+    share.map_or_else(|| DASH.to_owned(), |share| format!("{:.0} %", share * 100.0))
+}
+
+/// A number of bytes: `214 B`, `2.1 MiB`.
+pub fn size(bytes: i64) -> String {
+    match [(30, 'G'), (20, 'M'), (10, 'K')].into_iter().find(|(shift, _)| bytes >= 1 << shift) {
+        Some((shift, unit)) => {
+            format!("{} {unit}iB", decimal(bytes as f64 / f64::from(1 << shift)))
+        }
+        None => format!("{bytes} B"),
+    }
+}
+
+/// A period in its largest unit: `4 min`.
+pub fn period(s: &Scene, ms: i64) -> String {
+    let units = [(172_800, 86_400, "{0} days"), (7200, 3600, "{0} h"), (120, 60, "{0} min")];
+    let seconds = ms.max(0) / 1000;
+    let (_, length, text) =
+        units.into_iter().find(|unit| seconds >= unit.0).unwrap_or((0, 1, "{0} s"));
+    s.fill(text, &[&count(seconds / length)])
+}
+
+/// The distance of a time from now: `6 min ago`, `in 2 h`.
+pub fn relative(s: &Scene, time: i64) -> String {
+    match TimestampMs::now().0.saturating_sub(time) {
+        _ if time <= 0 => DASH.to_owned(),
+        age @ -1000.. => s.fill("{0} ago", &[&period(s, age)]),
+        age => s.fill("in {0}", &[&period(s, age.saturating_neg())]),
+    }
+}
+
+/// A time in UTC, which the script of the page shows in the zone of the reader.
+pub fn moment(time: i64) -> Markup {
+    let instant = jiff::Timestamp::from_millisecond(time).ok().filter(|_| time > 0);
+    html! {
+        @match instant {
+            Some(at) => time datetime=(at) { (at.strftime("%F %T%.3f UTC")) },
+            None => (DASH),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{count, decimal, percent, size};
+
+    #[test]
+    fn numbers_are_written_for_people() {
+        assert_eq!([0, 999, 1497, -1_000_000].map(count), ["0", "999", "1,497", "−1,000,000"]);
+        assert_eq!([0.0, 0.01, 0.44, 3.0, 1240.4].map(decimal), ["0", "<0.1", "0.4", "3", "1,240"]);
+        assert_eq!([214, 2_202_010].map(size), ["214 B", "2.1 MiB"]);
+        assert_eq!(percent(Some(0.17)), "17 %");
+    }
+}

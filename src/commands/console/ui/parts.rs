@@ -1,0 +1,162 @@
+//! Small components: figures, badges, cards, empty states, errors and links.
+
+use maud::{Markup, Render, html};
+
+use crate::commands::cli::error::{CommandError, Kind};
+use crate::commands::console::data::template::typed;
+use crate::commands::console::scene::{Data, Scene, address};
+use crate::commands::output::html::encoded;
+use crate::engine::util::text::escaping::one_line;
+
+/// Most lines of the cause of an error. It can have a line for each topic.
+const MOST_CAUSES: usize = 5;
+
+/// How good a state is; the worst one is the largest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tone {
+    Plain,
+    Good,
+    Warning,
+    Bad,
+}
+
+impl Tone {
+    pub fn class(self) -> &'static str {
+        match self {
+            Self::Plain => "plain",
+            Self::Good => "good",
+            Self::Warning => "warning",
+            Self::Bad => "bad",
+        }
+    }
+
+    /// This tone if `condition` holds, otherwise a plain one.
+    pub fn when(self, condition: bool) -> Self {
+        if condition { self } else { Self::Plain }
+    }
+}
+
+pub fn badge(tone: Tone, text: impl Render) -> Markup {
+    html! { span class={ "badge " (tone.class()) } { (text) } }
+}
+
+pub fn dot(tone: Tone) -> Markup {
+    html! { span class={ "dot " (tone.class()) } {} }
+}
+
+/// A headline figure with its label above and a remark below.
+pub fn figure(label: &str, tone: Tone, value: impl Render, remark: impl Render) -> Markup {
+    html! {
+        div.figure {
+            span { (label) }
+            strong class=(tone.class()) { (value) }
+            small { (remark) }
+        }
+    }
+}
+
+/// A card with a heading, and with `tools` beside it.
+pub fn card(heading: &str, tools: impl Render, content: impl Render) -> Markup {
+    html! {
+        section.card {
+            header { h2 { (heading) } (tools) }
+            (content)
+        }
+    }
+}
+
+/// A card with the results in `data` and their command. Calls `content` only if there are results.
+pub fn results(s: &Scene, heading: &str, data: &Data, content: impl FnOnce() -> Markup) -> Markup {
+    card(heading, "", html! { (loaded(s, data, content)) (command(s, data)) })
+}
+
+/// The `content` for the results in `data`, their error, or a sign that they are on their way.
+pub fn loaded(s: &Scene, data: &Data, content: impl FnOnce() -> Markup) -> Markup {
+    html! {
+        @if data.is_late() {
+            p.late data-late {
+                (s.say("Waiting for the cluster…"))
+                noscript { " " a href=(s.with(&[("wait", "1")])) { (s.say("Wait for all results")) } }
+            }
+        }
+        @if let Some(error) = data.error() { (problem(s, error)) }
+        // An empty list beside an error does not show that there is nothing.
+        @if data.is_known() && !(data.error().is_some() && data.value().as_array().is_some_and(Vec::is_empty)) {
+            (content())
+        }
+    }
+}
+
+/// The command behind `data`, with links to its results as files.
+pub fn command(s: &Scene, data: &Data) -> Markup {
+    let source = data.source.name.to_lowercase();
+    html! {
+        footer.command {
+            code { (typed(&data.words)) }
+            @for format in ["csv", "json"] {
+                a href=(s.with(&[("source", &source), ("as", format)])) { (format.to_uppercase()) }
+            }
+        }
+    }
+}
+
+/// Says that there is nothing, and what that means.
+pub fn empty(title: &str, text: impl Render) -> Markup {
+    html! { div.empty { strong { (title) } p { (text) } } }
+}
+
+/// The error of a command.
+pub fn problem(s: &Scene, error: &CommandError) -> Markup {
+    let CommandError { kind, headline, cause, hint } = error;
+    let (tone, lead) = match kind {
+        Kind::NotFound => (Tone::Plain, "Not found"),
+        Kind::Partial => (Tone::Warning, "Incomplete"),
+        Kind::Usage => (Tone::Bad, "Not valid"),
+        Kind::Unreachable => (Tone::Bad, "No answer"),
+        Kind::Refused => (Tone::Bad, "Not permitted"),
+        _ => (Tone::Bad, "Failed"),
+    };
+    let causes: Vec<&str> =
+        cause.iter().flat_map(|cause| cause.lines()).take(MOST_CAUSES).collect();
+    let text = causes.first().copied().unwrap_or(headline);
+    html! {
+        div class={ "notice " (tone.class()) } {
+            p { strong { (s.say(lead)) } " " (s.told(headline)) }
+            @for cause in &causes { p.dim { (s.told(cause.trim())) } }
+            @if let Some(hint) = hint { p.dim { (s.say("Hint:")) " " (s.told(hint)) } }
+            @if !matches!(kind, Kind::NotFound | Kind::Usage) {
+                p { a href=(address("/explain", [("text", text)])) { (s.say("Explain this")) } }
+            }
+        }
+    }
+}
+
+/// The address of the page of `name` below `parent`.
+pub fn page_of(parent: &str, name: &str) -> String {
+    format!("{parent}/{}", encoded(name))
+}
+
+/// A link to the page of `name` below `parent`.
+pub fn link(parent: &str, name: &str) -> Markup {
+    html! { @if !name.is_empty() { a href=(page_of(parent, name)) { (one_line(name)) } } }
+}
+
+/// The address of the page of a message.
+pub fn message_page(topic: &str, id: &str) -> String {
+    page_of(&format!("{}/messages", page_of("/topics", topic)), id)
+}
+
+/// Pairs of a name and a value.
+pub fn facts<'f>(pairs: impl IntoIterator<Item = (&'f str, Markup)>) -> Markup {
+    html! { dl.facts { @for (name, value) in pairs { dt { (one_line(name)) } dd { (value) } } } }
+}
+
+/// A link that switches between the lists with and without internal entries.
+pub fn internal_switch(s: &Scene) -> Markup {
+    let is_on = !s.get("internal").is_empty();
+    html! {
+        a.button href=(s.with(&[("internal", if is_on { "" } else { "1" }), ("page", "")])) {
+            (s.say(if is_on { "Hide internal" } else { "Show internal" }))
+        }
+    }
+}

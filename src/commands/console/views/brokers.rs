@@ -1,0 +1,184 @@
+//! The picture of the brokers, their list, and the page of one broker.
+
+use maud::{Markup, html};
+use serde_json::Value;
+
+use super::{findings, settings};
+use crate::commands::console::data::fields::{Fields, largest, sum};
+use crate::commands::console::data::nodes::{Broker, Node, brokers};
+use crate::commands::console::data::sources::{BROKER_STATE, BROKERS, FINDINGS};
+use crate::commands::console::scene::Scene;
+use crate::commands::console::ui::frame::{actions, head, missing, tabs};
+use crate::commands::console::ui::numbers::{DASH, percent, period, rate, relative, size};
+use crate::commands::console::ui::parts::{Tone, badge, card, dot, empty, figure, link, results};
+use crate::commands::console::ui::table::Table;
+use crate::engine::util::generics::SortIndirect;
+
+/// Most brokers in the picture on the overview.
+const MOST_PICTURED: usize = 6;
+
+/// With their default settings, brokers delete files early from 85 %, and reject messages from 90 %.
+pub fn disk_tone(share: Option<f64>) -> Tone {
+    match share.unwrap_or_default() {
+        0.9.. => Tone::Bad,
+        0.85.. => Tone::Warning,
+        _ => Tone::Plain,
+    }
+}
+
+/// The brokers as rows of boxes, those with missing nodes first.
+pub fn picture(s: &Scene, rows: &[Value]) -> Markup {
+    let mut all = brokers(rows, &s.viewer.cluster.history);
+    all.order_by_key(|broker| broker.down() == 0);
+    let most = if s.page.path == "/" { MOST_PICTURED } else { all.len() };
+    html! {
+        @if all.is_empty() { (empty(s.say("No broker is registered"), "")) }
+        div.brokers { @for broker in all.iter().take(most) { (boxes(s, broker)) } }
+        @if all.len() > most { p { a href="/brokers" { (s.fill("All {0} brokers", &[&all.len()])) } } }
+    }
+}
+
+fn boxes(s: &Scene, broker: &Broker) -> Markup {
+    let kind = match broker.nodes.len() {
+        _ if broker.has_failover => "Group with failover",
+        1 => "Single master",
+        _ => "Master and slaves",
+    };
+    html! {
+        div.broker {
+            p { (link("/brokers", broker.name)) " " span.dim { (s.say(kind)) } }
+            div.nodes { @for node in &broker.nodes { (node_box(s, broker, node)) } }
+        }
+    }
+}
+
+fn role(s: &Scene, has_failover: bool, is_master: bool) -> &'static str {
+    s.say(match (has_failover, is_master) {
+        (true, true) => "Leader",
+        (true, false) => "Follower",
+        (false, true) => "Master",
+        (false, false) => "Slave",
+    })
+}
+
+fn node_box(s: &Scene, broker: &Broker, node: &Node) -> Markup {
+    let (row, role) =
+        (node.row.unwrap_or(&Value::Null), role(s, broker.has_failover, node.is_master()));
+    let (tone, state) = match (node.is_up, row.field("behindBytes").as_i64()) {
+        (false, _) => (
+            Tone::Bad,
+            node.last_seen.map_or(s.say("No answer").to_owned(), |time| {
+                s.fill("Seen {0}", &[&relative(s, time.0)])
+            }),
+        ),
+        _ if row.has("error") => (Tone::Warning, s.say("Not permitted").to_owned()),
+        _ if node.is_master() => (Tone::Good, rate(s, row.number("load.inTps"))),
+        (_, Some(0)) => (Tone::Good, s.say("Up to date").to_owned()),
+        (_, Some(bytes)) => (
+            if bytes > 1 << 20 { Tone::Warning } else { Tone::Good },
+            s.fill("{0} behind", &[&size(bytes)]),
+        ),
+        (_, None) => (Tone::Warning, s.say("No master").to_owned()),
+    };
+    html! {
+        div.node.down[!node.is_up] {
+            (dot(tone))
+            @if broker.has_failover { strong { (node.name) } " " @if node.is_up { (role) } } @else { strong { (role) } " " }
+            @if !node.is_up { span.bad { (s.say("Down")) } }
+            small { (state) }
+        }
+    }
+}
+
+fn table<'t>(s: &'t Scene<'t>, rows: impl IntoIterator<Item = &'t Value>) -> Markup {
+    let node = |row: &Value| match row["error"]["unreachable"] == true {
+        true => badge(Tone::Bad, s.say("Down")),
+        false => {
+            html! { (row.text("group.member")) " " (role(s, row.has("group"), row["brokerId"] == 0)) }
+        }
+    };
+    let disk = |row: &Value| {
+        let share = row.number("load.diskRatio");
+        html! { span class=(disk_tone(share).class()) { (percent(share)) } }
+    };
+    Table::new(s, rows)
+        .link("Broker", "brokerName", "/brokers")
+        .column("Role", "brokerId", node)
+        .text("Address", "address")
+        .text("Cluster", "cluster")
+        .text("Version", "load.version")
+        .rate("Messages in", "load.inTps")
+        .rate("Messages out", "load.outTps")
+        .number("Replication lag", "behindBytes", |row| {
+            row["behindBytes"].as_i64().map_or(DASH.to_owned(), size)
+        })
+        .number("Disk", "load.diskRatio", disk)
+        .list("", Markup::default())
+}
+
+fn state(s: &Scene, all: &[Broker]) -> Markup {
+    match all.iter().map(Broker::down).sum::<usize>() {
+        _ if all.is_empty() => Markup::default(),
+        0 => badge(Tone::Good, s.say("All nodes answer")),
+        down => badge(Tone::Bad, s.fill("{0} down", &[&down])),
+    }
+}
+
+pub fn list(s: &Scene) -> Markup {
+    let nodes = s.ask(BROKERS);
+    html! {
+        (head(s, state(s, &brokers(nodes.rows(), &s.viewer.cluster.history)), ""))
+        @if nodes.is_known() { (card(s.say("Replication"), "", picture(s, nodes.rows()))) }
+        (results(s, s.say("Nodes"), &nodes, || table(s, nodes.rows())))
+    }
+}
+
+pub fn page(s: &Scene) -> Markup {
+    let (name, nodes) = (s.get("broker"), s.require(BROKERS));
+    let is_own = |row: &&Value| row["brokerName"] == name || row["address"] == name;
+    let rows: Vec<Value> = nodes.rows().iter().filter(is_own).cloned().collect();
+    if nodes.is_known() && rows.is_empty() {
+        return missing(s, s.say("No broker with this name is registered"));
+    }
+    let own = brokers(&rows, &s.viewer.cluster.history);
+    let has_failover = own.iter().any(|broker| broker.has_failover);
+    let (links, tab) = tabs(
+        s,
+        &[
+            ("nodes", "Nodes", None),
+            ("settings", "Settings", None),
+            ("state", "Runtime figures", None),
+        ],
+    );
+    let master = rows.iter().find(|row| row["brokerId"] == 0).unwrap_or(&Value::Null);
+    let disk = largest(&rows, "load.diskRatio").and_then(|row| row.number("load.diskRatio"));
+    let kept = master
+        .number("load.retentionHours")
+        .map_or(DASH.to_owned(), |hours| period(s, (hours * 3_600_000.0) as i64));
+    html! {
+        (head(s, state(s, &own), actions(s, if has_failover { &[0, 3] } else { &[0] }, &[1, 2, 4])))
+        div.figures {
+            (figure(s.say("Messages in"), Tone::Plain, rate(s, master.number("load.inTps")), ""))
+            (figure(s.say("Messages out"), Tone::Plain, rate(s, sum(&rows, "load.outTps")), ""))
+            (figure(s.say("Disk"), disk_tone(disk), percent(disk), ""))
+            (figure(s.say("Oldest message"), Tone::Plain, kept, ""))
+        }
+        (findings::about(s, &s.peek(FINDINGS), "/brokers", name))
+        (links)
+        @match tab {
+            "settings" => (settings::card(s)),
+            "state" => (runtime(s)),
+            _ => (results(s, s.say("Nodes"), &nodes, || html! { (picture(s, &rows)) (table(s, &rows)) })),
+        }
+    }
+}
+
+fn runtime(s: &Scene) -> Markup {
+    let figures = s.ask(BROKER_STATE);
+    results(s, s.say("Runtime figures"), &figures, || {
+        Table::new(s, figures.rows())
+            .text("Name", "key")
+            .text("Value", "value")
+            .list("", Markup::default())
+    })
+}

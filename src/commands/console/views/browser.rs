@@ -1,0 +1,235 @@
+//! The message browser, for the messages of a topic, dead letters and delayed messages.
+
+use maud::{Markup, html};
+use serde_json::Value;
+
+use crate::commands::console::data::fields::Fields;
+use crate::commands::console::data::sources::{DELAYED, LETTERS, MESSAGES, Source};
+use crate::commands::console::scene::{Data, Scene, address};
+use crate::commands::console::ui::frame::dialog;
+use crate::commands::console::ui::numbers::{count, moment, size};
+use crate::commands::console::ui::parts::{Tone, badge, command, empty, loaded, message_page};
+use crate::engine::util::text::escaping::one_line;
+
+/// Characters of a body in its row.
+const BODY_START: usize = 160;
+/// Seconds between two pages in live mode.
+const LIVE_PERIOD: u64 = 2;
+
+/// A field of the filter bar: its name in the address, its label, and an example.
+type Field = (&'static str, &'static str, &'static str);
+
+const MAIN_FIELDS: [Field; 3] =
+    [("body", "Text in the body", ""), ("key", "Key", ""), ("tag", "Tag", "")];
+const MORE_FIELDS: [Field; 8] = [
+    ("from", "From", "10m, 2026-01-31 12:00"),
+    ("until", "Until", "2026-01-31 13:00"),
+    ("broker", "Broker", ""),
+    ("queue", "Queue", ""),
+    ("offset", "From offset", ""),
+    ("where", "Expression (jq)", ".body.total > 100"),
+    ("sql", "Properties (SQL92)", "region = 'eu'"),
+    ("type", "Protobuf type", "shop.Order"),
+];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Topic,
+    DeadLetters,
+    Waiting,
+}
+
+pub struct Browser<'b> {
+    s: &'b Scene<'b>,
+    kind: Kind,
+    is_live: bool,
+    data: Data,
+}
+
+/// The names of the filters that the address sets.
+fn filters(s: &Scene) -> Vec<&'static str> {
+    let names = MAIN_FIELDS.iter().chain(&MORE_FIELDS).map(|field| field.0);
+    names.filter(|name| !s.get(name).is_empty()).collect()
+}
+
+impl<'b> Browser<'b> {
+    pub fn new(s: &'b Scene<'b>, kind: Kind) -> Self {
+        let is_newest = ["before", "after", "from", "until", "offset"]
+            .iter()
+            .all(|name| s.get(name).is_empty());
+        // A search can read many messages, so it repeats only on request.
+        let is_live = kind == Kind::Topic
+            && is_newest
+            && (filters(s).is_empty() || !s.get("follow").is_empty());
+        let source = match kind {
+            Kind::Topic if is_live => Source { period: LIVE_PERIOD, ..MESSAGES },
+            Kind::Topic => MESSAGES,
+            Kind::DeadLetters => LETTERS,
+            Kind::Waiting => DELAYED,
+        };
+        Self { s, kind, is_live, data: s.ask(source) }
+    }
+
+    pub fn card(&self) -> Markup {
+        let Self { s, data, .. } = self;
+        html! {
+            section.card.browser {
+                (self.filter_bar())
+                div #messages data-still[!self.is_live && !data.is_late()] {
+                    (loaded(s, data, || html! { (self.messages()) (self.pages()) }))
+                }
+                (command(s, data))
+            }
+        }
+    }
+
+    fn filter_bar(&self) -> Markup {
+        let s = self.s;
+        let is_offered = |(name, ..): &&Field| *name != "offset" || self.kind != Kind::Waiting;
+        let is_open = MORE_FIELDS.iter().any(|field| !s.get(field.0).is_empty());
+        let newest = [
+            ("before", ""),
+            ("after", ""),
+            ("from", ""),
+            ("until", ""),
+            ("offset", ""),
+            ("follow", "1"),
+        ];
+        html! {
+            form.filters action=(s.path()) {
+                input type="hidden" name="zone" data-zone;
+                div.bar {
+                    @for (name, label, _) in MAIN_FIELDS {
+                        input type="search" name=(name) value=(s.get(name)) placeholder=(s.say(label)) aria-label=(s.say(label));
+                    }
+                    @if self.kind == Kind::Waiting {
+                        input type="search" name="topic" value=(s.get("topic")) placeholder=(s.say("Topic")) aria-label=(s.say("Topic"));
+                    }
+                    button.button { (s.say("Search")) }
+                    @if !filters(s).is_empty() { a.button href=(s.path()) { (s.say("Clear")) } }
+                    @if self.is_live {
+                        button.button #pause type="button" { span.running { (s.say("Pause")) } span.paused { (s.say("Resume")) } }
+                    } @else if self.kind == Kind::Topic {
+                        a.button href=(s.with(&newest)) { (s.say("Live")) }
+                    }
+                }
+                details.more open[is_open] {
+                    summary { (s.say("Time, queue and expressions")) }
+                    div.fields {
+                        @for (name, label, example) in MORE_FIELDS.iter().filter(is_offered) {
+                            @let is_off = *name == "type" && s.values.proto.is_none();
+                            label class=(name) {
+                                (s.say(label))
+                                input name=(name) value=(s.get(name)) disabled[is_off]
+                                    placeholder=(if is_off { s.say("Needs rmq console --proto") } else { example });
+                            }
+                        }
+                        @if self.kind == Kind::DeadLetters {
+                            label.check { input type="checkbox" name="handled" value="1" checked[!s.get("handled").is_empty()]; (s.say("Include resent and discarded")) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    fn messages(&self) -> Markup {
+        let (s, rows) = (self.s, self.data.value().list("messages"));
+        let is_selectable = self.kind != Kind::Topic && s.viewer.user.may_change;
+        if rows.is_empty() {
+            return match self.kind {
+                _ if !filters(s).is_empty() => empty(s.say("No message matches the filter"), ""),
+                Kind::Topic => empty(s.say("No messages"), ""),
+                Kind::DeadLetters => {
+                    empty(s.say("No dead letters"), s.say("All of them were resent or discarded."))
+                }
+                Kind::Waiting => empty(s.say("No delayed messages"), ""),
+            };
+        }
+        let table = html! {
+            table.messages {
+                thead { tr {
+                    @if is_selectable { th.select { input type="checkbox" data-all aria-label=(s.say("Select all")); span.hidden { (s.say("Select")) } } }
+                    th.time { (s.say(if self.kind == Kind::Waiting { "Due" } else { "Stored" })) }
+                    th.key { (s.say("Key")) }
+                    th.tag { (s.say("Tag")) }
+                    th { (s.say("Body")) }
+                    th.queue { (s.say(if self.kind == Kind::Waiting { "Topic" } else { "Queue" })) }
+                    th.number.size { (s.say("Size")) }
+                } }
+                tbody { @for row in rows { (self.row(row, is_selectable)) } }
+            }
+        };
+        html! { @if is_selectable { form.selection data-dialog action=(s.path()) { (self.buttons()) (table) } } @else { (table) } }
+    }
+
+    /// The buttons for the selected messages. Their values are numbers of changes of the page.
+    fn buttons(&self) -> Markup {
+        let s = self.s;
+        // Of all filters, `rmq dlq resend --all` has only these.
+        let has_all = filters(s).iter().all(|name| matches!(*name, "where" | "type"));
+        let all = |number| {
+            dialog(&s.path(), number, &[("where", s.get("where")), ("type", s.get("type"))])
+        };
+        html! {
+            div.bar {
+                @if self.kind == Kind::Waiting {
+                    button.button.primary name="change" value="0" data-selected { (s.say("Recall selected")) }
+                    span.dim { (s.say("Messages with a delay level cannot be recalled.")) }
+                } @else {
+                    button.button.primary name="change" value="0" data-selected { (s.say("Resend selected")) }
+                    button.button name="change" value="1" data-selected { (s.say("Discard selected")) }
+                    @if has_all {
+                        a.button.apart data-dialog href=(all(2)) { (s.say("Resend all")) }
+                        a.button data-dialog href=(all(3)) { (s.say("Discard all")) }
+                    }
+                }
+            }
+        }
+    }
+
+    fn row(&self, row: &Value, is_selectable: bool) -> Markup {
+        let (s, id) = (self.s, row.text("offsetMsgId"));
+        let target = address(&message_page(row.text("topic"), id), [("type", s.get("type"))]);
+        let start: String = row.text("body").chars().take(BODY_START).collect();
+        let start = start.split_whitespace().collect::<Vec<_>>().join(" ");
+        let time = if row.has("due") { row.int("due") } else { row.int("storeTimestamp") };
+        html! {
+            tr id={ "m" (id) } {
+                @if is_selectable {
+                    td.select {
+                        input type="checkbox" name="ids" disabled[row.has("level")] aria-label=(s.fill("Select {0}", &[&row.text("msgId")]))
+                            value=(if self.kind == Kind::Waiting { row.text("msgId") } else { id });
+                    }
+                }
+                td.time { a.opener href=(target) aria-expanded="false" { (moment(time)) } }
+                td.key data-label=(s.say("Key")) { (one_line(&row.texts("keys").join(" "))) }
+                td.tag data-label=(s.say("Tag")) { @if row.has("tag") { (badge(Tone::Plain, one_line(row.text("tag")))) } }
+                td.body { @if row.has("body") { code { (one_line(&start)) } } @else { span.dim { (s.say("Binary data")) } } }
+                @if self.kind == Kind::Waiting { td.queue data-label=(s.say("Topic")) { (row.text("topic")) } }
+                @else { td.queue data-label=(s.say("Queue")) { (row.text("brokerName")) " / " (row.int("queueId")) } }
+                td.number.size data-label=(s.say("Size")) { (size(row.int("bodySize"))) }
+            }
+        }
+    }
+
+    fn pages(&self) -> Markup {
+        let (s, page) = (self.s, self.data.value());
+        let to = |before, after| s.with(&[("before", before), ("after", after), ("follow", "")]);
+        let searched = count(page.int("searched"));
+        let [older, newer] =
+            if self.kind == Kind::Waiting { ["Earlier", "Later"] } else { ["Older", "Newer"] };
+        html! {
+            @for note in self.data.answer.iter().flat_map(|answer| &answer.notes) { p.notice.warning { (s.told(note)) } }
+            div.pages {
+                @if page["timedOut"] == true {
+                    span.warning { (s.fill("Searched {0} messages. The next page continues the search.", &[&searched])) }
+                } @else if !filters(s).is_empty() {
+                    span.dim { (s.fill("Messages searched: {0}", &[&searched])) }
+                }
+                @if page.has("newer") { a.button href=(to("", page.text("newer"))) { (s.say(newer)) } }
+                @if page.has("older") { a.button href=(to(page.text("older"), "")) { (s.say(older)) } }
+            }
+        }
+    }
+}

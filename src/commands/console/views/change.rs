@@ -1,0 +1,275 @@
+//! The dialog of a change: its form, its preview and its result. Without a script, it is a page.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use maud::{Markup, html};
+use serde_json::Value;
+
+use crate::commands::console::data::cache::Answer;
+use crate::commands::console::data::fields::Fields;
+use crate::commands::console::data::sources::{BROKERS, PROGRESS};
+use crate::commands::console::data::template::{Gap, ZONE, gaps, typed};
+use crate::commands::console::pages::Change;
+use crate::commands::console::scene::Scene;
+use crate::commands::console::ui::frame::{self, head};
+use crate::commands::console::ui::numbers::{DASH, count};
+use crate::commands::console::ui::parts::{Tone, badge, message_page, problem};
+use crate::commands::console::ui::table::Table;
+use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
+use crate::engine::util::text::escaping::{one_line, printable};
+
+/// Most rows of a preview or a result.
+const MOST_ROWS: usize = 12;
+/// Fields of a form that belong to one stage only.
+const OF_A_STAGE: [&str; 6] = ["edit", "preview", "confirmed", "token", "previewed-in", "wait"];
+
+pub enum Stage {
+    /// The form, with proposals for its fields.
+    Form(BTreeMap<String, String>),
+    /// The command, and the results of its `--dry-run` or of a failed check.
+    Preview {
+        words: Vec<String>,
+        effect: Option<Answer>,
+    },
+    Done {
+        words: Vec<String>,
+        answer: Answer,
+    },
+}
+
+pub fn page(s: &Scene, change: &'static Change, stage: &Stage) -> Markup {
+    let content = match stage {
+        Stage::Form(proposals) => form(s, change, proposals),
+        Stage::Preview { words, effect } => preview(s, change, words, effect.as_ref()),
+        Stage::Done { words, answer } => done(s, change, words, answer),
+    };
+    let cluster = s.viewer.cluster.context.as_ref().unwrap_or(&s.viewer.own_name);
+    let dialog = html! {
+        (head(s, "", ""))
+        section.card #change {
+            header {
+                h2 #change-title { (s.say(change.heading)) }
+                span.dim { @if let Some(subject) = s.page.subject(s.values) { (one_line(subject)) " · " } (cluster) }
+            }
+            (content)
+        }
+    };
+    frame::page(s, false, &dialog)
+}
+
+/// The gaps that a form asks for.
+fn asked<'c>(s: &'c Scene, change: &Change) -> impl Iterator<Item = Gap> + use<'c> {
+    let path = &s.values.path;
+    gaps(change.command).filter(|gap| {
+        gap.flag_if_filled.is_none() && gap.name != "proto" && !path.contains_key(gap.name)
+    })
+}
+
+fn form(s: &Scene, change: &'static Change, proposals: &BTreeMap<String, String>) -> Markup {
+    html! {
+        form.fields data-dialog method="post" action=(s.path()) {
+            input type="hidden" name="change" value=(s.get("change"));
+            input type="hidden" name="preview" value="1";
+            @if gaps(change.command).any(Gap::is_time) { input type="hidden" name=(ZONE) data-zone; }
+            @for gap in asked(s, change) {
+                @let value = s.values.query.get(gap.name).or(proposals.get(gap.name));
+                (field(s, gap, value.map(String::as_str).or(gap.proposal).unwrap_or_default()))
+            }
+            footer { a.button data-close href=(s.path()) { (s.say("Cancel")) } button.button.primary { (s.say("Preview")) } }
+        }
+    }
+}
+
+/// The label of the field for `gap`, and the text in the empty field.
+fn label(s: &Scene, gap: Gap) -> (&'static str, &'static str) {
+    let (label, example) = match gap.name {
+        "time" => ("Consume again from", "10m, 2026-01-31 12:00"),
+        "topic" if gap.is_optional => ("Topic", "All topics of the group"),
+        "topic" => ("Topic", ""),
+        "group" => ("Consumer group", ""),
+        "queues" => ("Queues on each broker", ""),
+        "retries" => ("Retries", ""),
+        "tag" => ("Tag", ""),
+        "keys" => ("Keys", ""),
+        "body" => ("Body", if gap.is_optional { "Empty: keep the body" } else { "" }),
+        "to" if gap.is_optional => ("To topic", "The same topic"),
+        "to" => ("To group", ""),
+        "member" => ("New leader", "The most complete member"),
+        "setting" => ("Setting", "fileReservedTime=72"),
+        "permission" => ("Permission", "orders=PUB|SUB"),
+        "where" => ("Expression (jq)", "All messages"),
+        "type" => ("Protobuf type", ""),
+        "rate" => ("Messages per second", "No limit"),
+        _ => ("Message id", ""),
+    };
+    (s.say(label), s.say(example))
+}
+
+/// The values that the field for `gap` offers.
+fn choices(s: &Scene, gap: Gap) -> BTreeSet<String> {
+    match gap.name {
+        "topic" if s.values.path.contains_key("group") => {
+            let progress = s.require(PROGRESS);
+            let topics = progress.rows().iter().map(|row| row.text("topic"));
+            topics
+                .filter(|topic| !topic.starts_with(RETRY_TOPIC_PREFIX))
+                .map(str::to_owned)
+                .collect()
+        }
+        "member" => {
+            let nodes = s.require(BROKERS);
+            let others = nodes
+                .rows()
+                .iter()
+                .filter(|row| row["brokerName"] == s.get("broker") && row["brokerId"] != 0);
+            others.filter_map(|row| row["group"]["member"].as_str()).map(str::to_owned).collect()
+        }
+        _ => BTreeSet::new(),
+    }
+}
+
+fn field(s: &Scene, gap: Gap, value: &str) -> Markup {
+    let ((label, example), choices) = (label(s, gap), choices(s, gap));
+    let is_required = !gap.is_optional && !gap.may_be_empty;
+    let times = [
+        ("10m", "Ten minutes ago"),
+        ("1h", "One hour ago"),
+        ("today", "Start of today"),
+        ("now", "Now"),
+    ];
+    html! {
+        @if gap.name != "type" || s.values.proto.is_some() {
+            label {
+                (label)
+                @if gap.is_long() {
+                    // Browsers drop the first line feed of this element.
+                    textarea name=(gap.name) rows="8" placeholder=(example) required[is_required] { "\n" (value) }
+                } @else if choices.is_empty() {
+                    input name=(gap.name) value=(value) placeholder=(example) required[is_required] autocomplete="off";
+                } @else {
+                    select name=(gap.name) {
+                        @if gap.is_optional { option value="" { (example) } }
+                        @for choice in &choices { option selected[choice == value] { (choice) } }
+                    }
+                }
+            }
+        }
+        @if gap.is_time() {
+            div.bar {
+                @for (time, name) in times { button.button.small type="button" data-set=(gap.name) value=(time) { (s.say(name)) } }
+                input type="datetime-local" data-set=(gap.name) aria-label=(s.say("Pick a date and time"));
+            }
+        }
+    }
+}
+
+fn preview(
+    s: &Scene,
+    change: &'static Change,
+    words: &[String],
+    effect: Option<&Answer>,
+) -> Markup {
+    let is_valid = effect.is_none_or(|effect| effect.error.is_none());
+    let kept = s.values.query.iter().filter(|(name, _)| !OF_A_STAGE.contains(&name.as_str()));
+    let has_form = asked(s, change).any(|gap| !gap.is_list);
+    html! {
+        @match effect {
+            Some(effect) => (outcome(s, effect)),
+            None => p { (s.say("This command sends one message:")) },
+        }
+        pre.typed tabindex="0" { (printable(&typed(words))) }
+        form.fields data-dialog method="post" action=(s.path()) {
+            @for (name, value) in kept { input type="hidden" name=(name) value=(value); }
+            input type="hidden" name="previewed-in" value=[&s.viewer.cluster.context];
+            input type="hidden" name="token" value=(rand::random::<u128>());
+            @if is_valid && change.is_final {
+                label {
+                    (s.fill("This cannot be undone. Type “{0}” to confirm.", &[&s.page.confirmation(change, s.values)]))
+                    input name="confirmed" required autocomplete="off";
+                }
+            }
+            div.progress hidden { progress aria-label=(s.say("Progress")) {} output {} }
+            footer {
+                @if is_valid { button.button.primary.danger[change.is_final] { (s.say(change.heading)) } }
+                @if has_form { button.button.first name="edit" value="1" formnovalidate { (s.say("Back")) } }
+                a.button.first data-close href=(s.path()) { (s.say("Cancel")) }
+            }
+        }
+    }
+}
+
+fn done(s: &Scene, change: &Change, words: &[String], answer: &Answer) -> Markup {
+    // After this change, the page would only say that there is nothing.
+    let parent = change.parent.filter(|_| answer.error.is_none());
+    html! {
+        @if answer.error.is_none() { p.notice.good role="status" { strong { (s.say("Done")) } } }
+        (outcome(s, answer))
+        pre.typed tabindex="0" { (printable(&typed(words))) }
+        footer { a.button.primary data-close data-changed data-leave[parent.is_some()] href=(parent.map_or(s.path(), str::to_owned)) { (s.say("Close")) } }
+    }
+}
+
+/// The results of a change or of its preview.
+fn outcome(s: &Scene, answer: &Answer) -> Markup {
+    let rows = answer.result.as_array().map_or(&[][..], Vec::as_slice);
+    let [shown, total] = [MOST_ROWS, rows.len()].map(|number| count(number as i64));
+    html! {
+        @if let Some(error) = &answer.error { div role="alert" { (problem(s, error)) } }
+        @for note in &answer.notes { p.notice.warning[note.starts_with("warning:")] { (s.told(note)) } }
+        @if let Some(first) = rows.first() {
+            @if first.has("msgId") { p { strong { (s.fill("Messages: {0}", &[&total])) } } }
+            @if first.has("by") { p { strong { (moved(s, rows)) } } }
+            (table(s, first, rows).top(MOST_ROWS))
+            @if rows.len() > MOST_ROWS { p.dim { (s.fill("The first {0} of {1} are shown.", &[&shown, &total])) } }
+        }
+    }
+}
+
+/// The sum of the moves of offsets.
+fn moved(s: &Scene, rows: &[Value]) -> String {
+    let total = |sign: i64| {
+        let moves = rows.iter().map(|row| row.int("by").saturating_mul(sign).max(0));
+        count(moves.fold(0, i64::saturating_add))
+    };
+    s.fill("Messages to consume again: {0}. Messages to skip: {1}.", &[&total(-1), &total(1)])
+}
+
+/// A table for the kind of rows that `first` is.
+fn table<'t>(s: &'t Scene<'t>, first: &Value, rows: &'t [Value]) -> Table<'t> {
+    let table = Table::new(s, rows);
+    let told = |key: &'static str| move |row: &Value| s.told(row[key].as_str().unwrap_or(DASH));
+    let queue = |row: &Value| format!("{} / {}", row.text("brokerName"), row.int("queueId"));
+    let result = |row: &Value| match row.text("result") {
+        "failed" => html! { (badge(Tone::Bad, s.say("Failed"))) " " (s.told(row.text("error"))) },
+        text => badge(Tone::Good.when(text.starts_with("done")), s.told(text)),
+    };
+    let id = |row: &Value| html! { a href=(message_page(row.text("topic"), row.text("msgId"))) { (row.text("msgId")) } };
+    let start = |row: &Value| html! { code { (one_line(&row.text("body").chars().take(60).collect::<String>())) } };
+    let reason = |row: &Value| match row.text("reason") {
+        "lag" => s.say("Lag"),
+        "delay" => s.say("Delayed messages"),
+        "transaction" => s.say("In open transactions"),
+        _ => s.say("Dead letters"),
+    };
+    match () {
+        () if first.has("sendStatus") => table
+            .column("Message id", "", id)
+            .column("Queue", "", queue)
+            .text("Result", "sendStatus"),
+        () if first.has("msgId") => {
+            table.text("Keys", "keys").text("Tag", "tag").column("Body", "", start)
+        }
+        () if first.has("reason") => {
+            let table = table.column("The broker still holds", "", reason).text("Group", "group");
+            table.text("Topic", "topic").count("Messages", "messages")
+        }
+        () if first.has("queueId") => {
+            let table = table.text("Topic", "topic").column("Queue", "", queue);
+            table.count("Before", "before").count("After", "after").column("Result", "", result)
+        }
+        () => {
+            let table = table.text("Server", "server").column("Before", "", told("before"));
+            table.column("After", "", told("after")).column("Result", "", result)
+        }
+    }
+}

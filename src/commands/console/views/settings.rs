@@ -1,0 +1,75 @@
+//! The settings of a broker with their meanings, the changed ones first.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::LazyLock;
+
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use crate::commands::console::chinese::translated;
+use crate::commands::console::data::fields::Fields;
+use crate::commands::console::data::sources::{CHANGED_SETTINGS, SETTINGS};
+use crate::commands::console::scene::Scene;
+use crate::commands::console::ui::frame::dialog;
+use crate::commands::console::ui::numbers::DASH;
+use crate::commands::console::ui::parts::{Tone, badge, results};
+use crate::commands::console::ui::table::Table;
+use crate::engine::node::settings::{broker_defaults, broker_key};
+use crate::engine::util::config_keys::{Unit, When};
+use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::text::escaping::one_line;
+
+static DEFAULTS: LazyLock<HashMap<&str, String>> = LazyLock::new(broker_defaults);
+
+pub fn card(s: &Scene) -> Markup {
+    let (all, changed) = (s.ask(SETTINGS), s.ask(CHANGED_SETTINGS));
+    let changed: HashSet<&str> = changed.rows().iter().map(|row| row.text("key")).collect();
+    let described = |row: &Value| {
+        let name = row.text("key");
+        // rmq knows neither the meaning nor the default of the keys that only Apache uses.
+        let meaning = broker_key(name).filter(|key| key.when != When::Never).map(|key| key.doc);
+        let is_changed =
+            meaning.is_some() && changed.contains(name) && !row.text("value").is_empty();
+        let meaning = meaning.map(|meaning| translated(s.viewer.language, meaning));
+        json!({ "key": name, "value": row["value"], "changed": is_changed, "meaning": meaning })
+    };
+    let mut rows: Vec<Value> = all.rows().iter().map(described).collect();
+    rows.order_by_key(|row| (row["changed"] != true, !row.has("meaning")));
+    let edit = |row: &Value| {
+        let setting = format!("{}={}", row.text("key"), row.text("value"));
+        html! { a data-dialog href=(dialog(&s.path(), 0, &[("setting", &setting)])) { (s.say("Change")) } }
+    };
+    results(s, s.say("Settings"), &all, || {
+        let table = Table::new(s, &rows)
+            .column("Name", "key", |row| html! { code.name { (row.text("key")) } })
+            .column("Value", "value", |row| value(s, row))
+            .column(
+                "Meaning",
+                "meaning",
+                |row| html! { span.dim { (row["meaning"].as_str().unwrap_or(DASH)) } },
+            );
+        if s.viewer.user.may_change { table.number("Action", "", edit) } else { table }
+            .list("", Markup::default())
+    })
+}
+
+fn value(s: &Scene, row: &Value) -> Markup {
+    let name = row.text("key");
+    let with_unit = |value: &str| match broker_key(name).map(|key| key.unit) {
+        Some(Unit::Milliseconds) => s.fill("{0} ms", &[&value]),
+        Some(Unit::Seconds) => s.fill("{0} s", &[&value]),
+        Some(Unit::Hours) => s.fill("{0} h", &[&value]),
+        Some(Unit::Bytes) => format!("{value} B"),
+        Some(Unit::Percent) => format!("{value} %"),
+        _ => value.to_owned(),
+    };
+    html! {
+        (one_line(&with_unit(row.text("value"))))
+        @if row["changed"] == true {
+            " " (badge(Tone::Warning, s.say("Changed")))
+            @if let Some(default) = DEFAULTS.get(name).filter(|default| !default.is_empty()) {
+                small.below { (s.fill("Default: {0}", &[&with_unit(default)])) }
+            }
+        }
+    }
+}

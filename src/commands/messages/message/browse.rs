@@ -1,0 +1,390 @@
+//! `rmq message browse`: show one page of the messages that match a combination of filters.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+
+use super::delayed::for_each;
+use super::find::Finder;
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::cli::values::{local_time, or_dash, time};
+use crate::commands::content::{Content, FilterArgs, JQ_HELP};
+use crate::commands::messages::dlq::pending::Marks;
+use crate::commands::messages::message_view::MessageView;
+use crate::commands::output::Format;
+use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Admin;
+use crate::engine::admin::messages::cursor::{Cursor, Origin, Position};
+use crate::engine::admin::messages::message::KeyQuery;
+use crate::engine::client::consume::pull::PullConsumer;
+use crate::engine::node::SqlExpression;
+use crate::engine::protocol::message::properties::{NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR};
+use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::protocol::name_rules::TOOLS_GROUP;
+use crate::engine::protocol::names::{
+    DEAD_LETTER_TOPIC_PREFIX, MessageQueue, QueueOffset, TopicName,
+};
+use crate::engine::util::clock::TimestampMs;
+
+/// Time after which a search ends, and returns the position at which the next page continues.
+const LONGEST_SEARCH: Duration = Duration::from_secs(5);
+/// A page ends early when its bodies have this number of bytes.
+const LARGEST_PAGE: usize = 8 << 20;
+/// Messages with a key that a broker returns (`maxMsgsNumBatch`).
+const MOST_WITH_KEY: i32 = 64;
+
+/// Page through the messages of a topic, with any combination of filters
+///
+/// Shows the newest messages first or, with --from or --offset, the oldest ones. A search ends after
+/// 5 s. Notes on standard error name the options for the pages of older and newer messages. --key
+/// uses the index of the brokers, which return their newest 64 messages with that key. All other
+/// filters run in this process, so --sql needs no setting of the brokers.
+#[derive(Debug, clap::Args)]
+pub(crate) struct MessageBrowse {
+    /// Name of the topic; %DLQ%GROUP for the dead letters of a consumer group
+    #[arg(required_unless_present = "waiting")]
+    topic: Option<String>,
+    /// Show delayed messages that are not delivered yet, by their delivery times
+    #[arg(long, conflicts_with_all = ["pending", "offset"])]
+    waiting: bool,
+    /// Hide dead letters that were resent or discarded
+    #[arg(long)]
+    pending: bool,
+    /// Earliest store time: 10m (ago), yesterday, a date and time, or epoch ms
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    from: Option<TimestampMs>,
+    /// Show only messages stored before this time
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<TimestampMs>,
+    /// Show only the queues of the broker with this name
+    #[arg(long, value_name = "NAME")]
+    broker: Option<String>,
+    /// Show only queues with this id
+    #[arg(long, value_name = "ID")]
+    queue: Option<i32>,
+    /// Lowest offset in each queue
+    #[arg(long, value_name = "N")]
+    offset: Option<i64>,
+    /// Show only messages with one of these tags: 'TagA || TagB'
+    #[arg(long, value_name = "TAGS")]
+    tag: Option<String>,
+    /// Show only messages with this key
+    #[arg(long)]
+    key: Option<String>,
+    /// Show only messages whose properties match this SQL92 expression: "a > 5 AND b = 'x'"
+    #[arg(long, value_name = "EXPR")]
+    sql: Option<String>,
+    /// Show only messages whose body contains this text
+    #[arg(long, value_name = "TEXT")]
+    body: Option<String>,
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// Show the page of older messages that ends at this position
+    #[arg(long, value_name = "POSITION", conflicts_with = "after")]
+    before: Option<Position>,
+    /// Show the page of newer messages that begins at this position
+    #[arg(long, value_name = "POSITION")]
+    after: Option<Position>,
+    /// Maximum number of messages, up to 1000
+    #[arg(long, value_name = "N", default_value_t = 25)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=1000))]
+    count: u16,
+}
+
+impl Command for MessageBrowse {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq message browse TopicTest --tag TagA --body 4711",
+        "rmq message browse TopicTest --from 1h --where '.body.amount > 100'",
+        "rmq message browse %DLQ%my-group --pending",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::one::<MessagePage>("")];
+    const MORE_HELP: &'static str = JQ_HELP;
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let sql = self.sql.as_deref().map(SqlExpression::compile).transpose().map_err(|error| {
+            CommandError::usage("--sql is no valid SQL92 expression").because(error)
+        })?;
+        let mut search = Search::new(&self, self.filter.compile()?, sql);
+        let topic = TopicName::from(self.topic.as_deref().unwrap_or_default());
+        cli.with_admin(async |admin| {
+            let group = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX).filter(|_| self.pending);
+            if let Some(group) = group {
+                search.marks = Some(Marks::load(&admin, &group.into()).await?);
+            }
+            match &self.key {
+                _ if self.waiting => search.among_waiting(&admin).await,
+                Some(key) => search.in_index(&admin, &topic, key).await,
+                None => search.in_queues(cli, &topic).await,
+            }
+        })?;
+        search.content.report(cli);
+        let failure = search.failure.take();
+        search.page().print(cli)?;
+        failure.map_or(Ok(()), |error| {
+            Err(CommandError::new(Kind::Partial, "the messages of some queues are missing")
+                .because(error.headline))
+        })
+    }
+}
+
+/// Collects the matching messages that are nearest to the start of the page.
+struct Search<'o> {
+    options: &'o MessageBrowse,
+    content: Content,
+    sql: Option<SqlExpression>,
+    marks: Option<Marks>,
+    is_forward: bool,
+    /// The messages of the page are between these positions.
+    lower: Option<Position>,
+    upper: Option<Position>,
+    found: BTreeMap<Position, (Browsed, usize)>,
+    bytes: usize,
+    searched: u64,
+    /// Whether a matching message did not fit into the page.
+    is_full: bool,
+    /// The last message of a search that ran out of time.
+    stopped_at: Option<Position>,
+    failure: Option<CommandError>,
+}
+
+impl<'o> Search<'o> {
+    fn new(options: &'o MessageBrowse, content: Content, sql: Option<SqlExpression>) -> Self {
+        let has_start = options.from.is_some() || options.offset.is_some() || options.waiting;
+        let upper = options.before.clone().into_iter().chain(options.until.map(Position::at));
+        Self {
+            options,
+            content,
+            sql,
+            marks: None,
+            is_forward: options.before.is_none() && (options.after.is_some() || has_start),
+            lower: options.after.clone().max(options.from.map(Position::at)),
+            upper: upper.min(),
+            found: BTreeMap::new(),
+            bytes: 0,
+            searched: 0,
+            is_full: false,
+            stopped_at: None,
+            failure: None,
+        }
+    }
+
+    fn is_in_range(&self, position: &Position) -> bool {
+        self.lower.as_ref().is_none_or(|lower| position > lower)
+            && self.upper.as_ref().is_none_or(|upper| position < upper)
+    }
+
+    fn is_read(&self, queue: &MessageQueue) -> bool {
+        self.options.broker.as_deref().is_none_or(|name| queue.broker_name.as_str() == name)
+            && self.options.queue.is_none_or(|id| queue.queue_id.0 == id)
+    }
+
+    /// Whether `message` passes all filters. Replaces a protobuf body by its JSON.
+    fn matches(&self, queue: &MessageQueue, message: &mut ReceivedMessage) -> bool {
+        let MessageBrowse { offset, tag, key, body, .. } = self.options;
+        let has_tag = |tags: &str| {
+            tags.split("||").map(str::trim).any(|tag| tag == "*" || Some(tag) == message.tags())
+        };
+        let pair =
+            |(name, value)| format!("{name}{NAME_VALUE_SEPARATOR}{value}{PROPERTY_SEPARATOR}");
+        let properties = || message.properties().map(pair).collect::<String>();
+        self.is_read(queue)
+            && offset.is_none_or(|lowest| message.queue_offset.0 >= lowest)
+            && self.marks.as_ref().is_none_or(|marks| marks.is_pending(queue, message))
+            && tag.as_deref().is_none_or(has_tag)
+            && key.as_deref().is_none_or(|key| message.keys().any(|own| own == key))
+            && self.sql.as_ref().is_none_or(|sql| sql.selects(&properties()))
+            && self.content.accept(message, queue)
+            && body
+                .as_ref()
+                .is_none_or(|text| String::from_utf8_lossy(&message.body).contains(text))
+    }
+
+    /// Adds `message` if it matches, and drops the messages that no longer fit into the page.
+    fn offer(&mut self, at: Position, queue: &MessageQueue, mut message: ReceivedMessage) {
+        self.searched += 1;
+        if !self.is_in_range(&at) || !self.matches(queue, &mut message) {
+            return;
+        }
+        let due = self.options.waiting.then_some(at.time);
+        let row = Browsed { message: MessageView::new(&message, queue), due, level: None };
+        self.bytes += message.body.len();
+        self.found.insert(at, (row, message.body.len()));
+        let most = usize::from(self.options.count);
+        while self.found.len() > most || (self.bytes > LARGEST_PAGE && self.found.len() > 1) {
+            let last = if self.is_forward { self.found.pop_last() } else { self.found.pop_first() };
+            let Some((position, (_, bytes))) = last else { break };
+            (self.bytes, self.is_full) = (self.bytes - bytes, true);
+            // A smaller message after the dropped one must not take its place.
+            *(if self.is_forward { &mut self.upper } else { &mut self.lower }) = Some(position);
+        }
+    }
+
+    async fn in_queues(&mut self, cli: &Cli, topic: &TopicName) -> CommandResult {
+        let consumer = Arc::new(PullConsumer::start(cli.client_config()?, TOOLS_GROUP));
+        let mut queues = consumer.queues(topic).await?;
+        queues.retain(|queue| self.is_read(queue));
+        if queues.is_empty() {
+            return Err(CommandError::not_found(format!("topic `{topic}` has no such queue")));
+        }
+        let handled = self.marks.as_ref().map_or(0, Marks::first_pending);
+        let origin = Origin {
+            position: if self.is_forward { self.lower.clone() } else { self.upper.clone() },
+            lowest: QueueOffset(self.options.offset.unwrap_or(0).max(handled)),
+            is_forward: self.is_forward,
+        };
+        let (mut cursor, failure) = Cursor::open(consumer, queues, &origin).await;
+        let began = Instant::now();
+        while let Some((queue, message)) = cursor.next().await? {
+            let position = Position::of(&queue, &message);
+            let is_past_end = match self.is_forward {
+                true => self.upper.as_ref().is_some_and(|upper| position >= *upper),
+                false => self.lower.as_ref().is_some_and(|lower| position <= *lower),
+            };
+            if is_past_end {
+                break;
+            }
+            self.offer(position.clone(), &queue, message);
+            if self.is_full || began.elapsed() > LONGEST_SEARCH {
+                self.stopped_at = (!self.is_full).then_some(position);
+                break;
+            }
+        }
+        self.failure = failure.map(CommandError::from);
+        self.failure.take_if(|_| self.searched == 0).map_or(Ok(()), Err)
+    }
+
+    async fn in_index(&mut self, admin: &Admin, topic: &TopicName, key: &str) -> CommandResult {
+        let query = KeyQuery {
+            topic: topic.clone(),
+            key: key.to_owned(),
+            unique: false,
+            max: MOST_WITH_KEY,
+            // The index keeps times in whole seconds.
+            begin: TimestampMs(self.lower.as_ref().map_or(0, |at| at.time.0.max(1000) - 1000)),
+            end: self.upper.as_ref().map_or(TimestampMs(i64::MAX), |at| at.time),
+        };
+        let finder = Finder::new(admin).await?;
+        for message in admin.messages_by_key(&query).await? {
+            let queue = finder.queue_of(&message);
+            self.offer(Position::of(&queue, &message), &queue, message);
+        }
+        Ok(())
+    }
+
+    async fn among_waiting(&mut self, admin: &Admin) -> CommandResult {
+        let all = TargetArgs::of_cluster(None);
+        for_each(admin, &all, |waiting| {
+            let queue = &waiting.queue;
+            if self.options.topic.as_deref().is_some_and(|topic| *topic != *queue.topic) {
+                return;
+            }
+            let Ok(held) = ReceivedMessage::decode(&waiting.record) else { return };
+            // Offsets repeat among the internal queues; those of the commit log do not.
+            let offset = QueueOffset(held.physical_offset.0);
+            let at = Position { time: waiting.due, offset, ..Position::of(queue, &held) };
+            let (topic, queue_id) = (queue.topic.clone(), queue.queue_id);
+            self.offer(at.clone(), queue, ReceivedMessage { topic, queue_id, ..held });
+            if let Some((row, _)) = self.found.get_mut(&at) {
+                row.level = waiting.level;
+            }
+        })
+        .await
+        .map(drop)
+    }
+
+    fn page(self) -> MessagePage {
+        let MessageBrowse { before, after, from, offset, waiting, .. } = self.options;
+        let (first, last) = (self.found.keys().next(), self.found.keys().next_back());
+        let (near, far) = if self.is_forward { (first, last) } else { (last, first) };
+        let onward = self.stopped_at.as_ref().or(far.filter(|_| self.is_full));
+        let back = before.as_ref().or(after.as_ref()).map(|start| near.unwrap_or(start));
+        let (older, newer) = if self.is_forward { (back, onward) } else { (onward, back) };
+        let (older, newer) = (older.map(Position::to_string), newer.map(Position::to_string));
+        let mut messages: Vec<Browsed> = self.found.into_values().map(|(row, _)| row).collect();
+        if from.is_none() && offset.is_none() && !waiting {
+            messages.reverse();
+        }
+        let (searched, timed_out) = (self.searched, self.stopped_at.is_some());
+        MessagePage { messages, older, newer, searched, timed_out }
+    }
+}
+
+/// A page of messages.
+#[derive(Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct MessagePage {
+    /// The messages.
+    messages: Vec<Browsed>,
+    /// Value of --before for the page of older messages; null if there is none.
+    older: Option<String>,
+    /// Value of --after for the page of newer messages; null if there is none.
+    newer: Option<String>,
+    /// Number of messages that were read.
+    searched: u64,
+    /// Whether the search ran out of time before the page was full.
+    timed_out: bool,
+}
+
+impl MessagePage {
+    fn print(&self, cli: &Cli) -> CommandResult {
+        if matches!(cli.out.format(), Format::Json | Format::Yaml) {
+            return cli.out.item(self, String::new);
+        }
+        cli.out.list(&self.messages)?;
+        if self.messages.is_empty() {
+            cli.out.note(&format!("No messages found among {}", self.searched));
+        }
+        for (text, position) in [("Older: --before", &self.older), ("Newer: --after", &self.newer)]
+        {
+            position.iter().for_each(|position| cli.out.note(&format!("{text} {position}")));
+        }
+        Ok(())
+    }
+}
+
+impl View for MessagePage {
+    fn columns() -> Vec<Column<Self>> {
+        vec![Column::number("MESSAGES", |page: &Self| page.messages.len().to_string())]
+    }
+
+    fn name(&self) -> String {
+        or_dash(self.older.as_ref())
+    }
+}
+
+/// A message of a page.
+#[derive(Serialize, schemars::JsonSchema)]
+struct Browsed {
+    #[serde(flatten)]
+    message: MessageView,
+    /// Time of the delivery; null without --waiting.
+    due: Option<TimestampMs>,
+    /// The delay level of a waiting message; null if it has its own delivery time.
+    level: Option<i32>,
+}
+
+impl View for Browsed {
+    const SPARE: &'static [&'static str] = &["ID", "BROKER", "KEYS", "TAG"];
+
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("TIME", |r: &Self| local_time(r.due.unwrap_or(r.message.store_timestamp))),
+            Column::text("BROKER", |r| r.message.broker_name.to_string()),
+            Column::text("ID", |r| r.message.name()),
+            Column::text("TAG", |r: &Self| or_dash(r.message.tag.as_ref())),
+            Column::text("KEYS", |r: &Self| r.message.keys_text()),
+            Column::text("BODY", |r| r.message.body_start()),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.message.name()
+    }
+}

@@ -1,0 +1,65 @@
+//! `rmq message timeline`: show the steps of a message, from its send to each consumer group.
+
+use super::find::{Finder, Named};
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::{local_time, or_dash};
+use crate::commands::output::view::{Column, View};
+use crate::engine::admin::messages::timeline::{Step, StepKind};
+
+/// Show the delays and retries of a message, and its state in each consumer group
+///
+/// Finds the copies that brokers store for delays, transactions, retries and dead letters, so the
+/// clients need no traces. A consumer group that has retried the message ends with its last retry.
+/// Retries of POP and gRPC consumers are not shown.
+#[derive(Debug, clap::Args)]
+pub(crate) struct MessageTimeline {
+    #[command(flatten)]
+    message: Named,
+}
+
+impl Command for MessageTimeline {
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq message timeline C0A800010000137C036125E68AE60570 --topic TopicTest"];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<Step>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let steps = cli.with_admin(async |admin| {
+            let message = Finder::new(&admin).await?.find(&self.message).await?;
+            Ok(admin.message_timeline(&message).await?)
+        })?;
+        cli.out.list(&steps)
+    }
+}
+
+impl View for Step {
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("TIME", |s: &Self| or_dash(s.time.map(local_time))),
+            Column::text("STEP", Self::name),
+            Column::text("GROUP", |s| or_dash(s.group.as_ref())),
+            Column::number("RETRIES", |s| or_dash(s.attempts)),
+            Column::text("ADDRESS", |s| or_dash(s.host.as_ref())),
+        ]
+    }
+
+    fn name(&self) -> String {
+        let name = match self.step {
+            StepKind::Sent => "sent",
+            StepKind::Delayed => "delayed",
+            StepKind::Prepared => "transaction begun",
+            StepKind::Stored => "stored",
+            StepKind::Failed => "failed",
+            StepKind::Retried => "retried",
+            StepKind::DeadLetter => "dead letter",
+            StepKind::Consumed => "consumed",
+            StepKind::Filtered => "filtered",
+            StepKind::Pending => "not consumed yet",
+            StepKind::Unknown => "unknown",
+        };
+        name.to_owned()
+    }
+}

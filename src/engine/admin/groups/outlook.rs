@@ -1,0 +1,110 @@
+//! Estimates when consumer groups catch up, from the message rates of the last minute.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use crate::engine::admin::topics::tables::is_user_group;
+use crate::engine::admin::traffic::TOPIC_PUT_NUMS;
+use crate::engine::admin::view::GroupRow;
+use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::error::Result;
+use crate::engine::protocol::names::GroupName;
+use crate::engine::util::generics::CollectSorted;
+
+/// A group counts as up to date if it consumes its lag within this number of seconds. Members commit
+/// their offsets every 5 s, so a busy group always has some lag.
+const UP_TO_DATE_S: f64 = 10.0;
+
+/// Whether a consumer group keeps up with its topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Pace {
+    /// The group has no lag, or only that of a few seconds.
+    UpToDate,
+    /// The group consumes faster than messages arrive.
+    CatchingUp,
+    /// The group consumes no faster than messages arrive.
+    FallingBehind,
+    /// The group has a lag and no members.
+    Offline,
+    /// The rates are not known.
+    Unknown,
+}
+
+/// A consumer group, and when it catches up.
+#[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct GroupOutlook {
+    #[serde(flatten)]
+    pub(crate) row: GroupRow,
+    /// Whether brokers or tools use the group for their own purposes.
+    pub(crate) internal: bool,
+    /// Whether the group keeps up with its topics.
+    pub(crate) pace: Pace,
+    /// Messages stored per second in the topics of the group; null unless it is online and behind.
+    pub(crate) in_tps: Option<f64>,
+    /// Time until the lag is consumed at the current rates, in ms; null unless the group is catching up.
+    pub(crate) catch_up_ms: Option<i64>,
+}
+
+impl Admin {
+    /// Returns the groups of users and, if `with_internal` is true, all others.
+    pub(crate) async fn group_outlook(&self, with_internal: bool) -> Result<Vec<GroupOutlook>> {
+        let rows = self.groups_with(with_internal).await?.into_iter();
+        let rows = for_all(rows.filter(|row| with_internal || is_user_group(&row.group)), |row| {
+            let admin = self.clone();
+            async move {
+                let is_behind = row.diff_total as f64 > row.consume_tps * UP_TO_DATE_S;
+                let in_tps = match is_behind && row.members > 0 {
+                    true => admin.rate_into(&row.group).await.ok(),
+                    false => None,
+                };
+                let (pace, catch_up_ms) = match in_tps {
+                    _ if !is_behind => (Pace::UpToDate, None),
+                    _ if row.members == 0 => (Pace::Offline, None),
+                    Some(in_tps) => estimate(row.diff_total, in_tps, row.consume_tps),
+                    None => (Pace::Unknown, None),
+                };
+                GroupOutlook {
+                    internal: !is_user_group(&row.group),
+                    row,
+                    pace,
+                    in_tps,
+                    catch_up_ms,
+                }
+            }
+        });
+        Ok(rows.await)
+    }
+
+    /// Returns the messages that are stored per second in all topics of `group`.
+    async fn rate_into(&self, group: &GroupName) -> Result<f64> {
+        let queues = self.group_progress(group, None).await?.queues;
+        let topics: BTreeSet<_> = queues.into_iter().map(|queue| queue.topic).collect_sorted();
+        let mut rate = 0.0;
+        for topic in &topics {
+            rate += self.sum_of_masters(topic, TOPIC_PUT_NUMS, topic).await?.0;
+        }
+        Ok(rate)
+    }
+}
+
+fn estimate(lag: i64, in_tps: f64, out_tps: f64) -> (Pace, Option<i64>) {
+    match out_tps - in_tps {
+        gain if gain > 0.0 => (Pace::CatchingUp, Some((lag as f64 / gain * 1000.0) as i64)),
+        _ => (Pace::FallingBehind, None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Pace, estimate};
+
+    #[test]
+    fn only_the_surplus_of_consumption_reduces_the_lag() {
+        assert_eq!(estimate(1200, 70.0, 100.0), (Pace::CatchingUp, Some(40_000)));
+        assert_eq!(estimate(1200, 100.0, 100.0), (Pace::FallingBehind, None));
+        assert_eq!(estimate(1200, 0.0, 0.0), (Pace::FallingBehind, None));
+    }
+}

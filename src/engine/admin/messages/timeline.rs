@@ -1,0 +1,131 @@
+//! Reconstructs what happened to a message from its copies on the brokers. Needs no traces.
+
+use serde::Serialize;
+
+use super::by_id::waits_for;
+use crate::engine::admin::Admin;
+use crate::engine::admin::view::{MessageTrack, TrackType};
+use crate::engine::client::error::Result;
+use crate::engine::protocol::message::properties::property;
+use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
+use crate::engine::protocol::names::{
+    DEAD_LETTER_TOPIC_PREFIX, GroupName, RETRY_TOPIC_PREFIX, TopicName, dead_letter_topic,
+    retry_topic,
+};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
+
+/// What happened to a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum StepKind {
+    /// The producer created the message.
+    Sent,
+    /// The broker held the message back until its delivery time.
+    Delayed,
+    /// The broker held the message back until the end of its transaction.
+    Prepared,
+    /// The broker stored the message in its topic.
+    Stored,
+    /// A consumer group failed to consume the message, and the broker scheduled a retry.
+    Failed,
+    /// The broker offered the message to a consumer group again.
+    Retried,
+    /// The message became a dead letter of a consumer group.
+    DeadLetter,
+    /// The consumer group has consumed the message.
+    Consumed,
+    /// The consumer group has skipped the message because of its tag.
+    Filtered,
+    /// The consumer group has not consumed the message yet.
+    Pending,
+    /// The state in the consumer group is not known.
+    Unknown,
+}
+
+/// A step of a message, or its state in a consumer group.
+#[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Step {
+    /// What happened.
+    pub(crate) step: StepKind,
+    /// Time of the step; null for the state in a consumer group.
+    pub(crate) time: Option<TimestampMs>,
+    /// The consumer group.
+    pub(crate) group: Option<GroupName>,
+    /// Number of failed attempts of the consumer group so far.
+    pub(crate) attempts: Option<i32>,
+    /// Address of the producer or the broker.
+    pub(crate) host: Option<String>,
+}
+
+impl Step {
+    /// The step that `copy` of a message proves.
+    fn of(copy: &ReceivedMessage) -> Self {
+        let (topic, is_held) =
+            waits_for(copy).map_or((copy.topic.as_str(), false), |to| (to, true));
+        let retry = topic.strip_prefix(RETRY_TOPIC_PREFIX);
+        let dead = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX);
+        let step = match (retry, dead, is_held) {
+            (_, Some(_), _) => StepKind::DeadLetter,
+            (Some(_), _, true) => StepKind::Failed,
+            (Some(_), _, false) => StepKind::Retried,
+            (.., true) if copy.topic.as_str() == HALF_TOPIC => StepKind::Prepared,
+            (.., true) => StepKind::Delayed,
+            _ => StepKind::Stored,
+        };
+        let group = retry.or(dead).map(GroupName::from);
+        let attempts = group.as_ref().map(|_| copy.reconsume_times);
+        let (time, host) = (Some(copy.store_timestamp), Some(copy.store_host.to_string()));
+        Self { step, time, group, attempts, host }
+    }
+
+    fn state(MessageTrack { group, track, .. }: MessageTrack) -> Self {
+        let step = match track {
+            TrackType::Consumed => StepKind::Consumed,
+            TrackType::ConsumedButFiltered => StepKind::Filtered,
+            TrackType::NotConsumedYet => StepKind::Pending,
+            TrackType::Pull | TrackType::NotOnline | TrackType::Unknown => StepKind::Unknown,
+        };
+        Self { step, time: None, group: Some(group), attempts: None, host: None }
+    }
+}
+
+impl Admin {
+    /// Returns the steps of `message` in the order of time, followed by its state in each consumer
+    /// group that has not retried it. Copies in topics that the account may not read are missing.
+    pub(crate) async fn message_timeline(&self, message: &ReceivedMessage) -> Result<Vec<Step>> {
+        let id = message.message_id();
+        let topic = message.property(property::RETRY_TOPIC).or(waits_for(message));
+        let topic = TopicName::from(topic.unwrap_or(&message.topic));
+        let original = match topic == message.topic {
+            true => Some(message.clone()),
+            false => self.with_unique_id(vec![topic], &id).await.0.into_iter().next(),
+        };
+        let states = match &original {
+            Some(original) => self.message_states(original).await?,
+            None => Vec::new(),
+        };
+        let own = Step::of(message).group;
+        let groups = states.iter().map(|state| &state.group).chain(&own);
+        let topics = groups.flat_map(|group| [retry_topic(group), dead_letter_topic(group)]);
+        let topics = topics.chain([SCHEDULE_TOPIC, TIMER_TOPIC, HALF_TOPIC].map(TopicName::from));
+        let (mut copies, _) = self.with_unique_id(topics.collect(), &id).await;
+        let first = original.as_ref().unwrap_or(message);
+        let (time, host) = (Some(first.born_timestamp), Some(first.born_host.to_string()));
+        let mut steps =
+            vec![Step { step: StepKind::Sent, time, group: None, attempts: None, host }];
+        copies.extend(original.into_iter().chain([message.clone()]));
+        copies.order_by_key(|copy| (copy.store_timestamp, copy.store_host, copy.physical_offset));
+        copies.dedup_by_key(|copy| (copy.store_host, copy.physical_offset));
+        steps.extend(copies.iter().map(Step::of));
+        // After a failure, the offset of a group is past the message too.
+        let has_retried = |state: &MessageTrack| {
+            steps.iter().any(|step| step.group.as_ref() == Some(&state.group))
+        };
+        let states: Vec<_> = states.into_iter().filter(|state| !has_retried(state)).collect();
+        steps.extend(states.into_iter().map(Step::state));
+        Ok(steps)
+    }
+}
