@@ -238,3 +238,100 @@ fn messages_are_sent_as_typed_and_edited_copies_keep_the_rest() {
     assert_eq!(with_tag("new"), "ff00||{\"a\":\"b\"}\n");
     assert_eq!(with_tag("typed"), "35302569202525|%i|{}\n");
 }
+
+#[test]
+fn unknown_names_and_addresses_are_not_found() {
+    let world = World::with_cluster();
+    world.ok("produce Known hello");
+    let console = Console::open(&world, &[]);
+    let names =
+        ["topics/No", "groups/no", "dead-letters/no", "brokers/no", "topics/Known/messages/1"];
+    for path in names.into_iter().chain(["nowhere"]) {
+        let (head, page) = console.get(&format!("/{path}?wait=1"), &console.address, "text/html");
+        assert!(
+            head.starts_with("HTTP/1.1 404 ") && page.contains("Go to the overview"),
+            "{path}: {head}"
+        );
+        assert!(head.contains("content-security-policy"), "{head}");
+    }
+    assert!(console.html("/access?wait=1").contains("Access control is off"));
+}
+
+#[test]
+fn lists_hide_internal_topics_and_keep_their_state_in_the_address() {
+    let world = World::with_cluster();
+    world.ok("produce Small hello");
+    world.ok("produce Large hello --count 1497");
+    until_ok(|| world.tried("topic route Large"));
+    let console = Console::open(&world, &[]);
+    let topics = |query: &str| {
+        let page = console.html(&format!("/topics?wait=1&{query}"));
+        let links = page.split("href=\"/topics/").skip(1);
+        links.map(|rest| rest.split('"').next().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    assert_eq!(topics(""), ["Large", "Small"]);
+    assert_eq!(topics("sort=messages&page=99999999999"), ["Small", "Large"]);
+    assert_eq!(topics("find=tbw"), [""; 0]);
+    assert_eq!(topics("find=tbw&internal=1"), ["TBW102"]);
+}
+
+#[test]
+fn previews_reject_what_the_change_would_reject() {
+    let world = World::with_cluster();
+    let console = Console::open(&world, &[]);
+    for (path, reason) in [
+        ("/topics?change=0&queues=1&topic=no+spaces", "characters"),
+        ("/topics?change=0&queues=0&topic=Fine", "--queues"),
+        ("/topics/Missing?change=0&body=x", "has no route"),
+        ("/brokers/broker-a?change=0&setting=fileReservedTime%3Dsoon", "must be"),
+        ("/brokers/broker-a?change=3", "no group with automatic failover"),
+    ] {
+        let page = console.html(path);
+        let dialog = page.split_once("id=\"change\"").unwrap().1;
+        assert!(dialog.contains(reason) && !dialog.contains("button primary"), "{path}: {dialog}");
+    }
+}
+
+#[test]
+fn browsers_read_protobuf_but_name_no_file_and_read_no_environment() {
+    let world = World::with_cluster();
+    let schema = "syntax = \"proto3\"; message Order { int32 total = 1; }";
+    std::fs::write(world.path().join("order.proto"), schema).unwrap();
+    let id = world.ok(r#"produce Typed {"total":150} --proto order.proto --type Order -o name"#);
+    until_ok(|| world.tried(&format!("message get {}", id.trim())));
+    let (plain, typed) =
+        (Console::open(&world, &[]), Console::open(&world, &["--proto", "order.proto"]));
+    let search = "/topics/Typed?wait=1&type=Order&proto=order.proto&where=.body.total%3E100";
+    assert!(typed.html(search).contains("{&quot;total&quot;:150}"));
+    assert!(!plain.html(search).contains("--proto="));
+    let message = format!("/topics/Typed/messages/{}", id.trim());
+    assert!(typed.html(&format!("{message}?wait=1&type=Order")).contains("class=\"literal\">150<"));
+    let (head, _) =
+        plain.get("/topics/Typed?source=messages&as=json&where=env", &plain.address, "*/*");
+    assert!(head.starts_with("HTTP/1.1 400 "), "{head}");
+}
+
+#[test]
+fn users_without_a_login_switch_only_to_contexts_without_an_account() {
+    let (world, other) = (World::with_cluster(), World::with_cluster());
+    other.ok("topic create Elsewhere");
+    world.ok(&format!("context add open -n {}", other.namesrv()));
+    world.ok(&format!(
+        "context add closed -n {} --access-key someone --secret-key something",
+        other.namesrv()
+    ));
+    let console = Console::open(&world, &["-n", &world.namesrv()]);
+    let page = console.html("/explain");
+    assert!(page.contains("context=open") && !page.contains("closed"), "{page}");
+    let has_topic =
+        |context| console.html(&format!("/topics?wait=1&context={context}")).contains("Elsewhere");
+    assert_eq!(["open", "closed", ""].map(has_topic), [true, false, false]);
+    // A form whose preview was for the other cluster changes nothing in this one.
+    let form = "change=0&queues=1&topic=Misplaced&previewed-in=open";
+    let (head, _) = console.post("/topics", &format!("http://{}", console.address), form);
+    assert!(head.starts_with("HTTP/1.1 403 ") && world.tried("topic route Misplaced").is_err());
+    let strict = Console::open(&world, &["-n", &world.namesrv(), "--all-contexts"]);
+    assert!(
+        strict.get("/?context=closed", &strict.address, "text/html").0.starts_with("HTTP/1.1 303 ")
+    );
+}

@@ -26,11 +26,16 @@ impl Drop for Process {
 struct Browser {
     address: String,
     headers: String,
+    accept: &'static str,
 }
 
 fn browser(printed: &str) -> Browser {
     let (_, rest) = printed.split_once("http://").expect("an address");
-    Browser { address: rest.split_whitespace().next().unwrap().to_owned(), headers: String::new() }
+    Browser {
+        address: rest.split_whitespace().next().unwrap().to_owned(),
+        headers: String::new(),
+        accept: "application/json",
+    }
 }
 
 /// Runs `command`, which prints the address of its console.
@@ -47,12 +52,12 @@ fn console(world: &World) -> (Process, Browser) {
 
 impl Browser {
     fn send(&self, method: &str, path: &str, form: &str) -> TcpStream {
-        let Self { address, headers } = self;
+        let Self { address, headers, accept } = self;
         let mut connection = until_ok(|| TcpStream::connect(address));
         connection.set_read_timeout(Some(PATIENCE)).unwrap();
         let request = format!(
             "{method} {path} HTTP/1.1\r\nHost: {address}\r\nOrigin: http://{address}\r\n{headers}\
-             Accept: application/json\r\nContent-Type: application/x-www-form-urlencoded\r\n\
+             Accept: {accept}\r\nContent-Type: application/x-www-form-urlencoded\r\n\
              Connection: close\r\nContent-Length: {}\r\n\r\n{form}",
             form.len()
         );
@@ -140,18 +145,31 @@ fn users_see_only_the_changes_and_figures_that_they_may_read() {
     }
     let has_chart = |browser: &Browser| !browser.ask("GET", "/?panel=1", "").contains("\"error\"");
     assert_eq!([&reader, &anonymous].map(has_chart), [true, false]);
+    // Pages keep results for a while, but not for other users.
+    let sees = |browser: &Browser, path: &str, text: &str| {
+        let browser = Browser { accept: "text/html", ..browser.clone() };
+        browser.ask("GET", path, "").contains(text)
+    };
+    for (path, text) in
+        [("/access?wait=1&tab=changes", "CONFIDENTIAL"), ("/access?wait=1", "/access/snap-admin")]
+    {
+        let seen = [&admin, &reader, &anonymous].map(|browser| sees(browser, path, text));
+        assert_eq!(seen, [true, false, false], "{path}");
+    }
 }
 
 #[test]
 fn a_live_page_ends_at_sign_out() {
     let world = World::with_accounts().unsigned();
     let (_process, anonymous) = console(&world);
-    let admin = anonymous.sign_in(ADMIN);
-    let mut live = BufReader::new(admin.send("GET", "/clients?live=0", "")).lines();
-    assert!(live.any(|line| line.unwrap().starts_with("data:")));
-    admin.ask("POST", "/sign-out", "");
-    let rest: Vec<String> = live.take(20).map(Result::unwrap).collect();
-    assert!(rest.len() < 20 && rest.contains(&"event: signed-out".to_owned()), "{rest:?}");
+    for path in ["/clients?live=0", "/clients?live=page"] {
+        let admin = anonymous.sign_in(ADMIN);
+        let mut live = BufReader::new(admin.send("GET", path, "")).lines();
+        assert!(live.any(|line| line.unwrap().starts_with("data:")));
+        admin.ask("POST", "/sign-out", "");
+        let rest: Vec<String> = live.take(20).map(Result::unwrap).collect();
+        assert!(rest.len() < 20 && rest.contains(&"event: signed-out".to_owned()), "{rest:?}");
+    }
 }
 
 #[test]

@@ -19,6 +19,7 @@ mod answers;
 mod at_once;
 mod behaviour;
 mod bench;
+mod browsing;
 mod console;
 mod console_access;
 mod doctor;

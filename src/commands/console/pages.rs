@@ -124,7 +124,7 @@ pub const PAGES: &[Page] = &[
         panel("Trace",                   "message trace -- {id}", 10),
     ]).changes(&[
         change("Send it again",          "message resend --topic={topic} --to={to?} -- {id}"),
-        change("Edit and send again",    "message resend --topic={topic} --tag={tag*} --keys={keys*} --body={body?} -- {id}").at_once()
+        change("Edit and send again",    "message resend --topic={topic} --tag={tag*} --keys={keys*} --body={body?} --to={to?} -- {id}").at_once()
             .filled_by("message get --no-track --topic={topic} -- {id}"),
     ]),
     page("/groups", "Consumer groups", &[

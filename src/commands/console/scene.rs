@@ -13,7 +13,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::{join_all, select_all};
-use maud::{Markup, html};
+use maud::Markup;
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -27,7 +27,7 @@ use super::data::template::{Values, filled};
 use super::pages::Page;
 use super::site::{Site, Viewer, html};
 use crate::commands::cli::error::{CommandError, Kind};
-use crate::commands::output::html::encoded;
+use crate::commands::output::html::{encoded, with_code};
 
 /// A page waits no longer for results. The browser gets the missing ones later.
 const PATIENCE: Duration = Duration::from_millis(80);
@@ -63,6 +63,8 @@ pub struct Feed {
     held: HashMap<Vec<String>, Arc<Answer>>,
     running: Vec<(Need, watch::Receiver<()>)>,
     is_missing: bool,
+    /// Time since the request for a new page.
+    waited: Duration,
 }
 
 impl Feed {
@@ -111,6 +113,7 @@ pub async fn respond(
     let is_patient = values.query.contains_key("wait");
     let (began, mut feed) = (Instant::now(), Feed { is_patient, ..Feed::default() });
     loop {
+        feed.waited = began.elapsed();
         let markup = draw(site, page, values, viewer, &mut feed, view);
         let need = feed.running.iter().map(|(need, _)| *need).max().unwrap_or(Need::Aside);
         let patience = match need {
@@ -218,7 +221,7 @@ impl Scene<'_> {
         let Viewer { user, cluster, .. } = self.viewer;
         let (context, is_account) = (cluster.context.clone(), user.is_account);
         let key = Key { context, user: user.name.clone(), is_account, words: words.clone() };
-        let age = if feed.is_live || need == Need::Aside { period } else { FRESH };
+        let age = if feed.is_live || need == Need::Aside { period } else { FRESH + feed.waited };
         let entry = self.site.cache.get(key, age, || self.site.ask(words.clone(), self.viewer));
         let Some(running) = entry.running else {
             feed.held.extend(entry.last.clone().map(|answer| (words.clone(), answer)));
@@ -293,7 +296,7 @@ impl Scene<'_> {
     /// Returns a text of a command in the language of the reader, with its commands as code.
     pub fn told(&self, english: &str) -> Markup {
         let text = chinese::translated(self.viewer.language, english);
-        html! { (crate::commands::output::html::with_code(&text)) }
+        with_code(&text)
     }
 }
 

@@ -107,7 +107,7 @@ async function showDialog(address, request) {
     else if (done) location.reload();
   };
   if (!dialog.open) dialog.showModal();
-  one('input:not([type=hidden]), textarea, select, .primary', dialog)?.focus();
+  (one('textarea', dialog) ?? one('input:not([type=hidden]), select, .primary', dialog))?.focus();
 }
 
 /** Shows the progress of the change that `form` has confirmed. Returns a function that ends this.

@@ -118,12 +118,12 @@ fn path(line: &Line, (from, to): (i64, i64), top: f64) -> String {
     line.iter().map(step).collect()
 }
 
-/// The last minutes of the line `name`, without axes.
-pub fn sparkline(s: &Scene, name: &str, tone: Tone) -> Markup {
+/// The last minutes of the line `name`, without axes. Figures far below `lowest_top` look flat.
+pub fn sparkline(s: &Scene, name: &str, lowest_top: f64, tone: Tone) -> Markup {
     let from = TimestampMs(TimestampMs::now().0 - SPARK_SAMPLES * 1000 * PERIOD_S as i64);
     let line = s.history().map(|history| history.since(name, from)).unwrap_or_default();
     let [first, .., last] = line.as_slice() else { return html! { span.dim { (DASH) } } };
-    let top = line.iter().map(|point| f64::from(point.1)).fold(1.0, f64::max);
+    let top = line.iter().map(|point| f64::from(point.1)).fold(lowest_top.max(1.0), f64::max);
     let label = s.fill("From {0} to {1}", &[&decimal(first.1.into()), &decimal(last.1.into())]);
     html! {
         svg class={ "spark " (tone.class()) } viewBox="0 0 1000 100" preserveAspectRatio="none" role="img" aria-label=(label) {

@@ -13,6 +13,8 @@ use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::escaping::one_line;
 
 const ROWS_OF_A_PAGE: usize = 50;
+/// Tables with more rows have a filter.
+const FEW_ROWS: usize = 5;
 
 struct Column<'t> {
     name: &'static str,
@@ -129,7 +131,7 @@ impl<'t> Table<'t> {
         let [from, until, total] =
             [first + 1, first + self.rows.len(), found].map(|n| count(n as i64));
         html! {
-            div.bar { @if all > 0 { (filter(s)) } (tools) }
+            div.bar { @if all > FEW_ROWS || !find.is_empty() { (filter(s)) } (tools) }
             @if all == 0 { (nothing) }
             @else if found == 0 { (empty(s.say("Nothing matches the filter"), "")) }
             @else { (self.grid(Some(order))) }

@@ -40,7 +40,7 @@ pub fn topics(s: &Scene) -> Markup {
             .sorted_by("topic")
             .column("Topic", "topic", |row| name(s, "/topics", row, "topic"))
             .column("Last 15 min", "", |row| {
-                sparkline(s, &format!("in of {}", row.text("topic")), Tone::Plain)
+                sparkline(s, &format!("in of {}", row.text("topic")), 1.0, Tone::Plain)
             })
             .rate("Messages in", "inTps")
             .count("Stored messages", "messages")
@@ -72,7 +72,9 @@ pub fn behind(s: &Scene, group: &Value) -> String {
 pub fn lag_table<'t>(s: &'t Scene<'t>, groups: &'t [Value]) -> Table<'t> {
     let trend = |row: &Value| {
         let tone = Tone::Warning.when(pace(s, row).0 == Tone::Warning);
-        sparkline(s, &format!("lag of {}", row.text("group")), tone)
+        // The lag of a few seconds is noise.
+        let minute = row.number("consumeTps").unwrap_or_default() * 60.0;
+        sparkline(s, &format!("lag of {}", row.text("group")), minute, tone)
     };
     Table::new(s, groups)
         .sorted_by("-diffTotal")

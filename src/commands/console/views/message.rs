@@ -12,6 +12,7 @@ use crate::commands::console::ui::frame::{actions, dialog, head, missing};
 use crate::commands::console::ui::numbers::{count, moment, size};
 use crate::commands::console::ui::parts::{Tone, badge, card, facts, link, loaded, results};
 use crate::commands::console::ui::table::Table;
+use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 use crate::engine::util::text::escaping::{one_line, printable};
 
 /// Most bytes of a body that are shown as text or JSON, and in the hex dump.
@@ -82,7 +83,7 @@ fn content(s: &Scene, message: &Value) -> Markup {
             div.tools {
                 @if message.has("body") { button type="button" data-copy=(file) data-done=(s.say("Copied")) { (s.say("Copy")) } }
                 a href=(file) { (s.say("Download")) }
-                @if s.viewer.user.may_change { a.inline data-dialog href=(dialog(&s.path(), 1, &[])) { (s.say("Edit and send again")) } }
+                @if s.viewer.user.may_change && !message.text("topic").starts_with(DEAD_LETTER_TOPIC_PREFIX) { a.inline data-dialog href=(dialog(&s.path(), 1, &[])) { (s.say("Edit and send again")) } }
                 a.inline href=(s.with(&[])) { (s.say("Open")) }
             }
         }
@@ -149,7 +150,7 @@ fn timeline(s: &Scene, steps: &[Value]) -> Markup {
             @for step in steps.iter().take(MOST_STEPS) {
                 @let (tone, text) = describe(step);
                 li class=(tone.class()) {
-                    @if step.has("group") { (link("/groups", step.text("group"))) " " }
+                    @if step.has("group") { (link("/groups", step.text("group"))) " · " }
                     span { (text) }
                     @if step.has("time") { small { (moment(step.int("time"))) } }
                 }

@@ -1,6 +1,7 @@
 //! The overview, which shows on one screen whether the cluster is well.
 
 use maud::{Markup, html};
+use serde_json::Value;
 
 use super::{brokers, findings, lists};
 use crate::commands::console::data::fields::{Fields, largest, sum};
@@ -15,6 +16,8 @@ use crate::commands::console::ui::parts::{
 
 /// Groups in the table of the largest lags.
 const MOST_GROUPS: usize = 5;
+/// Groups that fall behind count as a warning from this delay on.
+const NOTABLE_DELAY_MS: i64 = 60_000;
 
 pub fn page(s: &Scene) -> Markup {
     let (nodes, found, groups) = (s.ask(BROKERS), s.ask(FINDINGS), s.ask(GROUPS));
@@ -27,7 +30,7 @@ pub fn page(s: &Scene) -> Markup {
     });
     let all_groups = html! { a href="/groups" { (s.say("All groups")) } };
     html! {
-        (head(s, state(s, &found), ""))
+        (head(s, state(s, &found, &groups), ""))
         div.figures { (rates(s, &nodes)) (largest_lag(s, &groups)) (letters(s)) (disk(s, &nodes)) }
         div.columns {
             div {
@@ -42,11 +45,14 @@ pub fn page(s: &Scene) -> Markup {
     }
 }
 
-fn state(s: &Scene, found: &Data) -> Markup {
+fn state(s: &Scene, found: &Data, groups: &Data) -> Markup {
+    let is_slow =
+        |row: &Value| row["pace"] == "fallingBehind" && row.int("behindMs") > NOTABLE_DELAY_MS;
+    let slow = usize::from(groups.rows().iter().any(is_slow));
     let kinds = |severity| {
         findings::by_kind(found.rows().iter().filter(|f| f["severity"] == severity)).len()
     };
-    match (kinds("error"), kinds("warning")) {
+    match (kinds("error"), kinds("warning") + slow) {
         _ if found.is_late() => badge(Tone::Plain, s.say("Checking…")),
         _ if !found.is_known() => badge(Tone::Bad, s.say("No answer")),
         (0, 0) => badge(Tone::Good, s.say("All is well")),

@@ -16,7 +16,7 @@ use crate::commands::console::ui::table::Table;
 const MOST_EXPLAINED: usize = 10;
 
 pub fn found(s: &Scene) -> Markup {
-    let hint = s.say("The search finds parts of names, and complete message keys and ids.");
+    let hint = s.say("The search finds parts of names, and complete message keys and ids. To search in bodies, open a topic.");
     if s.get("text").is_empty() {
         return html! { (head(s, "", "")) section.card { (empty(s.say("Type into the search field"), hint)) } };
     }

@@ -14,6 +14,7 @@ use crate::commands::console::ui::frame::dialog;
 use crate::commands::console::ui::numbers::DASH;
 use crate::commands::console::ui::parts::{Tone, badge, results};
 use crate::commands::console::ui::table::Table;
+use crate::commands::output::html::with_code;
 use crate::engine::node::settings::{broker_defaults, broker_key};
 use crate::engine::util::config_keys::{Unit, When};
 use crate::engine::util::generics::SortIndirect;
@@ -46,11 +47,17 @@ pub fn card(s: &Scene) -> Markup {
             .column(
                 "Meaning",
                 "meaning",
-                |row| html! { span.dim { (row["meaning"].as_str().unwrap_or(DASH)) } },
+                |row| html! { span.dim { (with_code(row["meaning"].as_str().unwrap_or(DASH))) } },
             );
         if s.viewer.user.may_change { table.number("Action", "", edit) } else { table }
             .list("", Markup::default())
     })
+}
+
+/// Whether the default of a key depends on the machine. The console knows only its own one.
+fn is_of_machine(key: &str) -> bool {
+    let starts = ["brokerName", "brokerIP", "storePath", "namesrvAddr", "rocketmqHome"];
+    starts.iter().any(|start| key.starts_with(start))
 }
 
 fn value(s: &Scene, row: &Value) -> Markup {
@@ -67,7 +74,7 @@ fn value(s: &Scene, row: &Value) -> Markup {
         (one_line(&with_unit(row.text("value"))))
         @if row["changed"] == true {
             " " (badge(Tone::Warning, s.say("Changed")))
-            @if let Some(default) = DEFAULTS.get(name).filter(|default| !default.is_empty()) {
+            @if let Some(default) = DEFAULTS.get(name).filter(|default| !default.is_empty() && !is_of_machine(name)) {
                 small.below { (s.fill("Default: {0}", &[&with_unit(default)])) }
             }
         }

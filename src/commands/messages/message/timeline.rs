@@ -11,8 +11,7 @@ use crate::engine::admin::messages::timeline::{Step, StepKind};
 /// Show the delays and retries of a message, and its state in each consumer group
 ///
 /// Finds the copies that brokers store for delays, transactions, retries and dead letters, so the
-/// clients need no traces. A consumer group that has retried the message ends with its last retry.
-/// Retries of POP and gRPC consumers are not shown.
+/// clients need no traces. Retries of POP and gRPC consumers are not shown.
 #[derive(Debug, clap::Args)]
 pub(crate) struct MessageTimeline {
     #[command(flatten)]

@@ -94,7 +94,7 @@ impl Step {
 
 impl Admin {
     /// Returns the steps of `message` in the order of time, followed by its state in each consumer
-    /// group that has not retried it. Copies in topics that the account may not read are missing.
+    /// group for which no retry is scheduled. Copies in topics that the account may not read are missing.
     pub(crate) async fn message_timeline(&self, message: &ReceivedMessage) -> Result<Vec<Step>> {
         let id = message.message_id();
         let topic = message.property(property::RETRY_TOPIC).or(waits_for(message));
@@ -120,12 +120,19 @@ impl Admin {
         copies.order_by_key(|copy| (copy.store_timestamp, copy.store_host, copy.physical_offset));
         copies.dedup_by_key(|copy| (copy.store_host, copy.physical_offset));
         steps.extend(copies.iter().map(Step::of));
-        // After a failure, the offset of a group is past the message too.
-        let has_retried = |state: &MessageTrack| {
-            steps.iter().any(|step| step.group.as_ref() == Some(&state.group))
-        };
-        let states: Vec<_> = states.into_iter().filter(|state| !has_retried(state)).collect();
-        steps.extend(states.into_iter().map(Step::state));
+        for state in states {
+            // After a failure, the offset of a group is past the message too. Its last copy decides.
+            let is_own =
+                |copy: &&ReceivedMessage| Step::of(copy).group.as_ref() == Some(&state.group);
+            match copies.iter().rfind(is_own) {
+                None => steps.push(Step::state(state)),
+                Some(copy) if Step::of(copy).step == StepKind::Retried => {
+                    let states = self.message_states(copy).await?.into_iter();
+                    steps.extend(states.filter(|own| own.group == state.group).map(Step::state));
+                }
+                Some(_) => {}
+            }
+        }
         Ok(steps)
     }
 }

@@ -1,0 +1,145 @@
+//! Tests the commands behind the message browser and the lists of the console.
+
+use serde_json::Value;
+
+use crate::support::waiting::until_ok;
+use crate::world::World;
+
+fn json(world: &World, line: &str) -> Value {
+    serde_json::from_str(&world.ok(&format!("{line} -o json"))).unwrap()
+}
+
+/// The field `key` of each row, joined by spaces.
+fn column(rows: &Value, key: &str) -> String {
+    let cells = rows.as_array().unwrap().iter().map(|row| row[key].as_str().unwrap());
+    cells.collect::<Vec<_>>().join(" ")
+}
+
+/// Waits until `message browse` with these arguments shows `count` messages.
+fn until_stored(world: &World, arguments: &str, count: usize) {
+    until_ok(|| {
+        let ids = world.tried(&format!("message browse {arguments} --count 1000 -o name"))?;
+        if ids.lines().count() == count { Ok(()) } else { Err(ids) }
+    });
+}
+
+/// The ids of all pages, from the page of `first` on, and the last page.
+fn pages(
+    world: &World,
+    command: &str,
+    first: &str,
+    (key, option): (&str, &str),
+) -> (Vec<String>, Value) {
+    let (mut page, mut ids) = (json(world, format!("{command} {first}").trim()), Vec::new());
+    loop {
+        ids.push(column(&page["messages"], "msgId"));
+        let Some(position) = page[key].as_str() else { return (ids, page) };
+        page = json(world, &format!("{command} {option} {position}"));
+    }
+}
+
+#[test]
+fn pages_have_every_message_once_in_both_directions() {
+    let world = World::with_cluster();
+    world.ok("topic create Paged --queues 3");
+    // The messages of a batch have the same store time, and one pull cannot return two large ones.
+    world.ok("produce Paged %i --count 60 --batch 20");
+    world.ok("produce Paged %i --count 11");
+    std::fs::write(
+        world.path().join("large"),
+        (0..300_000).map(|_| rand::random()).collect::<Vec<u8>>(),
+    )
+    .unwrap();
+    for _ in 0..3 {
+        world.ok("produce Paged --file large --queue 1");
+    }
+    until_stored(&world, "Paged", 74);
+    let listed = world.ok("message list Paged --count 100 -o name");
+    let oldest_first = listed.lines().collect::<Vec<_>>().join(" ");
+    let newest_first = listed.lines().rev().collect::<Vec<_>>().join(" ");
+    let command = "message browse Paged --count 7";
+    let (backwards, last) = pages(&world, command, "", ("older", "--before"));
+    assert_eq!((backwards.len(), backwards.join(" ")), (11, newest_first));
+    let start = format!("--after {}", last["newer"].as_str().unwrap());
+    let (mut returning, _) = pages(&world, command, &start, ("newer", "--after"));
+    returning.reverse();
+    assert_eq!(returning, backwards[..10]);
+    let (forwards, _) = pages(&world, &format!("{command} --from 1h"), "", ("newer", "--after"));
+    assert_eq!(forwards.join(" "), oldest_first);
+}
+
+#[test]
+fn filters_are_combined() {
+    let world = World::with_cluster();
+    world.ok("topic create Mixed --queues 1");
+    world.ok(r#"produce Mixed {"n":%i} --count 4 --tag A --key k%i --property size=%i"#);
+    world.ok(r#"produce Mixed {"n":%i} --count 4 --tag B --key k%i"#);
+    until_stored(&world, "Mixed", 8);
+    until_stored(&world, "Mixed --key k4", 2);
+    let offsets = |options: &str| {
+        let page = json(&world, &format!("message browse Mixed {options}"));
+        page["messages"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|m| m["queueOffset"].as_i64().unwrap())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(offsets("--tag B --where .body.n>2"), [7, 6]);
+    assert_eq!(offsets("--key k2"), [5, 1]);
+    assert_eq!(offsets("--key k2 --tag A||C"), [1]);
+    assert_eq!(offsets("--sql size>=3 --body :4"), [3]);
+    assert_eq!(offsets("--broker broker-a --queue 0 --offset 6"), [6, 7]);
+    assert_eq!(offsets("--until 1h"), [0; 0]);
+    for wrong in ["--sql size>", "--before 1:2", "--count 1001", "--queue 5"] {
+        assert!(world.tried(&format!("message browse Mixed {wrong}")).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn dead_letters_and_delayed_messages_are_browsed_and_have_timelines() {
+    let world = World::with_cluster();
+    world.ok("topic create %DLQ%tired --queues 1");
+    let ids = world.ok("produce %DLQ%tired %i --count 3 -o name");
+    let ids: Vec<&str> = ids.lines().collect();
+    until_stored(&world, "%DLQ%tired", 3);
+    world.ok(&format!("dlq discard tired --id {} --yes", ids[1]));
+    assert_eq!(
+        column(&json(&world, "message browse %DLQ%tired --pending")["messages"], "body"),
+        "3 1"
+    );
+    world.ok("produce Later second --at 3h");
+    let id = world.ok("produce Later first --delay-level 18 -o name");
+    until_stored(&world, "--waiting", 2);
+    let page = json(&world, "message browse --waiting --count 1");
+    assert_eq!(column(&page["messages"], "body"), "first");
+    let next = format!("message browse --waiting --after {}", page["newer"].as_str().unwrap());
+    assert_eq!(column(&json(&world, &next)["messages"], "body"), "second");
+    let steps = |id: &str| {
+        let line = format!("message timeline {}", id.trim());
+        until_ok(|| world.tried(&line));
+        column(&json(&world, &line), "step")
+    };
+    assert_eq!(steps(&id), "sent delayed");
+    assert_eq!(steps(ids[0]), "sent deadLetter");
+}
+
+#[test]
+fn lists_and_timelines_show_who_is_behind() {
+    let world = World::with_cluster();
+    world.ok("topic create Used --queues 1");
+    let ids = world.ok("produce Used %i --count 5 -o name");
+    world.ok("consume Used --group partly --from first --count 2");
+    let topics = json(&world, "topic list --usage");
+    assert_eq!(column(&topics, "topic"), "Used");
+    assert_eq!([&topics[0]["messages"], &topics[0]["groups"], &topics[0]["largestLag"]], [5, 1, 3]);
+    assert!(column(&json(&world, "topic list --usage --internal"), "topic").contains("broker-a"));
+    let groups = json(&world, "group lag");
+    assert_eq!((column(&groups, "group").as_str(), &groups[0]["diffTotal"]), ("partly", &3.into()));
+    assert!(column(&json(&world, "group lag --internal"), "group").contains("TOOLS_CONSUMER"));
+    for (at, expected) in [(0, "sent stored consumed"), (4, "sent stored pending")] {
+        let line = format!("message timeline {} --topic Used", ids.lines().nth(at).unwrap());
+        until_ok(|| world.tried(&line));
+        assert_eq!(column(&json(&world, &line), "step"), expected);
+    }
+}
