@@ -329,6 +329,7 @@ mod tests {
         "produce",
         "consume",
         "message list",
+        "message browse",
         "group create",
         "offset reset",
         "acl set",

@@ -136,6 +136,7 @@ fn lists_and_timelines_show_who_is_behind() {
     assert!(column(&json(&world, "topic list --usage --internal"), "topic").contains("broker-a"));
     let groups = json(&world, "group lag");
     assert_eq!((column(&groups, "group").as_str(), &groups[0]["diffTotal"]), ("partly", &3.into()));
+    until_ok(|| (json(&world, "group lag")[0]["pace"] == "offline").then_some(()).ok_or("online"));
     assert!(column(&json(&world, "group lag --internal"), "group").contains("TOOLS_CONSUMER"));
     for (at, expected) in [(0, "sent stored consumed"), (4, "sent stored pending")] {
         let line = format!("message timeline {} --topic Used", ids.lines().nth(at).unwrap());

@@ -95,6 +95,7 @@ fn pages_show_the_results_of_commands() {
         assert!(page.contains("&lt;script&gt;alert(1)"), "{page}");
         assert!(!page.contains("<script") && !page.contains("<b>"), "{page}");
     }
+    assert!(console.html("/topics/%3Cb%3E?panel=0").contains("in of &lt;b&gt;"));
     // A name that looks like an option is a name.
     let problem = &console.json("/topics/--help")["Queues"]["error"];
     assert_eq!(problem["exitCode"], 3, "{problem}");
@@ -309,6 +310,14 @@ fn browsers_read_protobuf_but_name_no_file_and_read_no_environment() {
     let (head, _) =
         plain.get("/topics/Typed?source=messages&as=json&where=env", &plain.address, "*/*");
     assert!(head.starts_with("HTTP/1.1 400 "), "{head}");
+    // The deepest expressions that are accepted fit into the stack.
+    for deep in [
+        "-".repeat(47) + "1",
+        ".[".repeat(15) + "0" + &"]".repeat(15),
+        ".".to_owned() + &"?".repeat(47),
+    ] {
+        plain.html(&format!("/topics/Typed?source=messages&as=json&where={deep}"));
+    }
 }
 
 #[test]

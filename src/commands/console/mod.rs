@@ -72,7 +72,7 @@ pub struct Console {
     /// Address to listen on. Other addresses than 127.0.0.1 require a login
     #[arg(long, value_name = "ADDRESS", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     bind: IpAddr,
-    /// Name under which browsers reach the console, if it is no address; can be repeated
+    /// Host name that browsers use; can be repeated
     #[arg(long = "host", value_name = "NAME")]
     hosts: Vec<String>,
     /// Offer no changes
@@ -84,10 +84,10 @@ pub struct Console {
     /// Do not serve /metrics, /healthz and /readyz, which need no login
     #[arg(long)]
     no_metrics: bool,
-    /// Let admin and viewer switch to all contexts, also those with an account; requires a login
+    /// Offer all contexts to admin and viewer; needs a login
     #[arg(long)]
     all_contexts: bool,
-    /// .proto file with the types of message bodies, which pages can then show as JSON
+    /// .proto file with types, to show bodies as JSON
     #[arg(long, value_name = "FILE")]
     proto: Option<String>,
 }

@@ -23,7 +23,7 @@ use super::pages::Page;
 use crate::commands::cli::error::CommandError;
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::Format;
-use crate::commands::output::html::Asked;
+use crate::commands::output::html::{Asked, text};
 use crate::commands::output::language::Language;
 use crate::commands::output::progress::Meter;
 use crate::commands::parser::Table;
@@ -82,6 +82,7 @@ impl Site {
         let words = filled(panel.command, &values.all())?;
         if panel.is_chart {
             let (cluster, user) = (viewer.cluster.clone(), viewer.user.clone());
+            let format = viewer.format;
             return Some(spawn(async move {
                 // Brokers show their figures to every account, but the history may have been recorded
                 // with an account while this user has none.
@@ -90,7 +91,8 @@ impl Site {
                     return Outcome::failed(CommandError::usage(reason));
                 }
                 let line = |name: &str| (name.to_owned(), json!(cluster.history.line(name)));
-                Outcome::of(words.join(" ").split(" + ").map(line).collect::<Value>().to_string())
+                let json = words.join(" ").split(" + ").map(line).collect::<Value>().to_string();
+                Outcome::of(if format == Format::Json { json } else { text(&json).0 })
             }));
         }
         let (most_rows, is_wide, language) = (panel.most_rows, panel.is_wide, viewer.language);

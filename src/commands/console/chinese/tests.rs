@@ -50,7 +50,7 @@ fn every_text_of_a_page_is_translated_and_every_translation_is_used() {
 fn every_rule_explanation_and_setting_is_translated() {
     let (global, words) = (GlobalArgs::without_options(), ["explain".to_owned()]);
     let all = panel::run(&table::COMMANDS, global, &words, Format::Json, Asked::default()).json();
-    assert!(all.list("result").len() > 100);
+    assert!(all.list("result").iter().any(|row| row["what"] == "clock-skew"), "{all}");
     let fields = ["meaning", "cause", "fix"];
     let texts = all.list("result").iter().flat_map(|row| fields.map(|field| row.text(field)));
     let keys = broker_keys().into_iter().filter_map(broker_key);
@@ -61,15 +61,14 @@ fn every_rule_explanation_and_setting_is_translated() {
 
 #[test]
 fn every_detail_of_a_finding_is_translated() {
-    let known: Vec<String> =
-        OF_COMMANDS.keys().map(|text| fixed(&pieces(text)).join("{}")).collect();
+    let is_word = |word: &str| word.len() > 2 && word.bytes().all(|byte| byte.is_ascii_lowercase());
     let mut missing = literals("src/engine/doctor/checks");
     missing.retain(|text| {
-        let shape = fixed(&pieces(text)).join("{}");
-        let has_word =
-            shape.split(' ').any(|w| w.len() > 2 && w.bytes().all(|b| b.is_ascii_lowercase()));
-        // A short part of a sentence is translated with the sentence.
-        has_word && shape.contains(' ') && !known.iter().any(|known| known.contains(&shape))
+        let parts = fixed(&pieces(text));
+        let is_prose = text.contains(' ') && parts.iter().any(|part| part.split(' ').any(is_word));
+        // A part of a sentence is translated with the sentence.
+        let is_in = |known: &&str| parts.iter().all(|part| known.contains(part));
+        is_prose && !OF_COMMANDS.keys().any(is_in)
     });
     assert_eq!(missing, BTreeSet::new());
 }

@@ -6,8 +6,10 @@
 
 use crate::commands::cli::error::{CommandError, CommandResult};
 
-/// Limits for the bytes and the depth of an expression, whose parser is recursive.
+/// Most characters of an expression.
 const LONGEST: usize = 400;
+/// Limits for the tokens and the brackets of an expression. Each can take a level of the stack.
+const MOST_TOKENS: usize = 48;
 const DEEPEST: usize = 10;
 /// Accepted keywords and functions.
 const WORDS: &str = "and or not true false null length type select any all has contains startswith \
@@ -18,7 +20,7 @@ pub fn check(code: &str) -> CommandResult {
     let Some(fault) = fault(code) else { return Ok(()) };
     Err(CommandError::usage(format!("the console does not accept `{fault}` in this jq expression"))
         .hint(format!(
-            "it accepts paths with one `[]`, comparisons, `|` and these words: {WORDS}; the command \
+            "it accepts short expressions: paths with one `[]`, comparisons, `|` and these words: {WORDS}; the command \
              line accepts all of jq"
         )))
 }
@@ -29,9 +31,13 @@ fn fault(code: &str) -> Option<&str> {
         return Some(&code[end..]);
     }
     let (mut rest, mut previous) = (code.trim_start(), "");
-    let (mut depth, mut loops) = (0_usize, 0);
+    let (mut depth, mut loops, mut tokens) = (0_usize, 0, 0);
     while !rest.is_empty() {
         let token = token(rest);
+        tokens += 1;
+        if tokens > MOST_TOKENS {
+            return Some(rest);
+        }
         rest = rest[token.len()..].trim_start();
         let is_accepted = match token {
             "==" | "!=" | "<=" | ">=" | "<" | ">" | "|" | "?" | "-" | "]" => true,
@@ -117,6 +123,7 @@ mod tests {
             ("(1, 1)", ","),
             ("1e999999999", "1e999999999"),
             (&"(".repeat(11), "("),
+            (&"-".repeat(50), "--"),
         ] {
             assert_eq!(fault(code), Some(part), "{code}");
         }

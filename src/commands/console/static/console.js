@@ -107,7 +107,8 @@ async function showDialog(address, request) {
     else if (done) location.reload();
   };
   if (!dialog.open) dialog.showModal();
-  (one('textarea', dialog) ?? one('input:not([type=hidden]), select, .primary', dialog))?.focus();
+  (one('textarea', dialog) ?? one('input:not([type=hidden]), select, .primary', dialog))?.focus({ preventScroll: true });
+  dialog.scrollTop = 0;
 }
 
 /** Shows the progress of the change that `form` has confirmed. Returns a function that ends this.

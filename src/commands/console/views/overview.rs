@@ -32,7 +32,7 @@ pub fn page(s: &Scene) -> Markup {
     html! {
         (head(s, state(s, &found, &groups), ""))
         div.figures { (rates(s, &nodes)) (largest_lag(s, &groups)) (letters(s)) (disk(s, &nodes)) }
-        div.columns {
+        div.columns.overview {
             div {
                 (chart(s, s.say("Traffic"), s.say("Messages per second"), &[(s.say("In"), "in"), (s.say("Out"), "out")]))
                 (card(s.say("Groups with the largest lag"), all_groups, html! { (lags) (command(s, &groups)) }))

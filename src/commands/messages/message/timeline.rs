@@ -19,8 +19,10 @@ pub(crate) struct MessageTimeline {
 }
 
 impl Command for MessageTimeline {
-    const EXAMPLES: &'static [&'static str] =
-        &["rmq message timeline C0A800010000137C036125E68AE60570 --topic TopicTest"];
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq message timeline C0A800010000137C036125E68AE60570 --topic TopicTest",
+        "rmq message timeline 7F00000100002A9F0000000000000000 -o json",
+    ];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<Step>("")];

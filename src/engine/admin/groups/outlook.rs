@@ -61,8 +61,8 @@ impl Admin {
                     false => None,
                 };
                 let (pace, catch_up_ms) = match in_tps {
+                    _ if row.members == 0 && row.diff_total > 0 => (Pace::Offline, None),
                     _ if !is_behind => (Pace::UpToDate, None),
-                    _ if row.members == 0 => (Pace::Offline, None),
                     Some(in_tps) => estimate(row.diff_total, in_tps, row.consume_tps),
                     None => (Pace::Unknown, None),
                 };

@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::by_id::waits_for;
 use crate::engine::admin::Admin;
+use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::admin::view::{MessageTrack, TrackType};
 use crate::engine::client::error::Result;
 use crate::engine::protocol::message::properties::property;
@@ -103,10 +104,12 @@ impl Admin {
             true => Some(message.clone()),
             false => self.with_unique_id(vec![topic], &id).await.0.into_iter().next(),
         };
-        let states = match &original {
+        let mut states = match &original {
             Some(original) => self.message_states(original).await?,
             None => Vec::new(),
         };
+        // Tools keep offsets in dead-letter topics, without consuming them.
+        states.retain(|state| is_user_group(&state.group));
         let own = Step::of(message).group;
         let groups = states.iter().map(|state| &state.group).chain(&own);
         let topics = groups.flat_map(|group| [retry_topic(group), dead_letter_topic(group)]);
