@@ -37,6 +37,8 @@ const PATIENCE_FOR_SUBJECT: Duration = Duration::from_secs(1);
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 /// A new page runs its commands again if their results are older.
 const FRESH: Duration = Duration::from_secs(1);
+/// An open page pauses between two runs of a command for at least this multiple of its duration.
+const SLOW_PAUSE: u32 = 3;
 /// Longest and shortest time between two drawings of an open page.
 const TICK: Duration = Duration::from_secs(2);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
@@ -215,7 +217,9 @@ impl Scene<'_> {
         };
         let mut feed = self.feed.borrow_mut();
         let (period, held) = (Duration::from_secs(source.period), feed.held.get(&words).cloned());
-        if held.as_ref().is_some_and(|held| !feed.is_live || held.ended.elapsed() < period) {
+        // In a large cluster, a slow command must not keep the brokers busy all the time.
+        let pause = |held: &Answer| period.max(held.took * SLOW_PAUSE);
+        if held.as_ref().is_some_and(|held| !feed.is_live || held.ended.elapsed() < pause(held)) {
             return Data { source, words, answer: held };
         }
         let Viewer { user, cluster, .. } = self.viewer;

@@ -28,7 +28,7 @@ pub(crate) enum Pace {
     FallingBehind,
     /// The group has a lag and no members.
     Offline,
-    /// The rates are not known.
+    /// The lag or the rates are not known.
     Unknown,
 }
 
@@ -62,6 +62,7 @@ impl Admin {
                 };
                 let (pace, catch_up_ms) = match in_tps {
                     _ if row.members == 0 && row.diff_total > 0 => (Pace::Offline, None),
+                    _ if row.error.is_some() => (Pace::Unknown, None),
                     _ if !is_behind => (Pace::UpToDate, None),
                     Some(in_tps) => estimate(row.diff_total, in_tps, row.consume_tps),
                     None => (Pace::Unknown, None),
