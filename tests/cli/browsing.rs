@@ -47,7 +47,7 @@ fn pages_have_every_message_once_in_both_directions() {
     world.ok("produce Paged %i --count 11");
     std::fs::write(
         world.path().join("large"),
-        (0..300_000).map(|_| rand::random()).collect::<Vec<u8>>(),
+        (0..600_000).map(|_| rand::random()).collect::<Vec<u8>>(),
     )
     .unwrap();
     for _ in 0..3 {
@@ -122,6 +122,9 @@ fn dead_letters_and_delayed_messages_are_browsed_and_have_timelines() {
     };
     assert_eq!(steps(&id), "sent delayed");
     assert_eq!(steps(ids[0]), "sent deadLetter");
+    world.ok("topic create %RETRY%tired --queues 1");
+    world.ok(&format!("dlq resend tired --id {} --yes", ids[0]));
+    until_ok(|| Some(steps(ids[0])).filter(|steps| steps.contains("retried")).ok_or("no retry"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The texts of the web console in Chinese. Results of commands, such as errors, stay in English.
+//! The languages of the web console, and the Chinese headings of the commands' own HTML tables.
 
 /// Language of a page.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

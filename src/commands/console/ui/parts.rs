@@ -3,9 +3,10 @@
 use maud::{Markup, Render, html};
 
 use crate::commands::cli::error::{CommandError, Kind};
+use crate::commands::console::chinese::translated;
 use crate::commands::console::data::template::typed;
 use crate::commands::console::scene::{Data, Scene, address};
-use crate::commands::output::html::encoded;
+use crate::commands::output::html::{encoded, note};
 use crate::engine::util::text::escaping::one_line;
 
 /// Most lines of the cause of an error. It can have a line for each topic.
@@ -127,6 +128,17 @@ pub fn problem(s: &Scene, error: &CommandError) -> Markup {
             @if !matches!(kind, Kind::NotFound | Kind::Usage) {
                 p { a href=(address("/explain", [("text", text)])) { (s.say("Explain this")) } }
             }
+        }
+    }
+}
+
+/// The notes and warnings of a command.
+pub fn notes(s: &Scene, notes: &[String]) -> Markup {
+    html! {
+        @for text in notes {
+            // Such a note repeats a time that the command has understood.
+            @if text.starts_with("--") { (note(&translated(s.viewer.language, text))) }
+            @else { p.notice.warning[text.starts_with("warning:")] { (s.told(text)) } }
         }
     }
 }

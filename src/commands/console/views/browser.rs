@@ -8,7 +8,9 @@ use crate::commands::console::data::sources::{DELAYED, LETTERS, MESSAGES, Source
 use crate::commands::console::scene::{Data, Scene, address};
 use crate::commands::console::ui::frame::dialog;
 use crate::commands::console::ui::numbers::{count, moment, size};
-use crate::commands::console::ui::parts::{Tone, badge, command, empty, loaded, message_page};
+use crate::commands::console::ui::parts::{
+    Tone, badge, command, empty, loaded, message_page, notes,
+};
 use crate::engine::util::text::escaping::one_line;
 
 /// Characters of a body in its row.
@@ -220,7 +222,7 @@ impl<'b> Browser<'b> {
         let [older, newer] =
             if self.kind == Kind::Waiting { ["Earlier", "Later"] } else { ["Older", "Newer"] };
         html! {
-            @for note in self.data.answer.iter().flat_map(|answer| &answer.notes) { p.notice.warning { (s.told(note)) } }
+            @if let Some(answer) = &self.data.answer { (notes(s, &answer.notes)) }
             div.pages {
                 @if page["timedOut"] == true {
                     span.warning { (s.fill("Searched {0} messages. The next page continues the search.", &[&searched])) }

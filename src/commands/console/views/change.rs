@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use maud::{Markup, html};
 use serde_json::Value;
 
-use crate::commands::console::chinese::translated;
 use crate::commands::console::data::cache::Answer;
 use crate::commands::console::data::fields::Fields;
 use crate::commands::console::data::sources::{BROKERS, PROGRESS};
@@ -14,9 +13,8 @@ use crate::commands::console::pages::Change;
 use crate::commands::console::scene::Scene;
 use crate::commands::console::ui::frame::{self, head};
 use crate::commands::console::ui::numbers::{DASH, count};
-use crate::commands::console::ui::parts::{Tone, badge, message_page, problem};
+use crate::commands::console::ui::parts::{Tone, badge, message_page, notes, problem};
 use crate::commands::console::ui::table::Table;
-use crate::commands::output::html::note;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
 use crate::engine::util::text::escaping::{one_line, printable};
 
@@ -217,11 +215,7 @@ fn outcome(s: &Scene, answer: &Answer) -> Markup {
     let [shown, total] = [MOST_ROWS, rows.len()].map(|number| count(number as i64));
     html! {
         @if let Some(error) = &answer.error { div role="alert" { (problem(s, error)) } }
-        @for text in &answer.notes {
-            // Such a note repeats the time that the command has understood.
-            @if text.starts_with("--") { (note(&translated(s.viewer.language, text))) }
-            @else { p.notice.warning[text.starts_with("warning:")] { (s.told(text)) } }
-        }
+        (notes(s, &answer.notes))
         @if let Some(first) = rows.first() {
             @if first.has("msgId") { p { strong { (s.fill("Messages: {0}", &[&total])) } } }
             @if first.has("by") { p { strong { (moved(s, rows)) } } }

@@ -19,6 +19,8 @@ use crate::engine::util::clock::TimestampMs;
 const FIRST_PULL: i32 = 4;
 /// Most messages of a pull; brokers return no more.
 const LARGEST_PULL: i32 = 32;
+/// Most bytes of bodies that wait in the buffer of a queue.
+const LARGEST_BUFFER: usize = 512 << 10;
 
 /// Place of a message among those of all queues. As text: `TIME:BROKER:QUEUE:OFFSET`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,6 +86,8 @@ struct Unread {
     to: QueueOffset,
     /// Pulled messages, the next one first.
     buffer: VecDeque<ReceivedMessage>,
+    /// Store time of the next message, if it was too large for the buffer.
+    unloaded: Option<TimestampMs>,
     pull_size: i32,
 }
 
@@ -104,9 +108,29 @@ impl Unread {
                 false => to = to.min(border),
             }
         }
-        let mut unread = Self { queue, from, to, buffer: VecDeque::new(), pull_size: FIRST_PULL };
+        let mut unread = Self {
+            queue,
+            from,
+            to,
+            buffer: VecDeque::new(),
+            unloaded: None,
+            pull_size: FIRST_PULL,
+        };
         unread.fill(consumer, origin.is_forward).await?;
+        unread.unload(origin.is_forward);
         Ok(unread)
+    }
+
+    /// Drops a large buffer. Its messages are pulled again when they are next.
+    fn unload(&mut self, is_forward: bool) {
+        let bytes: usize = self.buffer.iter().map(|message| message.body.len()).sum();
+        let Some(next) = self.buffer.front().filter(|_| bytes > LARGEST_BUFFER) else { return };
+        match is_forward {
+            true => self.from = next.queue_offset,
+            false => self.to = next.queue_offset.plus(1),
+        }
+        (self.unloaded, self.pull_size) = (Some(next.store_timestamp), 1);
+        self.buffer.clear();
     }
 
     /// Pulls until the buffer has a message, or the queue is read.
@@ -165,16 +189,23 @@ impl Cursor {
 
     /// Returns the next message, or `None` after the last one.
     pub(crate) async fn next(&mut self) -> Result<Option<(MessageQueue, ReceivedMessage)>> {
-        let heads = self.queues.iter().enumerate().filter_map(|(at, unread)| {
-            let MessageQueue { broker_name, queue_id, .. } = &unread.queue;
-            Some((unread.buffer.front()?.store_timestamp, broker_name, *queue_id, at))
-        });
-        let Some((.., at)) = (if self.is_forward { heads.min() } else { heads.max() }) else {
-            return Ok(None);
-        };
-        let unread = &mut self.queues[at];
-        let message = unread.buffer.pop_front();
-        unread.fill(&self.consumer, self.is_forward).await?;
-        Ok(message.map(|message| (unread.queue.clone(), message)))
+        loop {
+            let heads = self.queues.iter().enumerate().filter_map(|(at, unread)| {
+                let MessageQueue { broker_name, queue_id, .. } = &unread.queue;
+                let time = unread.buffer.front().map(|next| next.store_timestamp);
+                Some((time.or(unread.unloaded)?, broker_name, *queue_id, at))
+            });
+            let Some((.., at)) = (if self.is_forward { heads.min() } else { heads.max() }) else {
+                return Ok(None);
+            };
+            let unread = &mut self.queues[at];
+            unread.unloaded = None;
+            unread.fill(&self.consumer, self.is_forward).await?;
+            // An unloaded message can have expired in the meantime.
+            let Some(message) = unread.buffer.pop_front() else { continue };
+            unread.fill(&self.consumer, self.is_forward).await?;
+            unread.unload(self.is_forward);
+            return Ok(Some((unread.queue.clone(), message)));
+        }
     }
 }
