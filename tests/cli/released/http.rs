@@ -107,7 +107,12 @@ fn connect_clients(port: u16) -> Peer {
 #[test]
 fn addresses_remain_and_invented_ones_are_reported() {
     let servers = Servers::with_console(World::with_cluster());
-    assert_true(&list("addresses"), |line| servers.address(line));
+    // The pages of unknown names have the status 404.
+    run(&servers.world, "group create group");
+    let id = servers.world.ok("produce topic x -o name");
+    until_ok(|| servers.world.tried(&format!("message get --topic topic {}", id.trim())));
+    let named = |line: &str| line.replace("{id}", id.trim()).replace("{broker}", "broker-a");
+    assert_true(&list("addresses"), |line| servers.address(&named(line)));
     let invented = [
         "address console GET /invented",
         "address console GET /topics/{topic}/invented",
