@@ -44,7 +44,6 @@ const WITHOUT: &[(&str, Ending, &str)] = &[
     ("group running-info", Success, "a member has to be online: members.rs"),
     ("message waiting", Success, "a message has to be waiting: json.rs"),
     ("message consume-directly", Success, "a member has to be online: members.rs"),
-    ("group lag", Success, "its rates differ in every run: browsing.rs"),
     ("message browse", Success, "every run has other ids: browsing.rs"),
     ("message timeline", Success, "every run has other ids: browsing.rs"),
     ("message get", Success, "every run has other ids: messages.rs"),
