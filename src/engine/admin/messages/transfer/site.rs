@@ -31,7 +31,7 @@ pub(crate) struct Site {
     /// `None` for all clusters of the name servers.
     cluster: Option<ClusterName>,
     /// Longest wait for a broker.
-    patience: Duration,
+    pub(super) patience: Duration,
     masters: Arc<Mutex<Masters>>,
 }
 
@@ -63,6 +63,11 @@ impl Site {
             return Err(ClientError::NoCluster { cluster, known });
         }
         Ok(site)
+    }
+
+    /// The same masters for a caller that repeats failed requests itself.
+    pub(super) fn without_waiting(&self) -> Self {
+        Self { patience: Duration::ZERO, ..self.clone() }
     }
 
     /// Updates the addresses of the masters. Returns the names of all clusters.
@@ -127,11 +132,14 @@ impl Site {
         attempts: &mut Attempts,
     ) -> Result<()> {
         let since = *attempts.first_failure.get_or_insert_with(Instant::now);
-        if !is_temporary(&error) || since.elapsed() >= self.patience {
+        if !is_temporary(&error) {
             return Err(error);
         }
         if self.masters.lock().failing.insert(broker.clone()) {
             tracing::warn!(target: INPUT_LOG, %broker, %error, "waiting for the broker");
+        }
+        if since.elapsed() >= self.patience {
+            return Err(error);
         }
         tokio::time::sleep(RETRY_PAUSE).await;
         // Without a name server, the known address is tried again.
