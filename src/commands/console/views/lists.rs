@@ -34,7 +34,8 @@ fn name(s: &Scene, parent: &str, row: &Value, key: &str) -> Markup {
 
 pub fn topics(s: &Scene) -> Markup {
     let topics = s.ask(TOPICS);
-    let nothing = empty(s.say("No topics"), s.say("Topics appear here as soon as they are created."));
+    let nothing =
+        empty(s.say("No topics"), s.say("Topics appear here as soon as they are created."));
     list_page(s, &topics, &[0], || {
         Table::new(s, topics.rows())
             .sorted_by("topic")
