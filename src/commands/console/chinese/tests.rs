@@ -3,15 +3,20 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use clap::FromArgMatches;
+
 use super::{
     COMMANDS, Language, OF_COMMANDS, OF_PAGES, PAGES, Piece, fixed, lines, pieces, translated,
 };
+use crate::commands::cli::command::Command;
 use crate::commands::cli::common_args::GlobalArgs;
+use crate::commands::cli::invocation::Cli;
 use crate::commands::console::data::fields::Fields;
 use crate::commands::console::data::panel;
 use crate::commands::console::pages;
-use crate::commands::output::Format;
+use crate::commands::diagnosis::explain::Explain;
 use crate::commands::output::html::Asked;
+use crate::commands::output::{Format, Printer};
 use crate::commands::table;
 use crate::engine::node::settings::{broker_key, broker_keys};
 use crate::engine::util::config_keys::When;
@@ -48,8 +53,12 @@ fn every_text_of_a_page_is_translated_and_every_translation_is_used() {
 
 #[test]
 fn every_rule_explanation_and_setting_is_translated() {
-    let (global, words) = (GlobalArgs::without_options(), ["explain".to_owned()]);
-    let all = panel::run(&table::COMMANDS, global, &words, Format::Json, Asked::default()).json();
+    // In unit tests, the table of commands runs none of them.
+    let (_, matches) = panel::parsed(&table::COMMANDS, &["explain".to_owned()]).unwrap();
+    let out = Printer::for_browser(Format::Json, Asked::default());
+    let cli = Cli { global: GlobalArgs::without_options(), out };
+    Explain::from_arg_matches(&matches).unwrap().run(&cli).unwrap();
+    let all = panel::Outcome::of(cli.out.collected()).json();
     assert!(all.list("result").iter().any(|row| row["what"] == "clock-skew"), "{all}");
     let fields = ["meaning", "cause", "fix"];
     let texts = all.list("result").iter().flat_map(|row| fields.map(|field| row.text(field)));
