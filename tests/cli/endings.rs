@@ -44,6 +44,8 @@ const WITHOUT: &[(&str, Ending, &str)] = &[
     ("group running-info", Success, "a member has to be online: members.rs"),
     ("message waiting", Success, "a message has to be waiting: json.rs"),
     ("message consume-directly", Success, "a member has to be online: members.rs"),
+    ("message browse", Success, "every run has other ids: browsing.rs"),
+    ("message timeline", Success, "every run has other ids: browsing.rs"),
     ("message get", Success, "every run has other ids: messages.rs"),
     ("message resend", Success, "every run has other ids: messages.rs"),
     ("dlq resend", Success, "a message has to be given up first: messages.rs"),
