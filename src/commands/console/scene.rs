@@ -1,8 +1,9 @@
 //! Gives a view the results of commands, the values of its address, and the language of its reader.
 //!
-//! A view is a function without waits. It asks for results, and draws those that have arrived. Asking
-//! starts the missing commands, and the view is drawn again when they end: for a moment before the page is
-//! sent, and afterwards for the stream of its updates.
+//! A view is a function that renders a page and never waits. It gets the results that are available,
+//! and a request for a missing result starts its command. When a command ends, the view is rendered
+//! again. The server waits briefly for such results before it sends the page, and sends later ones as
+//! updates.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::message_format::Fields;
 use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::view::{Column, View};
-use crate::engine::protocol::message::properties::{property, property_values};
+use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::upper_hex;
 use crate::engine::protocol::names::{
@@ -72,22 +72,16 @@ impl MessageView {
         let body = std::str::from_utf8(&message.body).ok().map(str::to_owned);
         let hex = || upper_hex(&message.body).to_ascii_lowercase();
         let body_hex = if body.is_none() { Some(hex()) } else { None };
-        let [id, tag, keys] = property_values(
-            &message.properties,
-            [property::UNIQUE_KEY, property::TAGS, property::KEYS],
-        );
-        let keys = keys.unwrap_or_default().split(' ').filter(|key| !key.is_empty());
-        let offset_msg_id = message.offset_message_id();
         let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         Self {
             topic: message.topic.clone(),
             broker_name: queue.broker_name.clone(),
             queue_id: message.queue_id,
             queue_offset: message.queue_offset,
-            msg_id: id.unwrap_or(&offset_msg_id).to_owned(),
-            offset_msg_id,
-            tag: tag.map(str::to_owned),
-            keys: keys.map(str::to_owned).collect(),
+            msg_id: message.message_id(),
+            offset_msg_id: message.offset_message_id(),
+            tag: message.tags().map(str::to_owned),
+            keys: message.keys().map(str::to_owned).collect(),
             properties: own_properties(message).map(owned).collect(),
             body,
             body_hex,

@@ -28,11 +28,9 @@ impl<'p> Stream<'p> {
         self.written += 1;
         match self.out.format() {
             Format::Table | Format::Wide => self.out.raw(&text()),
-            Format::Json => {
-                self.out.raw(&json(if first { "[\n  " } else { ",\n  " }, &view(), "")?)
-            }
+            Format::Json => self.out.raw(&json(&view(), self.separators())?),
             Format::Jsonl if self.out.view.columns.is_empty() => {
-                self.out.raw(&json("", &view(), "\n")?)
+                self.out.raw(&json(&view(), self.separators())?)
             }
             Format::Csv if !first => {
                 // Only the first row has a header.
@@ -51,11 +49,17 @@ impl<'p> Stream<'p> {
     /// Prints a JSON value that is no view, or a line of text.
     pub(crate) fn push_json(&mut self, json: &[u8]) -> CommandResult {
         self.written += 1;
-        self.out.raw(&match (self.out.format(), self.written) {
-            (Format::Json, 1) => [b"[\n  ", json].concat(),
-            (Format::Json, _) => [b",\n  ", json].concat(),
-            _ => [json, b"\n"].concat(),
-        })
+        let (before, after) = self.separators();
+        self.out.raw(&[before.as_bytes(), json, after.as_bytes()].concat())
+    }
+
+    /// The texts before and after the value that was counted last.
+    fn separators(&self) -> (&'static str, &'static str) {
+        match (self.out.format(), self.written) {
+            (Format::Json, 1) => ("[\n  ", ""),
+            (Format::Json, _) => (",\n  ", ""),
+            _ => ("", "\n"),
+        }
     }
 
     /// Ends the document.
@@ -69,7 +73,7 @@ impl<'p> Stream<'p> {
 }
 
 /// Encodes `view` between two texts.
-fn json(before: &str, view: &impl Serialize, after: &str) -> CommandResult<Vec<u8>> {
+fn json(view: &impl Serialize, (before, after): (&str, &str)) -> CommandResult<Vec<u8>> {
     // Enough for a short message, so that the buffer seldom grows.
     let mut text = Vec::with_capacity(1000);
     text.extend_from_slice(before.as_bytes());

@@ -1,5 +1,6 @@
 //! Writes numbers, sizes, periods and times for people.
 
+use indicatif::HumanCount;
 use maud::{Markup, html};
 
 use crate::commands::console::scene::Scene;
@@ -10,15 +11,7 @@ pub const DASH: &str = "–";
 
 /// A whole number with separators: `1,497`.
 pub fn count(number: i64) -> String {
-    let digits = number.unsigned_abs().to_string();
-    let mut text = String::from(if number < 0 { "−" } else { "" });
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
+    format!("{}{}", if number < 0 { "−" } else { "" }, HumanCount(number.unsigned_abs()))
 }
 
 /// A number with a decimal place only if it is small: `0.4`, `12`, `1,240`.

@@ -23,7 +23,7 @@ use crate::engine::admin::messages::cursor::{Cursor, Origin, Position};
 use crate::engine::admin::messages::message::KeyQuery;
 use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::node::SqlExpression;
-use crate::engine::protocol::message::properties::{NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR};
+use crate::engine::protocol::bodies::groups::heartbeat::tags_of;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{
@@ -188,18 +188,14 @@ impl<'o> Search<'o> {
     /// Whether `message` passes all filters. Replaces a protobuf body by its JSON.
     fn matches(&self, queue: &MessageQueue, message: &mut ReceivedMessage) -> bool {
         let MessageBrowse { offset, tag, key, body, .. } = self.options;
-        let has_tag = |tags: &str| {
-            tags.split("||").map(str::trim).any(|tag| tag == "*" || Some(tag) == message.tags())
-        };
-        let pair =
-            |(name, value)| format!("{name}{NAME_VALUE_SEPARATOR}{value}{PROPERTY_SEPARATOR}");
-        let properties = || message.properties().map(pair).collect::<String>();
+        let has_tag =
+            |tags: &str| tags_of(tags).any(|tag| tag == "*" || Some(tag) == message.tags());
         self.is_read(queue)
             && offset.is_none_or(|lowest| message.queue_offset.0 >= lowest)
             && self.marks.as_ref().is_none_or(|marks| marks.is_pending(queue, message))
             && tag.as_deref().is_none_or(has_tag)
             && key.as_deref().is_none_or(|key| message.keys().any(|own| own == key))
-            && self.sql.as_ref().is_none_or(|sql| sql.selects(&properties()))
+            && self.sql.as_ref().is_none_or(|sql| sql.selects(&message.properties))
             && self.content.accept(message, queue)
             && body
                 .as_ref()

@@ -478,7 +478,7 @@ impl Broker {
     }
 }
 
-/// Turns an error of the table in `file` into one that names its path.
+/// Adds the path of `file` to an error that occurred while a table was loaded from it.
 fn table_error(
     config: &BrokerConfig,
     file: &str,

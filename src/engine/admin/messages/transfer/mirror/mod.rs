@@ -1,8 +1,8 @@
 //! Copies a cluster into another one continuously, with the offsets of its groups (`docs/moving.md`).
 //!
 //! A task follows each queue. The owner of the [`Mirror`] calls [`Mirror::step`] regularly, which finds
-//! new topics, restarts failed tasks and translates offsets. A step does not wait for the target, so
-//! that the lag stays current while a broker of the target is down.
+//! new topics, restarts failed tasks and translates offsets. A step waits for the target only to
+//! restart a failed task, so that the lag stays current while a broker of the target is down.
 
 mod follower;
 
