@@ -29,6 +29,9 @@ struct Switches {
     sync: AtomicBool,
     create: AtomicBool,
     hold: AtomicBool,
+    /// Blocks the creation of files, and then fails it once.
+    hang: AtomicBool,
+    is_hanging: AtomicBool,
     full: AtomicBool,
     /// Number of bytes that a failing write still writes.
     torn: AtomicUsize,
@@ -52,6 +55,11 @@ impl Hook for Switches {
             }
             Op::Reserve if is_on(&self.reserve) => Verdict::Fail(ENOSPC),
             Op::Create if is_on(&self.create) => Verdict::Fail(ENOSPC),
+            Op::Create if is_on(&self.hang) => {
+                self.is_hanging.store(true, Ordering::SeqCst);
+                until("let go", || !is_on(&self.hang));
+                Verdict::Fail(EIO)
+            }
             Op::SyncData if is_on(&self.sync) => Verdict::Fail(EIO),
             Op::SyncData if is_on(&self.hold) => {
                 until("let go", || !is_on(&self.hold));
@@ -253,6 +261,51 @@ fn messages_keep_their_order_whether_helpers_append_them_or_do_not_come() {
     std::thread::scope(|scope| (0..3).for_each(|queue| drop(scope.spawn(move || send(queue)))));
     setup.store.close().unwrap();
     assert!((0..3).all(|queue| setup.store.max_offset("T", QueueId(queue)) == QueueOffset(600)));
+}
+
+#[test]
+fn appends_go_on_while_a_helper_hangs_in_its_dispatch_and_its_failure_skips_nothing() {
+    let setup = setup("consumequeue/New", FlushMode::Async);
+    let blocks = Arc::new(AtomicUsize::new(0));
+    let counter = blocks.clone();
+    setup.store.allow_helpers(move || _ = counter.fetch_add(1, Ordering::SeqCst));
+    // The threads of the store take a message themselves if they happen to be awake.
+    let mut attempt = 0;
+    let topic = loop {
+        attempt += 1;
+        let topic = format!("New{attempt}");
+        setup.set(|s| &s.is_hanging, false);
+        setup.set(|s| &s.hang, true);
+        let (first, _result) = group(&setup.store, &setup.config, &[Message::new(&topic, 0, "0")]);
+        setup.store.submit_for(first, AppendedBy::Helper).unwrap();
+        let has_hung = std::thread::scope(|scope| {
+            let helper = scope.spawn(|| setup.store.help_append());
+            until("dispatch hangs", || is_on(&setup.switches.is_hanging));
+            until("the helper ends or is reported", || {
+                helper.is_finished() || blocks.load(Ordering::SeqCst) > 0
+            });
+            let has_hung = !helper.is_finished();
+            if has_hung {
+                let later = append(&setup.store, &setup.config, &[Message::new(&topic, 0, "1")]);
+                assert_eq!(later[0].status, AppendStatus::Stored);
+                assert_eq!(setup.append("other"), (AppendStatus::Stored, QueueOffset(0)));
+            }
+            setup.set(|s| &s.hang, false);
+            has_hung
+        });
+        wait_dispatched(&setup.store);
+        until("accepted", || setup.store.refusal().is_none());
+        if has_hung {
+            break topic;
+        }
+        blocks.store(0, Ordering::SeqCst);
+    };
+    let read =
+        setup.store.read(&topic, QueueId(0), QueueOffset(0), &ReadLimits::default(), &|_| true);
+    let bodies: Vec<_> =
+        read.records.iter().map(|bytes| Record::decode(bytes).unwrap().body).collect();
+    assert_eq!(bodies, [b"0", b"1"]);
+    assert_eq!(setup.store.max_offset("T", QueueId(0)), QueueOffset(1));
 }
 
 #[test]

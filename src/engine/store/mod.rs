@@ -77,7 +77,6 @@ use self::cleaning::rescued::Rescued;
 use self::cleaning::{Cleaning, CleaningState};
 use self::config::LiveConfig;
 use self::dispatch::dispatch_thread::DispatchThread;
-use self::dispatch::dispatcher::Dispatcher;
 use self::dispatch::progress::{DispatchProgress, dispatch_limit};
 use self::dispatch::waiting_rounds::WaitingRounds;
 use self::index::Index;
@@ -192,12 +191,22 @@ impl Store {
         });
         let flusher = Arc::new(Flusher::new(&config, &log, &checkpoint, &refusals, &dispatch));
         let next_file = Arc::new(NextFile::new(log.clone(), space.clone()));
+        let dispatch_thread = Arc::new(DispatchThread {
+            config: config.clone(),
+            log: log.clone(),
+            waiting: dispatch.clone(),
+            progress: dispatched.clone(),
+            dispatcher: Mutex::new(dispatcher),
+            listener: arrivals.clone(),
+            refusals: refusals.clone(),
+            next_file: next_file.clone(),
+        });
         let appender = Arc::new(Appender {
             submissions,
             disk: disk.clone(),
             writer: Arc::new(LogWriter::new(log.clone(), next_file.clone(), space.clone()).into()),
             refusals: refusals.clone(),
-            next: NextStep::new(&config.load(), &flusher, &dispatch),
+            next: NextStep::new(&config.load(), &flusher, &dispatch_thread),
         });
         let mut store = Self {
             flusher,
@@ -219,7 +228,7 @@ impl Store {
             running: Mutex::new(None),
         };
         store.group = store.new_group_log(checkpoint);
-        store.start(ownership, dispatcher, arrivals.clone())?;
+        store.start(ownership, &dispatch_thread)?;
         Ok(Arc::new(store))
     }
 
@@ -245,24 +254,13 @@ impl Store {
     fn start(
         &self,
         ownership: Ownership,
-        dispatcher: Dispatcher,
-        listener: Arc<dyn ArrivalListener>,
+        dispatch: &Arc<DispatchThread>,
     ) -> Result<(), StoreError> {
         let config = self.config.load_full();
         let mut threads = Threads::new(config.root_dir.clone(), self.refusals.clone());
         threads.start("append", &self.appender, |a| a.submissions.close(), Appender::run)?;
         threads.start("flush", &self.flusher, Flusher::stop, Flusher::run)?;
-        let dispatch = DispatchThread {
-            config: self.config.clone(),
-            log: self.log.clone(),
-            waiting: self.dispatch.clone(),
-            progress: self.dispatched.clone(),
-            dispatcher,
-            listener,
-            refusals: self.refusals.clone(),
-            next_file: self.next_file.clone(),
-        };
-        threads.start("dispatch", &self.dispatch, WaitingRounds::stop, |_| dispatch.run())?;
+        threads.start("dispatch", dispatch, |d| d.waiting.stop(), DispatchThread::run)?;
         threads.start("files", &self.next_file, NextFile::stop, NextFile::run)?;
         let disk = self.disk.clone();
         threads.start("cleaning", &self.cleaning, Cleaning::stop, move |c| c.run(&*disk))?;
@@ -370,8 +368,8 @@ impl Store {
         drop(self.appender.submissions.executor.set(executor));
     }
 
-    /// Appends the waiting groups on the calling thread, unless another thread does. Blocks if the disk
-    /// stalls.
+    /// Appends the waiting groups on the calling thread, unless another thread does. Also dispatches
+    /// them if nothing else waits for that. Blocks if the disk stalls.
     pub fn help_append(&self) {
         self.appender.help();
     }

@@ -29,7 +29,8 @@ type Finding = String;
 /// Returns false if the history proves nothing, because a leader has stepped down by chance.
 fn run(steps: &[Step], ports: Ports, patience: Duration) -> Result<bool, Finding> {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    runtime.worker_threads(1).enable_all().build().unwrap().block_on(async {
+    // With one thread, it would neither append nor answer for the append thread.
+    runtime.worker_threads(2).enable_all().build().unwrap().block_on(async {
         let mut history = History::begin(steps, ports, patience).await;
         let result = history.play(steps, ports[1]).await;
         let is_void = result.is_err() && history.is_disturbed();

@@ -18,13 +18,15 @@ use super::group::{AppendStatus, Appended, Group, RefusedReason, Results};
 use super::group_log::uncommitted::Uncommitted;
 use super::refusals::Refusals;
 use super::reports::Reports;
+use super::waiting_groups::HelperTurn;
 use super::writer::LogWriter;
 use crate::engine::protocol::message::record;
 use crate::engine::protocol::message::record::{BLANK_HEAD_LEN, MIN_RECORD_LEN};
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 use crate::engine::store::config::{FlushMode, StoreConfig};
 use crate::engine::store::disk::Disk;
-use crate::engine::store::dispatch::waiting_rounds::{AppendedRound, WaitingRounds};
+use crate::engine::store::dispatch::dispatch_thread::DispatchThread;
+use crate::engine::store::dispatch::waiting_rounds::AppendedRound;
 use crate::engine::store::log::segments::Segment;
 use crate::engine::store::threads::PanicGuard;
 use crate::engine::util::clock::TimestampMs;
@@ -67,7 +69,7 @@ pub enum NextStep {
     /// [`FlushMode::Sync`]: they are flushed before dispatch.
     Flush(Arc<Flusher>),
     /// They are dispatched at once, and flushed later.
-    Dispatch(Arc<WaitingRounds>),
+    Dispatch(Arc<DispatchThread>),
     /// In a group: they are dispatched when the group has committed them.
     Commit(Arc<Uncommitted>),
 }
@@ -77,10 +79,12 @@ impl NextStep {
     pub fn new(
         config: &StoreConfig,
         flusher: &Arc<Flusher>,
-        dispatch: &Arc<WaitingRounds>,
+        dispatch: &Arc<DispatchThread>,
     ) -> Self {
         match config.flush {
-            _ if config.is_in_group => Self::Commit(Arc::new(Uncommitted::new(dispatch.clone()))),
+            _ if config.is_in_group => {
+                Self::Commit(Arc::new(Uncommitted::new(dispatch.waiting.clone())))
+            }
             FlushMode::Sync => Self::Flush(flusher.clone()),
             FlushMode::Async => Self::Dispatch(dispatch.clone()),
         }
@@ -91,20 +95,21 @@ impl Appender {
     /// Appends submitted groups until no more are accepted and none wait.
     pub fn run(&self) {
         while let Some(groups) = self.submissions.waiting.take() {
-            self.round(groups);
+            self.round(groups, None);
         }
     }
 
     /// Runs one round on the calling thread, unless another thread appends.
     pub fn help(&self) {
-        if let Some((_turn, groups)) = self.submissions.waiting.take_as_helper() {
+        if let Some((turn, groups)) = self.submissions.waiting.take_as_helper() {
             let _guard = PanicGuard { name: "append", refusals: self.refusals.clone() };
-            self.round(groups);
+            self.round(groups, Some(&turn));
         }
     }
 
-    fn round(&self, groups: Vec<Group>) {
-        let writer = &mut *self.writer.lock();
+    fn round(&self, groups: Vec<Group>, helper: Option<&HelperTurn<'_>>) {
+        let mut locked = self.writer.lock();
+        let writer = &mut *locked;
         if matches!(self.next, NextStep::Commit(_)) && self.refusals.is_replica() {
             // This broker no longer leads its group.
             groups.into_iter().for_each(|mut group| group.sink.refused(RefusedReason::Replica));
@@ -121,11 +126,21 @@ impl Appender {
         write(writer, &mut works, &mut unwritten, None, stored);
         writer.uses_reserve = false;
         self.submissions.round.stop();
-        self.finish(works, start..writer.position());
+        let (round, waiting) = self.report(works, writer.position());
+        match (&self.next, helper) {
+            (NextStep::Flush(flusher), _) => flusher.flush_for(waiting, round),
+            (NextStep::Commit(uncommitted), _) => uncommitted.add(start, round, waiting),
+            (NextStep::Dispatch(dispatch), None) => dispatch.waiting.add(round),
+            (NextStep::Dispatch(dispatch), Some(turn)) => {
+                drop(locked);
+                dispatch.help(round, || turn.end_append());
+            }
+        }
     }
 
-    /// Reports results to the sinks, and passes the records on to the flush and dispatch threads.
-    fn finish(&self, mut works: Vec<Work>, written: Range<PhysicalOffset>) {
+    /// Reports results to the sinks. Returns the round, which ends at `end`, and the sinks that wait for
+    /// a flush or a commit.
+    fn report(&self, mut works: Vec<Work>, end: PhysicalOffset) -> (AppendedRound, Vec<Waiting>) {
         let used = works.iter_mut().map(|work| std::mem::take(&mut work.group.records));
         self.submissions.spare.give(used);
         let is_in_group = matches!(self.next, NextStep::Commit(_));
@@ -152,13 +167,7 @@ impl Appender {
             }
             groups.push((entries, results));
         }
-        drop(reports);
-        let round = AppendedRound { groups, end: written.end };
-        match &self.next {
-            NextStep::Flush(flusher) => flusher.flush_for(waiting, round),
-            NextStep::Dispatch(rounds) => rounds.add(round),
-            NextStep::Commit(uncommitted) => uncommitted.add(written.start, round, waiting),
-        }
+        (AppendedRound { groups, end }, waiting)
     }
 }
 

@@ -5,8 +5,10 @@
 //! idle, a *helper*, usually the thread that has received the message, may therefore append in its
 //! place. Invariants:
 //! - One thread appends at a time, and it takes all waiting groups, so their order is kept.
-//! - While a helper appends, the append thread wakes every [`TICK`] and reports if the helper is
-//!   blocked. It also appends a group whose helper has not started by then.
+//! - There is one helper at a time. After its append, it may dispatch its round; the append thread
+//!   does not wait for that.
+//! - While there is a helper, the idle append thread wakes every [`TICK`] and reports if the helper
+//!   is blocked. It also appends a group whose helper has not started by then.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -56,8 +58,10 @@ struct Inner {
     closed: bool,
     /// Remaining checks of the helpers.
     watch_ticks: u32,
-    /// Since when a helper appends.
+    /// Since when there is a helper.
     helper_since: Option<Instant>,
+    /// Whether that helper has not finished its append yet.
+    helper_appends: bool,
     /// When a helper was last found blocked.
     blocked_at: Option<Instant>,
 }
@@ -68,22 +72,42 @@ impl Inner {
         self.sleeping && self.watch_ticks > 0 && self.helper_since.is_none()
     }
 
+    /// Whether the append thread can append, or end.
+    fn needs_append_thread(&self) -> bool {
+        match self.groups.is_empty() {
+            true => self.closed && self.helper_since.is_none(),
+            false => !self.helper_appends,
+        }
+    }
+
     fn take_groups(&mut self) -> Vec<Group> {
         (self.bytes, self.requests) = (0, 0);
         std::mem::take(&mut self.groups)
     }
 }
 
-/// The right of a helper to append. Dropping it returns the right to the append thread.
+/// The turn of a helper. It includes the right to append, until that is returned.
 pub struct HelperTurn<'w>(&'w WaitingGroups);
+
+impl HelperTurn<'_> {
+    /// Returns the right to append to the append thread.
+    pub fn end_append(&self) {
+        self.give_back(self.0.inner.lock());
+    }
+
+    fn give_back(&self, mut inner: MutexGuard<'_, Inner>) {
+        inner.helper_appends = false;
+        if inner.needs_append_thread() {
+            self.0.wake_append_thread(inner);
+        }
+    }
+}
 
 impl Drop for HelperTurn<'_> {
     fn drop(&mut self) {
         let mut inner = self.0.inner.lock();
         inner.helper_since = None;
-        if !inner.groups.is_empty() || inner.closed {
-            self.0.wake_append_thread(inner);
-        }
+        self.give_back(inner);
     }
 }
 
@@ -145,8 +169,8 @@ impl WaitingGroups {
         if uses_helper {
             return Ok(AppendedBy::Helper);
         }
-        // A helper wakes the append thread at the end of its turn.
-        if inner.helper_since.is_none() {
+        // A helper wakes the append thread at the end of its append.
+        if !inner.helper_appends {
             self.wake_append_thread(inner);
         }
         Ok(AppendedBy::AppendThread)
@@ -161,10 +185,10 @@ impl WaitingGroups {
     }
 
     /// For the append thread: blocks until groups wait and no helper appends, then takes all of them.
-    /// Returns `None` once the queue is closed and empty.
+    /// Returns `None` once the queue is closed and empty, and there is no helper.
     pub fn take(&self) -> Option<Vec<Group>> {
         let mut inner = self.inner.lock();
-        while inner.helper_since.is_some() || (inner.groups.is_empty() && !inner.closed) {
+        while !inner.needs_append_thread() {
             inner.sleeping = true;
             if inner.watch_ticks == 0 {
                 self.wake.wait(&mut inner);
@@ -192,7 +216,7 @@ impl WaitingGroups {
         if inner.groups.is_empty() || !inner.allows_helper() {
             return None;
         }
-        inner.helper_since = Some(Instant::now());
+        (inner.helper_since, inner.helper_appends) = (Some(Instant::now()), true);
         Some((HelperTurn(self), inner.take_groups()))
     }
 

@@ -1,11 +1,13 @@
 //! The dispatch thread adds appended messages to the consume queues and the index.
 //!
 //! The thread gets the messages from the append thread. If it has fallen behind or a write has
-//! failed, it reads them from the commit log instead.
+//! failed, it reads them from the commit log instead. While it is idle, a helper that has appended a
+//! round also dispatches it (`append/waiting_groups.rs`).
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::dispatcher::{ArrivalListener, Dispatcher, Replaying};
 use super::progress::{DispatchProgress, dispatch_limit};
@@ -25,15 +27,15 @@ const ROUND: usize = 16_384;
 const RETRY: Duration = Duration::from_millis(10);
 const LONGEST_RETRY: Duration = Duration::from_secs(1);
 
-/// The state of the dispatch thread.
+/// The state of the dispatch thread and its helpers.
 pub struct DispatchThread {
     pub config: Arc<LiveConfig>,
     pub log: Arc<CommitLog>,
     /// Where the messages come from.
     pub waiting: Arc<WaitingRounds>,
     pub progress: Arc<DispatchProgress>,
-    /// Writes queue units and index entries.
-    pub dispatcher: Dispatcher,
+    /// Writes queue units and index entries. Locked by the thread that dispatches.
+    pub dispatcher: Mutex<Dispatcher>,
     /// Is notified of readable messages.
     pub listener: Arc<dyn ArrivalListener>,
     pub refusals: Arc<Refusals>,
@@ -43,39 +45,63 @@ pub struct DispatchThread {
 
 impl DispatchThread {
     /// Runs until the store closes and everything is dispatched.
-    pub fn run(mut self) {
+    pub fn run(&self) {
         let mut retry = RETRY;
         loop {
-            let result = match self.waiting.next() {
+            self.waiting.wait();
+            // Before rounds are taken: if a helper fails, the rounds after its own must be dropped.
+            let mut dispatcher = self.dispatcher.lock();
+            let result = match self.waiting.take() {
                 Work::Finished => return,
-                Work::Rounds(rounds) => self.dispatch_rounds(rounds),
-                Work::Scan => self.dispatch_scan(),
+                Work::Rounds(rounds) => self.dispatch_rounds(&mut dispatcher, rounds),
+                Work::Scan => self.dispatch_scan(&mut dispatcher),
             };
-            self.refusals.set_queue_error(result.as_ref().err().map(StoreError::without_paths));
-            if let Err(error) = result {
-                tracing::error!(%error, "dispatch; it goes on from the commit log");
-                if error.is_no_space() {
-                    self.next_file.release_space();
-                }
-                // The failed round may still hold units. They are written, or dropped if that fails
-                // too.
-                if self.dispatcher.finish_round().is_err() {
-                    tracing::debug!("units of the failed round are dropped");
-                }
-                // The scan skips messages whose units were written, so they are announced now.
-                self.dispatcher.announce(&*self.listener, &self.log);
-                self.waiting.start_scanning();
-                if self.waiting.pause(retry) {
-                    return;
-                }
-                retry = LONGEST_RETRY.min(retry * 2);
-            } else {
+            if self.settle(&mut dispatcher, result) {
                 retry = RETRY;
+            } else if self.waiting.pause(retry) {
+                return;
+            } else {
+                retry = LONGEST_RETRY.min(retry * 2);
             }
         }
     }
 
-    fn dispatch_rounds(&mut self, rounds: VecDeque<AppendedRound>) -> Result<(), StoreError> {
+    /// Dispatches `round` on the calling thread if all earlier rounds are dispatched, and otherwise
+    /// leaves it to the dispatch thread. Calls `in_line` once no later round can overtake it, before
+    /// anything that may block.
+    pub fn help(&self, round: AppendedRound, in_line: impl FnOnce()) {
+        let Some(mut dispatcher) = self.dispatcher.try_lock().filter(|_| self.waiting.is_empty())
+        else {
+            return self.waiting.add(round);
+        };
+        in_line();
+        let result = self.dispatch_rounds(&mut dispatcher, [round]);
+        self.settle(&mut dispatcher, result);
+    }
+
+    /// Returns whether `result` is a success. After a failure, dispatch goes on from the log.
+    fn settle(&self, dispatcher: &mut Dispatcher, result: Result<(), StoreError>) -> bool {
+        self.refusals.set_queue_error(result.as_ref().err().map(StoreError::without_paths));
+        let Err(error) = result else { return true };
+        tracing::error!(%error, "dispatch; it goes on from the commit log");
+        if error.is_no_space() {
+            self.next_file.release_space();
+        }
+        // The failed round may still hold units. They are written, or dropped if that fails too.
+        if dispatcher.finish_round().is_err() {
+            tracing::debug!("units of the failed round are dropped");
+        }
+        // The scan skips messages whose units were written, so they are announced now.
+        dispatcher.announce(&*self.listener, &self.log);
+        self.waiting.start_scanning();
+        false
+    }
+
+    fn dispatch_rounds(
+        &self,
+        dispatcher: &mut Dispatcher,
+        rounds: impl IntoIterator<Item = AppendedRound>,
+    ) -> Result<(), StoreError> {
         let mut timestamp = self.progress.timestamp();
         let mut end = self.progress.to();
         for round in rounds {
@@ -87,25 +113,25 @@ impl DispatchThread {
                         continue;
                     }
                     let Some(entry) = entries.get(result.entry) else { continue };
-                    self.dispatcher.add_appended(entries.queue(entry), entry, result)?;
+                    dispatcher.add_appended(entries.queue(entry), entry, result)?;
                     timestamp = result.store_timestamp;
                 }
             }
             end = end.max(round.end);
-            if self.dispatcher.gathered() >= ROUND {
-                self.dispatcher.publish_round(&*self.listener, &self.log)?;
+            if dispatcher.gathered() >= ROUND {
+                dispatcher.publish_round(&*self.listener, &self.log)?;
                 self.progress.set(end, timestamp);
             }
         }
-        self.dispatcher.publish_round(&*self.listener, &self.log)?;
+        dispatcher.publish_round(&*self.listener, &self.log)?;
         self.progress.set(end, timestamp);
         Ok(())
     }
 
     /// Dispatches what the log contains after the last dispatched record.
-    fn dispatch_scan(&mut self) -> Result<(), StoreError> {
+    fn dispatch_scan(&self, dispatcher: &mut Dispatcher) -> Result<(), StoreError> {
         let (log, progress, listener) = (&*self.log, &*self.progress, &*self.listener);
-        let (config, dispatcher) = (self.config.load_full(), &mut self.dispatcher);
+        let config = self.config.load_full();
         let limit = dispatch_limit(log, &config);
         let from = progress.to().max(log.min());
         let replaying = Replaying::new_ones(log.min());

@@ -69,8 +69,8 @@ impl Arrivals {
 
 /// Receives notifications about messages that became readable.
 pub trait ArrivalListener: Send + Sync {
-    /// Called on the dispatch thread after messages became readable; must not block. `records`
-    /// returns the record of an arrival as long as the log contains it.
+    /// Called by the thread that dispatches, after messages became readable; must not block.
+    /// `records` returns the record of an arrival as long as the log contains it.
     fn arrived(&self, arrivals: &[Arrivals], records: &dyn Fn(&Arrival) -> Option<Bytes>);
 
     /// Called on the cleaning thread before the log is deleted up to `end`; may append messages again.
@@ -123,7 +123,7 @@ pub enum Added {
     Hole,
 }
 
-/// Collects queue units and index keys, and writes them once per round. Used by one thread.
+/// Collects queue units and index keys, and writes them once per round. Used by one thread at a time.
 pub struct Dispatcher {
     queues: Arc<Queues>,
     index: Option<Arc<Index>>,

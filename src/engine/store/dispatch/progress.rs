@@ -23,7 +23,7 @@ pub fn dispatch_limit(log: &CommitLog, config: &StoreConfig) -> PhysicalOffset {
     }
 }
 
-/// Progress of dispatch. Only the dispatch thread moves it, and the replica of an empty slave.
+/// Progress of dispatch. Only the thread that dispatches moves it, and the replica of an empty slave.
 pub struct DispatchProgress {
     to: AtomicI64,
     timestamp: AtomicI64,

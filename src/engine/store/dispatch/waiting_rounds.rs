@@ -57,6 +57,12 @@ struct Inner {
     stop: bool,
 }
 
+impl Inner {
+    fn is_empty(&self) -> bool {
+        self.rounds.is_empty() && !self.scanning
+    }
+}
+
 /// What the dispatch thread does next.
 pub enum Work {
     /// Dispatch these rounds.
@@ -118,23 +124,28 @@ impl WaitingRounds {
         }
     }
 
-    /// Blocks until there is work. Rounds added before others were dropped come first.
-    pub fn next(&self) -> Work {
+    /// Blocks until there is work, or the store closes.
+    pub fn wait(&self) {
         let mut inner = self.inner.lock();
-        loop {
-            if !inner.rounds.is_empty() {
-                inner.entries = 0;
-                return Work::Rounds(std::mem::take(&mut inner.rounds));
-            }
-            if inner.scanning {
-                return Work::Scan;
-            }
-            if inner.stop {
-                return Work::Finished;
-            }
+        while inner.is_empty() && !inner.stop {
             inner.sleeping = true;
             self.wake.wait(&mut inner);
         }
+    }
+
+    /// The work after [`WaitingRounds::wait`]. Rounds added before others were dropped come first.
+    pub fn take(&self) -> Work {
+        let mut inner = self.inner.lock();
+        if inner.rounds.is_empty() {
+            return if inner.scanning { Work::Scan } else { Work::Finished };
+        }
+        inner.entries = 0;
+        Work::Rounds(std::mem::take(&mut inner.rounds))
+    }
+
+    /// Whether no round waits, and none was dropped.
+    pub fn is_empty(&self) -> bool {
+        self.inner.lock().is_empty()
     }
 
     /// Drops all waiting rounds and makes dispatch scan the log from its current position.

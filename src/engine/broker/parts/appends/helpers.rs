@@ -1,5 +1,5 @@
-//! Appends a single message on the network thread that has received it, so that the producer does not
-//! wait until the append thread has woken up.
+//! Appends and dispatches a single message on the network thread that has received it, so that producer
+//! and consumer do not wait until the threads of the store have woken up.
 //!
 //! The append runs in a task of its own. tokio runs this task next, on the same thread, when the task of
 //! the connection has returned. If the disk stalls, other threads can therefore still serve the
