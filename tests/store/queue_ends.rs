@@ -3,13 +3,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rmq::engine::protocol::message::record::Record;
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::store::{ReadLimits, ReadStatus, Store, StoreConfig};
+use rmq::engine::store::{ReadLimits, ReadStatus, Store, StoreConfig, StoreError};
 
 use crate::store::waiting::{append, wait_dispatched};
-use crate::support::stores::{Message, open, small_config};
+use crate::support::stores::{Deaf, Message, open, small_config};
 
 const MESSAGES: i64 = 40;
 
@@ -146,6 +147,34 @@ fn the_list_of_ends_is_not_believed_when_the_log_went_on_without_it() {
     let store = open(config);
     assert_eq!(store.recovery_report().queues_rebuilt, 0);
     assert_whole(&store, "Early", MESSAGES + 1);
+}
+
+#[test]
+fn a_queue_that_went_on_into_further_files_without_the_list_is_whole() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = stored(dir.path());
+    let list = fs::read(dir.path().join("queueEnds")).unwrap();
+    let per_file = config.consume_queue_file_size as i64 / 20;
+    assert!(MESSAGES < per_file);
+    let store = open(config.clone());
+    for number in MESSAGES..per_file + 3 {
+        append(&store, &config, &[Message::new("Early", 0, number.to_string())]);
+    }
+    store.close().unwrap();
+    drop(store);
+    fs::write(dir.path().join("queueEnds"), list).unwrap();
+    let store = open(config);
+    assert_eq!(store.recovery_report().replayed_from, None);
+    assert_whole(&store, "Early", per_file + 3);
+}
+
+#[test]
+fn a_queue_file_with_another_size_is_reported_though_its_end_is_in_the_list() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = stored(dir.path());
+    change(&early_file(dir.path()), |units| units.extend([0; 20]));
+    let error = Store::open(config, Arc::new(Deaf)).err().unwrap();
+    assert!(matches!(error, StoreError::FileSize { .. }), "{error}");
 }
 
 #[test]

@@ -30,6 +30,7 @@ use crate::engine::store::layout::{
 use crate::engine::store::log::scan::{Damage, ScanItem, ScannedRecord};
 use crate::engine::store::queues::Queues;
 use crate::engine::store::queues::deleted_topics::DeletedTopics;
+use crate::engine::store::queues::loading::Loading;
 use crate::engine::store::recovery::loading;
 use crate::engine::store::recovery::ownership::Ownership;
 use crate::engine::store::recovery::unsupported::check_supported;
@@ -133,7 +134,8 @@ impl<'a> Building<'a> {
         let queue_files = loading::queue_files(disk, &plain, build);
         let log_min = files.first().map_or(PhysicalOffset(0), PlacedFile::log_base);
         let deleted = DeletedTopics::load(disk.clone(), &config.root_dir)?;
-        let (queues, _) = Queues::load(disk.clone(), queue_files, deleted, false, log_min)?;
+        let loading = Loading { is_clean: true, ends: None, log_min };
+        let (queues, _) = Queues::load(disk.clone(), queue_files, deleted, &loading)?;
         let queues = Arc::new(queues);
         let index = if config.index_enabled {
             let shape = IndexShape::of(config);

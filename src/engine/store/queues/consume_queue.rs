@@ -5,7 +5,7 @@
 //! all files of the queue. Units before the offset `max` are readable; the newest ones may still be
 //! in memory only (`consume_queue/unwritten.rs`). The offset
 //! `next` is assigned to the next appended message. Recovery sets `max` and `next` at a start.
-//! After that, only the dispatch thread changes `max`, and only the append thread changes `next`.
+//! After that, only dispatch changes `max`, and only appends change `next`.
 
 mod front;
 pub mod queue;
@@ -23,7 +23,7 @@ use self::queue::{FileRange, Queue};
 use self::removal::Removal;
 use self::unwritten::Unwritten;
 use super::extension::ExtFiles;
-use super::scan::{QueueScan, is_held};
+use super::scan::{Found, QueueScan, is_held};
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 use crate::engine::store::disk::open_files::OpenFiles;
 use crate::engine::store::disk::{Disk, DiskFile};
@@ -97,16 +97,13 @@ impl QueueFiles {
         byte - byte % self.file_size
     }
 
-    /// Opens the files of `queue` and zeroes the bytes after its end. Returns the last unit. See
-    /// [`QueueScan::run`] for `thorough` and `log_min`.
+    /// Opens the files of `queue` with `scan`, and zeroes the bytes after its end. Returns the last unit.
     pub fn load(
         &self,
         queue: &Queue,
-        thorough: bool,
-        log_min: PhysicalOffset,
+        scan: impl FnOnce(QueueScan<'_>) -> Result<Found, StoreError>,
     ) -> Result<Option<Unit>, StoreError> {
-        let dir = self.dir(queue);
-        let found = QueueScan::new(&*self.disk, &dir, self.file_size).run(thorough, log_min)?;
+        let found = scan(QueueScan::new(&*self.disk, &self.dir(queue), self.file_size))?;
         *queue.files.lock() = FileRange { first: found.first, end: found.files_end };
         let Some(last) = found.last else {
             self.clear(queue)?;

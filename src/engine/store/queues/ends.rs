@@ -1,26 +1,48 @@
 //! Remembers where each queue ended at a clean shutdown.
 //!
-//! With this list, the next start finds missing or changed queues without reading the log. The list
-//! is used only if the log still ends at the same offset. Apache has no such file and ignores it.
+//! With this list, the next start finds missing or changed queues without reading the log, if the log
+//! still ends at the same offset. It also opens short queues without listing their folders. Apache has
+//! no such file and ignores it.
 //! The first line contains the end of the log. Each further line describes a queue: its end offset,
 //! the log offset at which its newest record ends, its id and its topic.
 
-use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 use std::path::Path;
 
 use super::consume_queue::queue::Queue;
 use super::{LastUnit, Queues};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 use crate::engine::store::disk::Disk;
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout;
+use crate::engine::util::generics::SortIndirect;
 
 /// The ends of all queues.
 pub struct QueueEnds {
     /// End of the log.
     pub log_end: PhysicalOffset,
-    queues: HashMap<(String, QueueId), (QueueOffset, PhysicalOffset)>,
+    /// Ordered by topic and id, each once.
+    queues: Vec<QueueEnd>,
+}
+
+/// The end of one queue.
+pub struct QueueEnd {
+    topic: TopicName,
+    id: QueueId,
+    pub max: QueueOffset,
+    /// End of its newest record in the log.
+    pub physical_end: PhysicalOffset,
+}
+
+impl QueueEnd {
+    fn of(queue: &Queue) -> Self {
+        let (topic, id) = (queue.topic().clone(), queue.id());
+        Self { topic, id, max: queue.max(), physical_end: queue.physical_end() }
+    }
+
+    fn key(&self) -> (&str, QueueId) {
+        (&self.topic, self.id)
+    }
 }
 
 impl QueueEnds {
@@ -41,24 +63,34 @@ impl QueueEnds {
             let max = QueueOffset(words.next()?.parse().ok()?);
             let physical_end = PhysicalOffset(words.next()?.parse().ok()?);
             let id = QueueId(words.next()?.parse().ok()?);
-            Some(((words.next()?.to_owned(), id), (max, physical_end)))
+            Some(QueueEnd { topic: words.next()?.into(), id, max, physical_end })
         });
-        Some(Self { log_end, queues: queues.collect::<Option<_>>()? })
+        let mut queues: Vec<QueueEnd> = queues.collect::<Option<_>>()?;
+        queues.order_by(|a, b| a.key().cmp(&b.key()));
+        queues.dedup_by(|a, b| a.key() == b.key());
+        Some(Self { log_end, queues })
     }
 
-    /// Whether `queue` still has the end from the list. True if it is not in the list.
-    pub fn agree_with(&self, queue: &Queue) -> bool {
-        // A queue that is not in the list was created later, by another broker version.
-        let key = (queue.topic().to_string(), queue.id());
-        self.queues.get(&key).is_none_or(|end| *end == (queue.max(), queue.physical_end()))
+    /// The saved end of `queue`. A queue without one had no messages, or was created later by another
+    /// broker version.
+    pub fn of(&self, queue: &Queue) -> Option<&QueueEnd> {
+        let key = (queue.topic().as_str(), queue.id());
+        self.queues.binary_search_by(|end| end.key().cmp(&key)).ok().map(|at| &self.queues[at])
     }
 
-    /// Whether all queues in the list still have units. `units` are the last units found at this
-    /// start.
-    pub fn are_all_in(&self, units: &[LastUnit]) -> bool {
-        let there: HashSet<(&str, QueueId)> =
-            units.iter().map(|last| (last.queue.topic().as_str(), last.queue.id())).collect();
-        self.queues.keys().all(|(topic, id)| there.contains(&(topic.as_str(), *id)))
+    /// Compares the list with `units`, the last units found at this start. Returns those whose queue has
+    /// another end, and whether all queues in the list still have units.
+    pub fn compare(&self, units: &[LastUnit]) -> (Vec<LastUnit>, bool) {
+        let (mut changed, mut found) = (Vec::new(), 0);
+        for last in units {
+            let queue = &last.queue;
+            let Some(end) = self.of(queue) else { continue };
+            found += 1;
+            if (end.max, end.physical_end) != (queue.max(), queue.physical_end()) {
+                changed.push(last.clone());
+            }
+        }
+        (changed, found >= self.queues.len())
     }
 }
 
@@ -71,10 +103,14 @@ pub fn save(
 ) -> Result<(), StoreError> {
     let mut text = format!("{log_end}\n");
     // Queues without messages are left out: they may have no files, and would seem lost.
-    for queue in queues.all().iter().filter(|queue| queue.max() > queue.min()) {
-        let (max, end) = (queue.max(), queue.physical_end());
+    let all = queues.all();
+    let with_messages = all.iter().filter(|queue| queue.max() > queue.min());
+    let mut ends: Vec<QueueEnd> = with_messages.map(|queue| QueueEnd::of(queue)).collect();
+    // The next start then has nothing to sort.
+    ends.order_by(|a, b| a.key().cmp(&b.key()));
+    for QueueEnd { topic, id, max, physical_end } in ends {
         // Writing to a string cannot fail.
-        let _ = writeln!(text, "{max} {end} {} {}", queue.id(), queue.topic());
+        let _ = writeln!(text, "{max} {physical_end} {id} {topic}");
     }
     let path = root.join(layout::QUEUE_ENDS_FILE);
     let scratch = root.join(format!("{}{}", layout::QUEUE_ENDS_FILE, layout::UNFINISHED));

@@ -6,27 +6,23 @@ pub mod deleted_topics;
 pub mod ends;
 pub mod extension;
 pub mod last_units;
+pub mod loading;
 pub mod scan;
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
-use std::panic::resume_unwind;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
 use self::consume_queue::QueueFiles;
 use self::consume_queue::queue::Queue;
 use self::deleted_topics::DeletedTopics;
+use self::loading::Loading;
 use super::disk::Disk;
 use super::error::{IoContext, StoreError};
 use super::layout::{self, Unit};
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
-
-/// Number of threads that load queues. More than most machines have processors, since they mainly
-/// wait for the disk.
-const LOADERS: usize = 8;
 
 /// A queue and the last unit in its files.
 #[derive(Clone)]
@@ -50,51 +46,20 @@ pub struct Queues {
 }
 
 impl Queues {
-    /// Loads the queues in `files` on several threads; see [`QueueFiles::load`] for `thorough` and
-    /// `log_min`. Also returns the last unit of each queue that has units.
+    /// Loads the queues in `files`. Also returns the last unit of each queue that has units.
     pub fn load(
         disk: Arc<dyn Disk>,
         files: QueueFiles,
         deleted_topics: DeletedTopics,
-        thorough: bool,
-        log_min: PhysicalOffset,
+        loading: &Loading<'_>,
     ) -> Result<(Self, Vec<LastUnit>), StoreError> {
-        let root = files.root();
-        disk.create_dir(root).or_io("create", root)?;
-        let mut topics = disk.list(root).or_io("list", root)?;
-        topics.retain(|entry| entry.is_dir);
-        let next = AtomicUsize::new(0);
-        let work = || {
-            let (mut queues, mut units) = (Vec::new(), Vec::new());
-            while let Some(topic) = topics.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let name = TopicName::from(topic.name.as_str());
-                let dir = root.join(&topic.name);
-                let entries = disk.list(&dir).or_io("list", &dir)?;
-                for entry in entries.iter().filter(|entry| entry.is_dir) {
-                    // Like Java, skips names that are not numbers.
-                    let Ok(id) = entry.name.parse().map(QueueId) else { continue };
-                    let queue = Arc::new(Queue::new(name.clone(), id));
-                    let last = files.load(&queue, thorough, log_min)?;
-                    units.extend(last.map(|unit| LastUnit { queue: queue.clone(), unit }));
-                    queues.push(queue);
-                }
-            }
-            Ok((queues, units))
-        };
-        let loaded: Vec<Result<_, StoreError>> = std::thread::scope(|scope| {
-            let threads: Vec<_> =
-                (0..LOADERS.min(topics.len())).map(|_| scope.spawn(work)).collect();
-            let results = threads.into_iter().map(|thread| thread.join());
-            results.map(|result| result.unwrap_or_else(|panic| resume_unwind(panic))).collect()
-        });
-        let mut table: HashMap<TopicName, BTreeMap<QueueId, Arc<Queue>>> = HashMap::new();
-        let mut last_units = Vec::new();
-        for part in loaded {
-            let (queues, units) = part?;
-            last_units.extend(units);
-            for queue in queues {
-                table.entry(queue.topic().clone()).or_default().insert(queue.id(), queue);
-            }
+        let loaded = loading.run(&*disk, &files)?;
+        let mut table: HashMap<TopicName, BTreeMap<QueueId, Arc<Queue>>> =
+            HashMap::with_capacity(loaded.len());
+        let mut last_units = Vec::with_capacity(loaded.len());
+        for (queue, last) in loaded {
+            last_units.extend(last.map(|unit| LastUnit { queue: queue.clone(), unit }));
+            table.entry(queue.topic().clone()).or_default().insert(queue.id(), queue);
         }
         let (unflushed, table) = (Mutex::default(), RwLock::new(table));
         Ok((Self { files, deleted_topics, unflushed, disk, table }, last_units))

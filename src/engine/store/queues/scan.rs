@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::ends::QueueEnd;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::disk::{Disk, DiskFile, data_len};
 use crate::engine::store::error::{IoContext, StoreError};
@@ -59,6 +60,29 @@ impl<'a> QueueScan<'a> {
         if first == files_end {
             return Ok(Found::default());
         }
+        self.read_files((first, files_end), thorough, log_min)
+    }
+
+    /// Like [`QueueScan::run`] after a clean stop, without listing the folder, which takes longer than
+    /// the rest. `None` unless the queue still ends as `saved`, and before the end of its first file, so
+    /// that it has no other one.
+    pub fn as_saved(&mut self, saved: &QueueEnd, log_min: PhysicalOffset) -> Option<Found> {
+        let end = u64::try_from(saved.max.0).ok()?.checked_mul(UNIT_LEN as u64)?;
+        // A complete scan reports errors.
+        if end >= self.file_size || self.file(0).ok()?.len().ok()? != self.file_size {
+            return None;
+        }
+        let found = self.read_files((0, self.file_size), false, log_min).ok()?;
+        let is_same = found.end == end && found.last?.end() == saved.physical_end;
+        (is_same && !found.leftovers).then_some(found)
+    }
+
+    fn read_files(
+        &mut self,
+        (first, files_end): (u64, u64),
+        thorough: bool,
+        log_min: PhysicalOffset,
+    ) -> Result<Found, StoreError> {
         let is_one_file = files_end == first + self.file_size && self.file_size > PAGE as u64;
         if is_one_file && !self.has_data(first + PAGE as u64)? {
             return self.read_short(first, log_min);
@@ -186,7 +210,7 @@ impl<'a> QueueScan<'a> {
             return Ok(false);
         }
         let data = self.file(base)?.next_data(at - base);
-        Ok(data.or_io("read", &self.path(base))?.is_some())
+        Ok(data.map_err(|source| self.read_error(base, source))?.is_some())
     }
 
     /// The first unit between the bytes `first` and `end` whose record is at or after `log_min`.
@@ -220,7 +244,7 @@ impl<'a> QueueScan<'a> {
     fn read(&mut self, at: u64, out: &mut [u8]) -> Result<(), StoreError> {
         let base = self.base_of(at);
         let file = self.file(base)?;
-        file.read_at(out, at - base).or_io("read", &self.path(base))
+        file.read_at(out, at - base).map_err(|source| self.read_error(base, source))
     }
 
     fn file(&mut self, base: u64) -> Result<Arc<dyn DiskFile>, StoreError> {
@@ -231,6 +255,10 @@ impl<'a> QueueScan<'a> {
         let file = self.disk.open(&path).or_io("open", &path)?;
         self.open = Some((base, file.clone()));
         Ok(file)
+    }
+
+    fn read_error(&self, base: u64, source: std::io::Error) -> StoreError {
+        StoreError::Io { what: "read", path: self.path(base), source }
     }
 
     fn path(&self, base: u64) -> PathBuf {

@@ -21,6 +21,7 @@ use crate::engine::store::queues::consume_queue::QueueFiles;
 use crate::engine::store::queues::deleted_topics::DeletedTopics;
 use crate::engine::store::queues::ends::QueueEnds;
 use crate::engine::store::queues::extension::ExtFiles;
+use crate::engine::store::queues::loading::Loading;
 use crate::engine::store::queues::{LastUnit, Queues};
 
 /// The files of a store, as they were found.
@@ -54,8 +55,7 @@ pub fn load(disk: &Arc<dyn Disk>, config: &StoreConfig) -> Result<Loaded, StoreE
         disk.clone(),
         queue_files(disk, config, root),
         DeletedTopics::load(disk.clone(), root)?,
-        !clean,
-        log_min,
+        &Loading { is_clean: clean, ends: ends.as_ref(), log_min },
     )?;
     if config.extend_consume_queues {
         queues.all().iter().try_for_each(|queue| queues.files.ext.check(queue))?;

@@ -170,8 +170,8 @@ impl Recovery<'_> {
         if tail.end != ends.log_end {
             return Ok(None);
         }
-        let wrong = units.iter().filter(|last| !ends.agree_with(&last.queue)).cloned().collect();
-        Ok(Some((tail, wrong, ends.are_all_in(units))))
+        let (wrong, complete) = ends.compare(units);
+        Ok(Some((tail, wrong, complete)))
     }
 
     /// Recovers after a crash: reads the log from the last safe file on, and dispatches its records

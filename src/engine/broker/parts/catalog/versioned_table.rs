@@ -66,9 +66,11 @@ impl<V: Settings> VersionedTable<V> {
         built_in: impl IntoIterator<Item = (V::Name, V)>,
     ) -> io::Result<Self> {
         let recent = RecentChanges::of(&path);
-        let Loaded { listed: (version, loaded), mut is_saved, is_own } = load::<V>(&path, &recent)?;
+        let Loaded { listed: (version, loaded), mut is_saved, own_len } =
+            load::<V>(&path, &recent)?;
         let mut entries: Entries<V> = shared(built_in).collect();
-        let read = loaded.len();
+        let built_in = entries.iter().map(|(name, value)| body_len(name.clone(), V::clone(value)));
+        let (read, built_in_len) = (loaded.len(), built_in.sum::<usize>());
         let fits = |(name, _): &(V::Name, V)| check_len(name.borrow()).is_ok();
         let loaded: Vec<_> = loaded.into_iter().filter(fits).collect();
         if loaded.len() < read {
@@ -78,14 +80,20 @@ impl<V: Settings> VersionedTable<V> {
         }
         entries.extend(shared(loaded));
         let table = Snapshot { version, entries };
-        let body = V::to_file(&table).encode();
-        let unknown =
-            if is_own { UnknownKeys::default() } else { UnknownKeys::of_file(&path, &body) };
+        let body = || V::to_file(&table).encode();
+        let (len, unknown) = match own_len {
+            Some(len) if is_saved => (len + built_in_len, UnknownKeys::default()),
+            Some(_) => (body().len(), UnknownKeys::default()),
+            None => {
+                let body = body();
+                (body.len(), UnknownKeys::of_file(&path, &body))
+            }
+        };
         Ok(Self {
             unknown: Mutex::new(unknown),
             path,
             unsaved: AtomicBool::new(!is_saved),
-            body_len: AtomicUsize::new(body.len()),
+            body_len: AtomicUsize::new(len),
             state: RwLock::new(table),
             recent: Mutex::new(recent),
             replacing: Mutex::default(),
@@ -324,19 +332,22 @@ struct Loaded<V: Settings> {
     listed: Listed<V>,
     /// Whether the main file has everything.
     is_saved: bool,
-    /// Whether this release would write exactly this main file, so that it has no unknown keys. The
-    /// search for them takes several times as long as the decoding.
-    is_own: bool,
+    /// Bytes of the main file without its indentation, if this release would write exactly this file.
+    /// Then it has no unknown keys, the search for which takes several times as long as the decoding.
+    own_len: Option<usize>,
 }
 
 fn load<V: Settings>(path: &Path, recent: &RecentChanges) -> io::Result<Loaded<V>> {
     let decode = |text: &str| {
-        V::File::decode(text.as_bytes())
-            .map(|file| (file.encode_as(Form::Pretty) == text.as_bytes(), file))
+        V::File::decode(text.as_bytes()).map(|file| {
+            let is_own = file.encode_as(Form::Pretty) == text.as_bytes();
+            let len = || text.bytes().filter(|byte| !matches!(byte, b'\t' | b'\n')).count();
+            (is_own.then(len), file)
+        })
     };
-    let Some((is_own, file)) = text_file::load(path, decode)? else {
+    let Some((own_len, file)) = text_file::load(path, decode)? else {
         let listed = (DataVersion::start(), Vec::new());
-        return Ok(Loaded { listed, is_saved: false, is_own: true });
+        return Ok(Loaded { listed, is_saved: false, own_len: Some(0) });
     };
     let (mut version, mut entries) = V::from_file(file);
     let changes = recent.load::<V>()?;
@@ -357,7 +368,7 @@ fn load<V: Settings>(path: &Path, recent: &RecentChanges) -> io::Result<Loaded<V
             version = version.next();
         }
     }
-    Ok(Loaded { listed: (version, entries), is_saved, is_own })
+    Ok(Loaded { listed: (version, entries), is_saved, own_len })
 }
 
 /// Bytes of a table with one entry in a request.

@@ -1,0 +1,72 @@
+//! Finds and opens the queues of a store at a start, on several threads.
+
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::consume_queue::QueueFiles;
+use super::consume_queue::queue::Queue;
+use super::ends::QueueEnds;
+use super::scan::{Found, QueueScan};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
+use crate::engine::store::disk::Disk;
+use crate::engine::store::error::{IoContext, StoreError};
+use crate::engine::store::layout::Unit;
+
+/// Number of threads that load queues. More than most machines have processors, since they mainly
+/// wait for the disk.
+const LOADERS: usize = 8;
+
+/// Queues, each with its last unit if it has units.
+type Loaded = Vec<(Arc<Queue>, Option<Unit>)>;
+
+/// What is known before the queues are loaded.
+pub struct Loading<'a> {
+    /// Whether the store was shut down cleanly.
+    pub is_clean: bool,
+    /// The ends that were saved then.
+    pub ends: Option<&'a QueueEnds>,
+    /// First offset that the log contains.
+    pub log_min: PhysicalOffset,
+}
+
+impl Loading<'_> {
+    /// Loads all queues in `files`.
+    pub(super) fn run(&self, disk: &dyn Disk, files: &QueueFiles) -> Result<Loaded, StoreError> {
+        let root = files.root();
+        disk.create_dir(root).or_io("create", root)?;
+        let mut topics = disk.list(root).or_io("list", root)?;
+        topics.retain(|entry| entry.is_dir);
+        let next = AtomicUsize::new(0);
+        let work = || {
+            let mut loaded = Vec::new();
+            while let Some(topic) = topics.get(next.fetch_add(1, Ordering::Relaxed)) {
+                let (name, dir) = (TopicName::from(topic.name.as_str()), root.join(&topic.name));
+                let entries = disk.list(&dir).or_io("list", &dir)?;
+                for entry in entries.iter().filter(|entry| entry.is_dir) {
+                    // Like Java, skips names that are not numbers.
+                    let Ok(id) = entry.name.parse().map(QueueId) else { continue };
+                    let queue = Arc::new(Queue::new(name.clone(), id));
+                    let last = files.load(&queue, |scan| self.scan(&queue, scan))?;
+                    loaded.push((queue, last));
+                }
+            }
+            Ok(loaded)
+        };
+        let parts: Result<Vec<Loaded>, StoreError> = std::thread::scope(|scope| {
+            let threads: Vec<_> =
+                (0..LOADERS.min(topics.len())).map(|_| scope.spawn(work)).collect();
+            let results = threads.into_iter().map(|thread| thread.join());
+            results.map(|result| result.unwrap_or_else(|panic| resume_unwind(panic))).collect()
+        });
+        Ok(parts?.into_iter().flatten().collect())
+    }
+
+    fn scan(&self, queue: &Queue, mut scan: QueueScan<'_>) -> Result<Found, StoreError> {
+        let saved = self.ends.filter(|_| self.is_clean).and_then(|ends| ends.of(queue));
+        match saved.and_then(|saved| scan.as_saved(saved, self.log_min)) {
+            Some(found) => Ok(found),
+            None => scan.run(!self.is_clean, self.log_min),
+        }
+    }
+}
