@@ -149,7 +149,9 @@ pub enum NameError {
 
 /// Whether `name` contains characters that are not allowed in topics and groups.
 pub fn has_illegal_characters(name: &str) -> bool {
-    !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"%|_-".contains(&byte))
+    !name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'%' | b'|' | b'_' | b'-'))
 }
 
 fn is_blank(name: &str) -> bool {
@@ -158,7 +160,7 @@ fn is_blank(name: &str) -> bool {
 
 /// Length as in Java, in UTF-16 code units.
 fn java_len(name: &str) -> usize {
-    name.encode_utf16().count()
+    if name.is_ascii() { name.len() } else { name.encode_utf16().count() }
 }
 
 /// Checks the name of a topic. The order of the checks is that of Apache's broker.

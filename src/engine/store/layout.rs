@@ -8,7 +8,7 @@ use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::java_hash::string_hash;
+use crate::engine::util::java_hash::{continued_hash, string_hash};
 
 /// Folder of the consume queues, below the store root.
 pub const CONSUME_QUEUE_DIR: &str = "consumequeue";
@@ -479,13 +479,7 @@ pub fn index_entry_at(slots: u32, number: u32) -> usize {
 
 /// Hash of `key` in `topic`, as stored in the index (`IndexFile.indexKeyHashMethod`).
 pub fn key_hash(topic: &str, key: &str) -> i32 {
-    let step = |hash: i32, unit: u16| hash.wrapping_mul(31).wrapping_add(i32::from(unit));
-    let hash = if topic.is_ascii() && key.is_ascii() {
-        let bytes = topic.bytes().chain([b'#']).chain(key.bytes());
-        bytes.fold(0, |hash, byte| step(hash, u16::from(byte)))
-    } else {
-        topic.encode_utf16().chain([u16::from(b'#')]).chain(key.encode_utf16()).fold(0, step)
-    };
+    let hash = [topic, "#", key].into_iter().fold(0, continued_hash);
     hash.checked_abs().unwrap_or(0)
 }
 

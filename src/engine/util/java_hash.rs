@@ -5,10 +5,22 @@ use crate::engine::util::generics::SortIndirect;
 
 /// Java's `String.hashCode`: a hash over UTF-16 code units in 32-bit arithmetic with overflow.
 pub fn string_hash(text: &str) -> i32 {
-    if text.is_ascii() {
-        return text.bytes().fold(0i32, |h, b| h.wrapping_mul(31).wrapping_add(i32::from(b)));
+    continued_hash(0, text)
+}
+
+/// The [`string_hash`] of a text that has the `hash`, with `text` appended.
+pub(crate) fn continued_hash(hash: i32, text: &str) -> i32 {
+    let step = |hash: i32, unit: u16| hash.wrapping_mul(31).wrapping_add(i32::from(unit));
+    if !text.is_ascii() {
+        return text.encode_utf16().fold(hash, step);
     }
-    text.encode_utf16().fold(0i32, |h, unit| h.wrapping_mul(31).wrapping_add(i32::from(unit)))
+    // Four steps at once, because each one has to wait for the one before it.
+    let (fours, rest) = text.as_bytes().as_chunks::<4>();
+    let hash = fours.iter().fold(hash, |hash, &[a, b, c, d]| {
+        let [a, b, c, d] = [i32::from(a), i32::from(b), i32::from(c), i32::from(d)];
+        hash.wrapping_mul(31_i32.pow(4)).wrapping_add(((a * 31 + b) * 31 + c) * 31 + d)
+    });
+    rest.iter().fold(hash, |hash, byte| step(hash, u16::from(*byte)))
 }
 
 /// Sorts `items` in the order in which a `java.util.HashMap` iterates over them, if they were added

@@ -171,6 +171,23 @@ fn string_len(bytes: &[u8]) -> Option<(usize, bool)> {
 
 /// Length of the object or array at the start of `bytes`. What is in it is checked when it is read.
 fn nested_len(bytes: &[u8]) -> Option<usize> {
+    flat_object_len(bytes).or_else(|| any_nested_len(bytes))
+}
+
+/// Like [`nested_len`], for an object without inner brackets and escaped quotes. Such an object ends at
+/// its first closing brace, if the quotes before it are in pairs. The compiler uses vectors for the loop.
+fn flat_object_len(bytes: &[u8]) -> Option<usize> {
+    let end = memchr::memchr(b'}', bytes.strip_prefix(b"{")?)? + 1;
+    let (mut is_in_string, mut is_unusual) = (false, false);
+    for (before, byte) in bytes[..end].iter().zip(&bytes[1..end]) {
+        let is_quote = *byte == b'"';
+        is_in_string ^= is_quote;
+        is_unusual |= is_quote & (*before == b'\\') | matches!(byte, b'{' | b'[' | b']');
+    }
+    (!is_in_string && !is_unusual).then_some(end + 1)
+}
+
+fn any_nested_len(bytes: &[u8]) -> Option<usize> {
     let (mut at, mut depth) = (0, 0);
     loop {
         match bytes.get(at)? {
@@ -247,6 +264,13 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_flat_object_ends_where_any_object_would(text in r#"\{["\\a{}\[\]]{0,12}"#) {
+            if let Some(len) = flat_object_len(text.as_bytes()) {
+                prop_assert_eq!(Some(len), any_nested_len(text.as_bytes()));
+            }
+        }
+
         /// `serde_json` is the reference: it accepts the same texts, and finds the same in them.
         #[test]
         fn reads_what_serde_json_reads(

@@ -93,9 +93,10 @@ impl Entries {
         handle: impl FnOnce() -> Arc<Queue>,
     ) -> QueuePlace {
         const LATELY: usize = 16;
-        let mut met = self.queues.iter().enumerate().rev().take(LATELY);
-        match met.find(|(_, queue)| queue.id() == id && **queue.topic() == *topic) {
-            Some((at, _)) => QueuePlace(at as u32),
+        let first = self.queues.len().saturating_sub(LATELY);
+        let is_wanted = |queue: &Arc<Queue>| queue.id() == id && **queue.topic() == *topic;
+        match self.queues[first..].iter().rposition(is_wanted) {
+            Some(at) => QueuePlace((first + at) as u32),
             None => {
                 self.queues.push(handle());
                 QueuePlace(self.queues.len() as u32 - 1)
@@ -119,6 +120,7 @@ impl Entries {
     }
 
     /// The queue of an entry, which must belong to this group.
+    #[inline]
     pub fn queue(&self, entry: &Entry) -> &Arc<Queue> {
         &self.queues[entry.queue.0 as usize]
     }

@@ -272,6 +272,9 @@ impl QueueReader<'_> {
             if len < UNIT_LEN {
                 break;
             }
+            if scanned == 0 {
+                progress.result.records.reserve(len / UNIT_LEN);
+            }
             for unit in Unit::decode_all(&chunk[..len]) {
                 let is_cold = log_end.since(unit.physical_offset) > in_memory
                     && (in_memory == 0 || !progress.is_loaded(self.log, &unit));

@@ -1,7 +1,5 @@
 //! Writes strings and doubles in JSON as fastjson does. Verified with fastjson 1.2.69.
 
-use crate::engine::util::text::search::first_of;
-
 /// Which characters are escaped in JSON strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Escapes {
@@ -25,7 +23,9 @@ pub fn push_string(out: &mut Vec<u8>, text: &str, escapes: Escapes) {
 /// Whether `text` needs no escapes.
 fn is_plain(text: &str, escapes: Escapes) -> bool {
     let slash = if escapes == Escapes::Browser { b'/' } else { b'"' };
-    text.is_ascii() && first_of(text.as_bytes(), 0x20, [b'"', b'\\', slash, 0x7f]).is_none()
+    let needs_escape = |byte: u8| matches!(byte, ..0x20 | b'"' | b'\\' | 0x7f..) | (byte == slash);
+    // Without an early end, the compiler uses vectors.
+    !text.bytes().fold(false, |found, byte| found | needs_escape(byte))
 }
 
 fn push_escaped(out: &mut Vec<u8>, text: &str, escapes: Escapes) {
