@@ -4,8 +4,10 @@ import json
 import threading
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Generator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from . import tools
 from .clusters import Cluster
@@ -29,8 +31,10 @@ class Sample:
 class Turn:
     """The loads of one system in one case: the warm-up, and then the measured run."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, profile: Path | None) -> None:
         self.cluster = cluster
+        # The file for the profile of the last measured load.
+        self.profile = profile
         self.is_warm_up = True
         # Messages per second in the previous load.
         self.rate = 0.0
@@ -64,8 +68,9 @@ class Turn:
         try:
             read_line(client, "begin")
             cpu_before, threads_before = self.usage()
-            read_line(client, "end")
-            cpu, threads = self.usage()
+            with self.profiling():
+                read_line(client, "end")
+                cpu, threads = self.usage()
             result = json.loads(read_line(client, "{"))
         finally:
             watchdog.cancel()
@@ -77,6 +82,18 @@ class Turn:
         figures = {"rate": self.rate, "cpu_us": (cpu - cpu_before) / messages * 1e6, "secs": result["secs"]}
         figures |= {key: result[key] for key in ("p50_us", "p99_us", "p999_us")}
         return Sample(figures, {name: ns / messages / 1e3 for name, ns in (threads - threads_before).items()}, error)
+
+    @contextmanager
+    def profiling(self) -> Generator[None, None, None]:
+        if self.is_warm_up or not self.profile:
+            yield
+            return
+        pids = ",".join(str(server.child.pid) for server in self.cluster.servers)
+        perf = self.start(["perf", "record", "--quiet", "--pid", pids, "--output", self.profile])
+        yield
+        perf.check()
+        perf.child.terminate()
+        perf.child.wait()
 
     def usage(self) -> tuple[float, Counter[str]]:
         servers = self.cluster.servers

@@ -34,6 +34,8 @@ class Plan:
     # Most seconds of warm-up for a JVM in one turn.
     warm_secs: float
     scratch: Path
+    # The folder for profiles of rmq.
+    profiles: Path | None
     running: dict[tuple[System, Setup], Cluster] = field(default_factory=dict)
 
     def run(self) -> Generator[tuple[System, Case, Sample], None, None]:
@@ -61,7 +63,8 @@ class Plan:
             if key not in self.running:
                 self.running[key] = Cluster(system, case.setup, self.scratch)
                 self.running[key].start()
-            with closing(Turn(self.running[key])) as turn:
+            profile = self.profiles / f"{case.name}.{system.name}" if self.profiles and system.kind == "rmq" else None
+            with closing(Turn(self.running[key], profile)) as turn:
                 sample = self.measure(turn, case)
         except (Failure, OSError, subprocess.TimeoutExpired) as failure:
             sample = Sample({}, error=str(failure))
