@@ -151,3 +151,20 @@ async fn no_name_server_is_an_error() {
     let error = Admin::with_config(config(&[dead.address()])).cluster_list().await.unwrap_err();
     assert!(matches!(error, ClientError::NoNameServer { .. }) && error.is_unreachable());
 }
+
+#[tokio::test]
+async fn a_search_finds_the_group_of_a_pop_retry_topic_once() {
+    let namesrv = Fake::start(|request| {
+        Some(match request.request_code() {
+            RequestCode::GetAllTopicListFromNameserver => {
+                Reply::with_body(r#"{"topicList":["%RETRY%shop","%RETRY%shop+Orders"]}"#)
+            }
+            _ => Reply::with_body(r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#),
+        })
+    })
+    .await;
+    let admin = Admin::with_config(config(&[namesrv.address()]));
+    let (found, _) = admin.find("shop").await.unwrap();
+    let groups: Vec<_> = found.iter().map(|found| found.group.as_deref()).collect();
+    assert_eq!(groups, [Some("shop")]);
+}

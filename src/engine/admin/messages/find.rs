@@ -6,9 +6,7 @@ use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::is_system_topic;
-use crate::engine::protocol::names::{
-    DEAD_LETTER_TOPIC_PREFIX, GroupName, RETRY_TOPIC_PREFIX, TopicName,
-};
+use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX, TopicName};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
@@ -22,13 +20,13 @@ impl Admin {
         let lower = text.to_lowercase();
         let is_named = |name: &str| name.to_lowercase().contains(&lower);
         let (mut found, mut topics) = (Vec::new(), Vec::new());
+        for group in self.group_names().await?.into_iter().filter(|group| is_named(group)) {
+            found.push(Found { group: Some(group), ..Found::new(FoundKind::Group) });
+        }
         for topic in self.topic_names().await? {
-            if let Some(group) = topic.strip_prefix(RETRY_TOPIC_PREFIX) {
-                if is_named(group) {
-                    let group = Some(GroupName::from(group));
-                    found.push(Found { group, ..Found::new(FoundKind::Group) });
-                }
-            } else if !topic.starts_with(DEAD_LETTER_TOPIC_PREFIX) {
+            if !topic.starts_with(RETRY_TOPIC_PREFIX)
+                && !topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
+            {
                 if is_named(&topic) {
                     let topic = Some(topic.clone());
                     found.push(Found { topic, ..Found::new(FoundKind::Topic) });
