@@ -156,10 +156,10 @@ def broker_settings(cluster: Cluster, ports: list[int], number: int) -> dict[str
         "namesrvAddr": f"127.0.0.1:{cluster.namesrv_port}",
         "storePathRootDir": store,
         "storePathCommitLog": store / "commitlog",
+        # By default, sends that have waited 200 ms are rejected, and such a run would have no figure.
+        "waitTimeMillsInSendQueue": 10000,
+        "osPageCacheBusyTimeOutMills": 10000,
     }
-    if cluster.system.kind != "rmq":
-        # With its defaults, Apache rejects sends that have waited 200 ms, and such a run would have no figure.
-        settings |= {"waitTimeMillsInSendQueue": 10000, "osPageCacheBusyTimeOutMills": 10000}
     if cluster.setup == "sync-flush":
         settings["flushDiskType"] = "SYNC_FLUSH"
     elif cluster.setup == "old":
