@@ -162,7 +162,6 @@ impl Store {
         let dispatch = Arc::new(WaitingRounds::new(config.max_waiting_dispatch));
         let dispatched =
             Arc::new(DispatchProgress::new(dispatch_limit(&log, config), report.newest));
-        let submissions = Submissions::new(config.max_waiting_bytes, config.max_waiting_requests);
         let config = Arc::new(LiveConfig::from_pointee(config.clone()));
         let (wakeup, interval) = (Arc::<Wakeup>::default(), config.load().checkpoint_interval);
         let space = Arc::new(FreeSpace {
@@ -173,8 +172,6 @@ impl Store {
             refusals: refusals.clone(),
             cleaning: wakeup.clone(),
         });
-        space.check();
-        tracing::info!(?report, "store opened");
         let checkpointer =
             Checkpointer::new(&checkpoint, &queues, &index, &dispatched, &refusals, interval);
         let cleaning = Arc::new(Cleaning {
@@ -201,19 +198,12 @@ impl Store {
             refusals: refusals.clone(),
             next_file: next_file.clone(),
         });
-        let appender = Arc::new(Appender {
-            submissions,
-            disk: disk.clone(),
-            writer: Arc::new(LogWriter::new(log.clone(), next_file.clone(), space.clone()).into()),
-            refusals: refusals.clone(),
-            next: NextStep::new(&config.load(), &flusher, &dispatch_thread),
-        });
         let mut store = Self {
+            appender: Arc::new(Appender::new(&space, &flusher, &dispatch_thread)),
             flusher,
             next_file,
             group: None,
             rescued: Rescued::load(disk.clone(), &config.load().root_dir)?,
-            appender,
             disk: disk.clone(),
             config,
             log,
@@ -256,6 +246,8 @@ impl Store {
         ownership: Ownership,
         dispatch: &Arc<DispatchThread>,
     ) -> Result<(), StoreError> {
+        self.space.check();
+        tracing::info!(report = ?self.report, "store opened");
         let config = self.config.load_full();
         let mut threads = Threads::new(config.root_dir.clone(), self.refusals.clone());
         threads.start("append", &self.appender, |a| a.submissions.close(), Appender::run)?;

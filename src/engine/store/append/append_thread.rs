@@ -18,6 +18,7 @@ use super::group::{AppendStatus, Appended, Group, RefusedReason, Results};
 use super::group_log::uncommitted::Uncommitted;
 use super::refusals::Refusals;
 use super::reports::Reports;
+use super::space::FreeSpace;
 use super::waiting_groups::HelperTurn;
 use super::writer::LogWriter;
 use crate::engine::protocol::message::record;
@@ -92,6 +93,24 @@ impl NextStep {
 }
 
 impl Appender {
+    /// Appends to the log that `dispatch` reads, as far as there is `space`.
+    pub fn new(
+        space: &Arc<FreeSpace>,
+        flusher: &Arc<Flusher>,
+        dispatch: &Arc<DispatchThread>,
+    ) -> Self {
+        let config = dispatch.config.load();
+        let writer =
+            LogWriter::new(dispatch.log.clone(), dispatch.next_file.clone(), space.clone());
+        Self {
+            submissions: Submissions::new(config.max_waiting_bytes, config.max_waiting_requests),
+            disk: space.disk.clone(),
+            writer: Arc::new(writer.into()),
+            refusals: dispatch.refusals.clone(),
+            next: NextStep::new(&config, flusher, dispatch),
+        }
+    }
+
     /// Appends submitted groups until no more are accepted and none wait.
     pub fn run(&self) {
         while let Some(groups) = self.submissions.waiting.take() {
