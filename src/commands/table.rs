@@ -74,7 +74,7 @@ use super::messages::{consume::Consume, produce::Produce};
 use super::parser::{Row, Table, command, view};
 use super::shell::{completions::Completions, man::Man};
 use super::toolkit::backup::{create::BackupCreate, restore::BackupRestore, show::BackupShow};
-use super::toolkit::{apply::Apply, mirror::Mirror};
+use super::toolkit::{apply::Apply, compare::Compare, mirror::Mirror};
 
 /// All commands.
 pub static COMMANDS: Table = Table { sections: SECTIONS, groups: GROUPS };
@@ -190,6 +190,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<BackupShow>              ("backup show",              ""),
         command::<BackupRestore>           ("backup restore",           ""),
         command::<Mirror>                  ("mirror",                   ""),
+        command::<Compare>                 ("compare",                  ""),
     ]),
     ("Diagnosis", &[
         view::<Doctor>                     ("doctor",                   ""),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use indicatif::{HumanCount, HumanDuration};
 use serde::Serialize;
 
-use super::check_too_late;
+use super::{admin_of, check_too_late};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -102,13 +102,6 @@ impl Command for Mirror {
             other => other,
         }
     }
-}
-
-/// Returns a client for a context, or for addresses of name servers.
-fn admin_of(cli: &Cli, cluster: &str) -> CommandResult<Admin> {
-    let own =
-        if cluster.contains(':') { cli.at_name_servers(cluster) } else { cli.in_context(cluster)? };
-    Ok(Admin::with_config(own.client_config()?))
 }
 
 impl Mirror {

@@ -2,10 +2,13 @@
 
 pub(crate) mod apply;
 pub(crate) mod backup;
+pub(crate) mod compare;
 pub(crate) mod mirror;
 
 use super::cli::client_errors::{WHO_ANSWERS, WHO_SIGNS};
 use super::cli::error::{CommandError, CommandResult, Kind};
+use super::cli::invocation::Cli;
+use crate::engine::admin::Admin;
 use crate::engine::admin::messages::transfer::error::CopyError;
 use crate::engine::admin::servers::outcome::Failure;
 
@@ -40,6 +43,13 @@ impl From<CopyError> for CommandError {
             CopyError::File(_) | CopyError::Damaged { .. } => Self::failed(headline),
         }
     }
+}
+
+/// Returns a client for a context, or for addresses of name servers.
+fn admin_of(cli: &Cli, cluster: &str) -> CommandResult<Admin> {
+    let own =
+        if cluster.contains(':') { cli.at_name_servers(cluster) } else { cli.in_context(cluster)? };
+    Ok(Admin::with_config(own.client_config()?))
 }
 
 /// Creates the error for the failure of one server.

@@ -73,7 +73,7 @@ fn explain(path: &Path, error: CopyError) -> CommandError {
 }
 
 /// Runs blocking work on a file, so that Ctrl-C and progress bars keep working.
-async fn on_thread<T: Send + 'static>(
+pub(super) async fn on_thread<T: Send + 'static>(
     path: &Path,
     work: impl FnOnce() -> Result<T, CopyError> + Send + 'static,
 ) -> CommandResult<T> {
@@ -83,7 +83,7 @@ async fn on_thread<T: Send + 'static>(
 }
 
 /// Opens a backup, and reads its header.
-async fn open(path: &Path) -> CommandResult<Decoder<Box<dyn Read + Send>>> {
+pub(super) async fn open(path: &Path) -> CommandResult<Decoder<Box<dyn Read + Send>>> {
     if is_pipe(path) && io::stdin().is_terminal() {
         return Err(CommandError::usage("`-` reads a backup from a pipe, not from a terminal"));
     }
@@ -111,7 +111,7 @@ async fn verify(cli: &Cli, path: &Path) -> CommandResult<Summary> {
 }
 
 /// Shows `meter` while `work` runs, as soon as its total is known.
-async fn with_bar<'p, T>(
+pub(super) async fn with_bar<'p, T>(
     meter: &Meter,
     new_bar: impl Fn(u64) -> Bar<'p>,
     work: impl Future<Output = T>,

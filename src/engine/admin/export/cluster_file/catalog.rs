@@ -83,7 +83,7 @@ impl Default for Topic {
 
 impl Topic {
     /// Describes a topic on one broker.
-    pub(super) fn of(config: &TopicConfig) -> Self {
+    pub(crate) fn of(config: &TopicConfig) -> Self {
         let bits = config.perm & (PERM_READ | PERM_WRITE);
         let kind = TYPES.iter().find(|(_, kind)| Some(*kind) == config.message_type());
         let mut attributes = config.attributes.clone();
@@ -218,7 +218,7 @@ impl Default for Group {
 }
 
 impl Group {
-    pub(super) fn of(config: &SubscriptionGroupConfig) -> Self {
+    pub(crate) fn of(config: &SubscriptionGroupConfig) -> Self {
         Self {
             retries: config.retry_max_times,
             retry_queues: config.retry_queue_nums,

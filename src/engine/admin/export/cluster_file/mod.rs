@@ -4,7 +4,7 @@
 //! A key that the file leaves out has its default value. A section that the file leaves out is not
 //! managed: nothing in it is compared, changed or deleted.
 
-mod catalog;
+pub(crate) mod catalog;
 pub(crate) mod export;
 pub(crate) mod files;
 pub(crate) mod plan;

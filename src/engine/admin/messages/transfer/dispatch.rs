@@ -27,7 +27,7 @@ impl Site {
     }
 
     /// Waits until the queues of `broker` have the messages that are stored by now.
-    pub(super) async fn until_dispatched(&self, broker: &BrokerName) -> Result<()> {
+    pub(crate) async fn until_dispatched(&self, broker: &BrokerName) -> Result<()> {
         let Some((goal, mut reached)) = self.dispatch_state(broker).await? else { return Ok(()) };
         let (mut progressed, mut has_warned) = (Instant::now(), false);
         while reached < goal {

@@ -10,7 +10,7 @@ mod dispatch;
 pub(crate) mod error;
 pub(crate) mod holdings;
 pub(crate) mod mirror;
-mod reading;
+pub(crate) mod reading;
 pub(crate) mod site;
 pub(crate) mod tables;
 pub(crate) mod waiting;

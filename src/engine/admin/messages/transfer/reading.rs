@@ -45,7 +45,7 @@ pub(super) struct Chunk {
 }
 
 /// Decodes consecutive records, each with its bytes. Ends at the first invalid one.
-pub(super) fn records(mut bytes: &[u8]) -> impl Iterator<Item = (Record<'_>, &[u8])> {
+pub(crate) fn records(mut bytes: &[u8]) -> impl Iterator<Item = (Record<'_>, &[u8])> {
     std::iter::from_fn(move || {
         let record = Record::decode(bytes).ok()?;
         let (own, rest) = bytes.split_at_checked(record.encoded_len())?;
@@ -238,7 +238,7 @@ fn is_closed_to_pulls(queue: &MessageQueue, error: &ClientError) -> bool {
 }
 
 /// Reads a part of a queue, chunk by chunk.
-pub(super) struct Walk<'w> {
+pub(crate) struct Walk<'w> {
     site: &'w Site,
     queue: &'w MessageQueue,
     next: QueueOffset,
@@ -248,7 +248,7 @@ pub(super) struct Walk<'w> {
 
 impl<'w> Walk<'w> {
     /// Starts at `from`, and ends before `end`.
-    pub(super) fn new(
+    pub(crate) fn new(
         site: &'w Site,
         queue: &'w MessageQueue,
         (from, end): (QueueOffset, QueueOffset),
@@ -262,7 +262,7 @@ impl<'w> Walk<'w> {
     }
 
     /// Returns the next records, or `None` at the end. Expired messages are skipped.
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>> {
         while self.next < self.end {
             let part = (self.next, self.end);
             let chunk =

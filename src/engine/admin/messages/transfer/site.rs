@@ -96,7 +96,7 @@ impl Site {
 
     /// Runs `operation` with the address of `broker` until it succeeds, fails for a lasting reason,
     /// or has failed for too long. The operation must be safe to repeat.
-    pub(super) async fn patiently<T, F: Future<Output = Result<T>>>(
+    pub(crate) async fn patiently<T, F: Future<Output = Result<T>>>(
         &self,
         broker: &BrokerName,
         operation: impl Fn(String) -> F,

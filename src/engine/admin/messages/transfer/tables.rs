@@ -80,7 +80,7 @@ impl Site {
     }
 
     /// Returns the first offset and the end of each of `queues`, in their order.
-    pub(super) async fn all_ends(
+    pub(crate) async fn all_ends(
         &self,
         queues: Vec<MessageQueue>,
     ) -> Result<Vec<(QueueOffset, QueueOffset)>> {

@@ -30,7 +30,7 @@ const DELAYED: u8 = 3;
 const TRAILER: u8 = 4;
 
 /// A block between the header and the trailer.
-pub(super) enum Block {
+pub(crate) enum Block {
     /// Records of the span with this number, in order.
     Messages(usize, Bytes),
     /// Delayed messages of the broker with this number.
@@ -180,7 +180,7 @@ impl<R: Read> Decoder<R> {
     }
 
     /// Returns the next block, or `None` after the trailer.
-    pub(super) fn next(&mut self) -> Result<Option<Block>> {
+    pub(crate) fn next(&mut self) -> Result<Option<Block>> {
         let (kind, mut plain) = self.get()?;
         if kind == TRAILER {
             let trailer: Trailer = serde_json::from_slice(&plain).map_err(|e| self.damaged(e))?;

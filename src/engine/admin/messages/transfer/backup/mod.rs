@@ -34,16 +34,16 @@ pub(crate) struct Span {
     pub(crate) queue: MessageQueue,
     /// The same in all backups that continue each other, unless the queue was replaced meanwhile.
     log: LogId,
-    from: QueueOffset,
+    pub(crate) from: QueueOffset,
     /// The offset after the last message.
-    to: QueueOffset,
+    pub(crate) to: QueueOffset,
     /// The last message of the queue that the earlier backups have.
-    after: Option<Mark>,
+    pub(crate) after: Option<Mark>,
 }
 
 /// Identifies a message within its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Mark {
+pub(crate) struct Mark {
     offset: QueueOffset,
     stored: TimestampMs,
 }

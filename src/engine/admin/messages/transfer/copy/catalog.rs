@@ -86,7 +86,7 @@ impl Catalog {
 
     /// The group whose retries or dead letters are in `topic`. For the retries of a POP group, also
     /// returns the rest of the name: a separator and the topic that the group consumes.
-    pub(super) fn owner<'t>(&self, topic: &'t str) -> Option<(&'t str, &'t str)> {
+    pub(crate) fn owner<'t>(&self, topic: &'t str) -> Option<(&'t str, &'t str)> {
         if let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
             return Some((group, ""));
         }

@@ -34,7 +34,7 @@ impl Meter {
         self.total.store(total, Ordering::Relaxed);
     }
 
-    pub(super) fn add(&self, done: u64) {
+    pub(crate) fn add(&self, done: u64) {
         self.done.fetch_add(done, Ordering::Relaxed);
     }
 }

@@ -16,7 +16,7 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    pub(super) fn topic<'n>(&'n self, old: &'n str) -> &'n str {
+    pub(crate) fn topic<'n>(&'n self, old: &'n str) -> &'n str {
         self.topics.get(old).map_or(old, String::as_str)
     }
 

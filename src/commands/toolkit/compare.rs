@@ -1,0 +1,314 @@
+//! `rmq compare`, and the comparison with which a restore and a mirror end.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::backup::{on_thread, open, with_bar};
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::{duration, or_dash, pair};
+use crate::commands::output::fitting::wrapped;
+use crate::commands::output::progress::Bar;
+use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Admin;
+use crate::engine::admin::compare::{
+    Depth, Identity, Part, Recording, Row, Scope, Source, Verdict, compare,
+};
+use crate::engine::admin::messages::transfer::copy::Meter;
+use crate::engine::admin::messages::transfer::copy::names::Names;
+use crate::engine::admin::messages::transfer::error::CopyError;
+use crate::engine::admin::messages::transfer::site::Site;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
+
+/// Most differences that are put into words.
+const SHOWN: usize = 20;
+
+/// Check that a cluster has everything of another cluster or of a backup
+///
+/// Compares settings, each queue, the messages that each consumer group still gets, dead letters and
+/// delayed messages. Changes nothing. Messages are matched by id and content, so any tool can have
+/// copied them. Without --full, a queue is read only where its length and its first and last message
+/// do not fit. The exit code is 1 if the sides differ; new messages, topics and groups in the target
+/// are no difference.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Compare {
+    /// The source: backups, the oldest first, or - for standard input
+    #[arg(value_name = "FILE", required_unless_present = "from", conflicts_with = "from")]
+    files: Vec<PathBuf>,
+    /// The source: a context, or addresses of name servers
+    #[arg(long, value_name = "CONTEXT")]
+    from: Option<String>,
+    /// The target: a context, or addresses of name servers [default: the current cluster]
+    #[arg(long, value_name = "CONTEXT")]
+    to: Option<String>,
+    /// Only this cluster of the target's name servers
+    #[arg(short, long, value_name = "NAME")]
+    cluster: Option<String>,
+    /// Read all messages, and compare their contents and order
+    #[arg(long)]
+    full: bool,
+    /// Only this topic and its groups; * is any text; can be repeated
+    #[arg(long = "topic", value_name = "NAME")]
+    patterns: Vec<String>,
+    /// Name of a topic in the target; can be repeated
+    #[arg(long, value_name = "OLD=NEW", value_parser = pair)]
+    rename: Vec<(String, String)>,
+    /// Name of a consumer group in the target; can be repeated
+    #[arg(long, value_name = "OLD=NEW", value_parser = pair)]
+    rename_group: Vec<(String, String)>,
+    /// A group without members that has consumed in the target; can be repeated
+    #[arg(long, value_name = "GROUP")]
+    moved: Vec<String>,
+    /// Match messages by content alone, for copies that have new ids
+    #[arg(long)]
+    ignore_ids: bool,
+    /// List everything that was compared, instead of a summary
+    #[arg(long)]
+    all: bool,
+    /// Longest wait for a broker that stops answering
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = duration)]
+    patience: Duration,
+}
+
+impl Command for Compare {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq compare --from old --to new",
+        "rmq compare --from old --to new --full --topic 'Order*'",
+        "rmq compare monday.rmq tuesday.rmq --to spare -o json",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused, Kind::Interrupted];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<Row>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        if self.to.is_some() && (cli.global.namesrv.is_some() || cli.global.context.is_some()) {
+            return Err(CommandError::usage("--to cannot be combined with -n or --context"));
+        }
+        let rows = cli.block_on(self.rows(cli))?;
+        if self.all || !cli.out.is_table() {
+            cli.out.list(&rows)?;
+        } else {
+            cli.out.list(&totals(&rows))?;
+            let lines = in_words(rows.iter().filter(|row| row.result != Verdict::Agrees));
+            if !lines.is_empty() {
+                let width = cli.out.width().unwrap_or(usize::MAX);
+                cli.out.text(&wrapped(&format!("\n{}", lines.join("\n")), 2, width))?;
+            }
+        }
+        let verdict = match rows.iter().map(|row| row.result).max().unwrap_or_default() {
+            Verdict::Agrees => "Both sides agree",
+            Verdict::Ahead => "The target has everything",
+            Verdict::Differs => {
+                return Err(CommandError::failed("the target differs from the source"));
+            }
+            Verdict::Lacks => return Err(self.loss(&rows)),
+        };
+        let how = if self.full { "" } else { " by counts and ends; --full compares contents" };
+        cli.out.note(&format!("{verdict}{how}"));
+        Ok(())
+    }
+}
+
+impl Compare {
+    async fn rows(&self, cli: &Cli) -> CommandResult<Vec<Row>> {
+        let identity = if self.ignore_ids { Identity::Content } else { Identity::IdAndContent };
+        let admin = match &self.to {
+            Some(to) => super::admin_of(cli, to)?,
+            None => Admin::with_config(cli.client_config()?),
+        };
+        let cluster = self.cluster.as_deref().map(Into::into);
+        let target = Site::connect(admin, cluster, self.patience).await?;
+        let source = match &self.from {
+            Some(from) => Source::Cluster(self.source(cli, from, &target).await?),
+            None => Source::Backup(record(&self.files, identity).await?),
+        };
+        let names = Names {
+            topics: self.rename.iter().cloned().collect_sorted(),
+            groups: self.rename_group.iter().cloned().collect_sorted(),
+        };
+        let moved = self.moved.iter().map(|group| group.as_str().into()).collect_sorted();
+        let scope = Scope { patterns: self.patterns.clone(), names, moved };
+        let (depth, meter) = (if self.full { Depth::Full } else { Depth::Quick }, Meter::default());
+        let work = compare(source, &target, scope, (depth, identity), &meter);
+        Ok(with_bar(&meter, |total| Bar::new(&cli.out, Some(total), true), work).await?)
+    }
+
+    async fn source(&self, cli: &Cli, from: &str, target: &Site) -> CommandResult<Site> {
+        let admin =
+            super::admin_of(cli, from).map_err(|error| match Path::new(from).is_file() {
+                true => {
+                    error.hint(format!("a backup is named without --from: `rmq compare {from}`"))
+                }
+                false => error,
+            })?;
+        let source = Site::connect(admin, None, self.patience).await?;
+        // A topic always agrees with itself.
+        for broker in source.brokers().iter().filter(|_| self.rename.is_empty()) {
+            if let (Ok(address), Ok(other)) = (source.address(broker), target.address(broker))
+                && address == other
+            {
+                return Err(CopyError::SameBroker(address).into());
+            }
+        }
+        Ok(source)
+    }
+
+    fn loss(&self, rows: &[Row]) -> CommandError {
+        if rows.iter().all(|row| row.result != Verdict::Lacks || row.part == Part::Group) {
+            return CommandError::failed("a group would skip messages in the target")
+                .hint("if it has consumed them there, add --moved GROUP");
+        }
+        let error = CommandError::failed("the target lacks messages of the source");
+        let queues = || rows.iter().filter(|row| row.part == Part::Queue).map(|row| &row.counts);
+        let has_only_others =
+            queues().all(|own| own.missing == own.source) && queues().any(|own| own.extra > 0);
+        match has_only_others && !self.ignore_ids {
+            true => error.hint("if the copies have new ids, add --ignore-ids"),
+            false => error,
+        }
+    }
+}
+
+/// Reads backups that continue each other.
+async fn record(files: &[PathBuf], identity: Identity) -> CommandResult<Box<Recording>> {
+    let (mut recording, mut previous) = (Box::new(Recording::new(identity)), None);
+    for path in files {
+        let mut file = open(path).await?;
+        if previous.is_some() && file.header().previous != previous {
+            let headline = format!("{} does not continue the file before it", path.display());
+            return Err(CommandError::usage(headline));
+        }
+        previous = Some(file.header().id.clone());
+        recording.begin(file.header());
+        let read = move || {
+            while let Some(block) = file.next()? {
+                recording.add(&block)?;
+            }
+            Ok(recording)
+        };
+        recording = on_thread(path, read).await?;
+    }
+    Ok(recording)
+}
+
+/// Fails if the target lacks a message, or if a group would skip one. The caller reports the
+/// `too_late` delayed messages that it could not copy.
+pub(super) async fn check(
+    cli: &Cli,
+    source: Source,
+    target: &Site,
+    scope: Scope,
+    too_late: u64,
+) -> CommandResult {
+    let form = (Depth::Losses, Identity::default());
+    let mut rows = compare(source, target, scope, form, &Meter::default()).await?;
+    let delayed = rows.iter().filter(|row| row.part == Part::Delayed);
+    if delayed.map(|row| row.counts.missing + row.counts.changed).sum::<u64>() <= too_late {
+        rows.retain(|row| row.part != Part::Delayed);
+    }
+    let repeating =
+        rows.iter().filter(|row| row.result < Verdict::Lacks && row.counts.repeated > 0);
+    in_words(repeating).iter().for_each(|line| cli.out.warn(line));
+    let losses = in_words(rows.iter().filter(|row| row.result == Verdict::Lacks));
+    if losses.is_empty() {
+        return Ok(());
+    }
+    Err(CommandError::new(Kind::Partial, "consumers of the target would miss messages")
+        .because(losses.join("\n"))
+        .hint("keep the source, and run the command again; `rmq compare` shows more"))
+}
+
+/// A line for each of the worst rows.
+fn in_words<'r>(rows: impl Iterator<Item = &'r Row>) -> Vec<String> {
+    let mut rows: Vec<&Row> = rows.collect();
+    rows.order_by(|a, b| b.result.cmp(&a.result));
+    let lines = rows.iter().take(SHOWN).map(|row| {
+        let first = row.counts.first_offset.map(|offset| format!(" (first at offset {offset})"));
+        format!("{}: {}{}", row.name(), row.differences.join(", "), first.unwrap_or_default())
+    });
+    let more = (rows.len() > SHOWN)
+        .then(|| format!("and {} more; `rmq compare --all` lists them", rows.len() - SHOWN));
+    lines.chain(more).collect()
+}
+
+fn word(verdict: Verdict) -> String {
+    format!("{verdict:?}").to_lowercase()
+}
+
+impl View for Row {
+    const SPARE: &'static [&'static str] = &["DIFFERENCES"];
+
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("COMPARED", Self::name),
+            Column::number("SOURCE", |r| r.counts.source.to_string()),
+            Column::number("TARGET", |r| r.counts.target.to_string()),
+            Column::text("RESULT", |r| word(r.result)),
+            Column::text("DIFFERENCES", |r| {
+                or_dash(Some(r.differences.join(", ")).filter(|words| !words.is_empty()))
+            }),
+            Column::text("TARGET QUEUE", |r: &Self| or_dash(r.target_queue.as_ref())).wide(),
+        ]
+    }
+
+    fn name(&self) -> String {
+        let (topic, group) = (or_dash(self.topic.as_ref()), or_dash(self.group.as_ref()));
+        let queue = or_dash(self.queue.as_ref().or(self.target_queue.as_ref()));
+        match self.part {
+            Part::Settings if self.topic.is_some() => format!("topic {topic}"),
+            Part::Settings if self.group.is_some() => format!("group {group}"),
+            Part::Settings => "brokers".to_owned(),
+            Part::Queue => format!("queue {queue} of {topic}"),
+            Part::Group => format!("group {group} in {topic}"),
+            Part::DeadLetters => format!("dead letters of {group}"),
+            Part::Delayed => format!("delayed messages of {topic}"),
+            Part::InFlight => format!("in flight in {topic}"),
+        }
+    }
+}
+
+/// The sum of the rows of one part.
+#[derive(Serialize)]
+struct Total {
+    compared: &'static str,
+    source: u64,
+    target: u64,
+    result: Verdict,
+}
+
+fn totals(rows: &[Row]) -> [Total; 5] {
+    let parts = [
+        (Part::Settings, "topics and groups"),
+        (Part::Queue, "messages in queues"),
+        (Part::Group, "left for groups"),
+        (Part::DeadLetters, "dead letters"),
+        (Part::Delayed, "delayed messages"),
+    ];
+    parts.map(|(part, compared)| {
+        let own = || rows.iter().filter(|row| row.part == part);
+        Total {
+            compared,
+            source: own().map(|row| row.counts.source).fold(0, u64::saturating_add),
+            target: own().map(|row| row.counts.target).fold(0, u64::saturating_add),
+            result: own().map(|row| row.result).max().unwrap_or_default(),
+        }
+    })
+}
+
+impl View for Total {
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("COMPARED", Self::name),
+            Column::number("SOURCE", |r| r.source.to_string()),
+            Column::number("TARGET", |r| r.target.to_string()),
+            Column::text("RESULT", |r| word(r.result)),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.compared.to_owned()
+    }
+}
