@@ -2,6 +2,7 @@
 
 mod apply;
 mod backup;
+mod compare;
 mod content;
 mod jobs;
 mod mirror;

@@ -44,6 +44,8 @@ impl Pair<'_> {
             let runs = runs::find(&self.all.sides, queues, margin).await?;
             let rows = self.rows(self.tally(&runs, true).await?).await?;
             let needs_reading = |row: &Row| match depth {
+                // Without ids, the ends of different queues can be equal.
+                _ if self.all.identity == Identity::Content => row.result > Verdict::Ahead,
                 // Repetitions of the messages in a run have been counted as extra messages.
                 Depth::Quick => row.part == Part::Queue && row.counts.repeated > 0,
                 _ => row.result == Verdict::Lacks,
