@@ -9,8 +9,8 @@ use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::view::TopicTraffic;
-use crate::engine::protocol::name_rules::is_system_topic;
 use crate::engine::protocol::names::{GroupName, TopicName};
 
 /// Show message rates of topics and consumer groups
@@ -39,13 +39,17 @@ impl Command for Stats {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let only = self.topic.as_deref();
-        let mut topics = cli.with_admin(async |admin| Ok(admin.traffic(only).await?))?;
+        let (mut topics, brokers) = cli.with_admin(async |admin| {
+            Ok((admin.traffic(only).await?, admin.all_brokers().await?))
+        })?;
         if let (Some(topic), true) = (only, topics.is_empty()) {
             let headline =
                 format!("topic `{topic}` does not exist, or is a retry or dead-letter topic");
             return Err(CommandError::not_found(headline).hint("rmq topic list"));
         }
-        topics.retain(|(topic, _)| only.is_some() || self.system || !is_system_topic(topic));
+        topics.retain(|(topic, _)| {
+            only.is_some() || self.system || TopicKind::of(topic, &brokers) == TopicKind::User
+        });
         let mut rows = Vec::new();
         let mut failures = Vec::new();
         for (topic, traffic) in &topics {

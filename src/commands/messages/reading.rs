@@ -11,6 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 use crate::commands::cli::values::Start;
+use crate::engine::admin::messages::cursor::ended_early;
 use crate::engine::client::consume::pull::{PullConsumer, PullResult};
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::client::error::{ClientError, Result};
@@ -158,9 +159,8 @@ async fn read(
             result => result?,
         };
         let PullResult { mut next_offset, mut messages, .. } = result;
-        if next_offset == at && messages.is_empty() && !waits {
-            // The broker returns no more messages, although its maximum offset is higher.
-            return Ok(());
+        if next_offset <= at && messages.is_empty() && !waits {
+            return Err(ended_early(&queue, at));
         }
         if let Some(end) = end {
             messages.retain(|message| message.queue_offset < end);

@@ -18,9 +18,10 @@ use crate::commands::cli::error::CommandResult;
 use crate::commands::cli::invocation::Cli;
 use crate::commands::local::nodes::Which;
 use crate::engine::admin::Admin;
+use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::cluster::Clusters;
-use crate::engine::protocol::name_rules::{is_system_topic, reply_topic};
-use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX, TopicName};
+use crate::engine::protocol::names::TopicName;
+use crate::engine::protocol::names::is_group_topic;
 use crate::engine::util::text_file;
 
 /// Environment variable with which a completion script asks for completions.
@@ -145,21 +146,14 @@ async fn ask(
     kind: Kind,
 ) -> Result<Vec<String>, crate::engine::client::error::ClientError> {
     let text = |topics: Vec<TopicName>| topics.into_iter().map(|topic| topic.to_string());
-    let is_own = |topic: &String| {
-        !topic.starts_with(RETRY_TOPIC_PREFIX) && !topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
-    };
+
     Ok(match kind {
-        Kind::Topic => text(admin.topic_names().await?).filter(is_own).collect(),
+        Kind::Topic => {
+            text(admin.topic_names().await?).filter(|topic| !is_group_topic(topic)).collect()
+        }
         Kind::UserTopic => {
-            let (topics, info) = tokio::try_join!(admin.topic_names(), admin.cluster_info())?;
-            let is_users = |topic: &String| {
-                !is_system_topic(topic)
-                    && !info.broker_addr_table.contains_key(topic.as_str())
-                    && !info.cluster_addr_table.keys().any(|cluster| {
-                        [cluster.as_str(), reply_topic(cluster).as_str()].contains(&topic.as_str())
-                    })
-            };
-            text(topics).filter(is_own).filter(is_users).collect()
+            let (topics, brokers) = tokio::try_join!(admin.topic_names(), admin.all_brokers())?;
+            text(topics).filter(|topic| TopicKind::of(topic, &brokers) == TopicKind::User).collect()
         }
         Kind::Group => admin.group_names().await?.iter().map(ToString::to_string).collect(),
         Kind::Broker => {

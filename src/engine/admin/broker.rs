@@ -73,6 +73,19 @@ impl Admin {
         rows.await
     }
 
+    /// Returns the settings of the broker at `address`.
+    pub(crate) async fn settings_at(&self, address: &str) -> Result<Vec<properties::Property>> {
+        let answer =
+            self.session().ask(address, None, &Request::bare(RequestCode::GetBrokerConfig)).await?;
+        Ok(properties::parse(&String::from_utf8_lossy(answer.body())))
+    }
+
+    /// Whether the broker at `address` is Apache 5, which keeps the state of POP groups in its own way.
+    pub(crate) async fn is_apache_5(&self, address: &str) -> Result<bool> {
+        let figures = self.broker_runtime(address, None).await?;
+        Ok(figures.contains_key("timerCongestNum") && !figures.contains_key("timerMessages"))
+    }
+
     /// Returns the runtime figures (request code 28) of each of `brokers`. Keeps their order.
     pub async fn broker_figures(
         &self,

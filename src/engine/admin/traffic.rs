@@ -6,9 +6,8 @@ use super::{Admin, for_all};
 use crate::engine::client::error::{Result, none_on};
 use crate::engine::protocol::bodies::stats::BrokerStatsData;
 use crate::engine::protocol::headers::admin::ViewBrokerStatsHeader;
-use crate::engine::protocol::names::{
-    DEAD_LETTER_TOPIC_PREFIX, GroupName, RETRY_TOPIC_PREFIX, TopicName,
-};
+use crate::engine::protocol::names::is_group_topic;
+use crate::engine::protocol::names::{GroupName, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
@@ -51,9 +50,7 @@ impl Admin {
     ) -> Result<Vec<(TopicName, Result<TopicTraffic>)>> {
         let mut topics = self.topic_names().await?;
         topics.retain(|topic| {
-            let is_plain = !topic.starts_with(RETRY_TOPIC_PREFIX)
-                && !topic.starts_with(DEAD_LETTER_TOPIC_PREFIX);
-            is_plain && only.is_none_or(|only| topic.as_str() == only)
+            !is_group_topic(topic) && only.is_none_or(|only| topic.as_str() == only)
         });
         let traffic = for_all(topics, |topic| {
             let admin = self.clone();

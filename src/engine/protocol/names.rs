@@ -241,6 +241,30 @@ pub(crate) fn topic_of_pop_retries<'t>(group: &str, retries: &'t str) -> Option<
     retries.strip_prefix(RETRY_TOPIC_PREFIX)?.strip_prefix(group)?.strip_prefix(['_', '+'])
 }
 
+/// Whether `topic` holds the retries or the dead letters of a group.
+pub(crate) fn is_group_topic(topic: &str) -> bool {
+    topic.starts_with(RETRY_TOPIC_PREFIX) || topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
+}
+
+/// The group whose retries or dead letters are in `topic`, and the rest of the name: for one of the
+/// [`pop_retry_topics`], the separator and the consumed topic. The groups and topics that exist decide
+/// whether `%RETRY%A_B` belongs to `A` or to `A_B`.
+pub(crate) fn owner_of(
+    topic: &str,
+    is_group: impl Fn(&str) -> bool,
+    is_topic: impl Fn(&str) -> bool,
+) -> Option<(&str, &str)> {
+    if let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
+        return Some((group, ""));
+    }
+    let name = topic.strip_prefix(RETRY_TOPIC_PREFIX)?;
+    let splits =
+        |at: &usize| !is_group(name) && is_group(&name[..*at]) && is_topic(&name[at + 1..]);
+    // The name of a group cannot contain a plus.
+    let at = name.find('+').or_else(|| name.match_indices('_').map(|(at, _)| at).find(splits));
+    Some(name.split_at(at.unwrap_or(name.len())))
+}
+
 #[cfg(test)]
 mod tests {
     use super::{ClientId, TopicName};

@@ -20,6 +20,7 @@ use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE};
 use crate::engine::protocol::names::{BrokerName, TopicName};
+use crate::engine::util::properties;
 use crate::engine::util::text::escaping::quoted;
 
 const PERMISSION: &str = "brokerPermission";
@@ -42,6 +43,9 @@ pub(crate) struct BrokerDrain {
     /// Time without a new message that --wait requires; clients ask for routes every 30 s
     #[arg(long, value_name = "TIME", default_value = "35s", value_parser = duration, requires = "wait")]
     idle: Duration,
+    /// Longest time for --wait [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "wait")]
+    patience: Option<Duration>,
     /// Show what the broker holds, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -62,6 +66,7 @@ impl Command for BrokerDrain {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let name = BrokerName::from(self.broker.as_str());
+        let again = format!("to wait again: rmq broker drain {} --wait", quoted(&name));
         let drained = cli.with_admin(async |admin| {
             let (own, others): (Vec<_>, Vec<_>) =
                 admin.all_brokers().await?.into_iter().partition(|broker| broker.name == name);
@@ -81,30 +86,46 @@ impl Command for BrokerDrain {
             if !self.dry_run {
                 stop_writes(cli, &admin, own).await?;
             }
-            let held = site.holdings(&name).await?;
-            if self.wait && cli.out.is_table() && !held.is_empty() {
-                print(cli, held.clone())?;
-            }
-            if !self.wait {
-                if held.is_empty() {
-                    cli.out.note(&format!("Broker {name} holds nothing"));
-                }
-                return print(cli, held);
-            }
-            self.wait(cli, &site, &name).await?;
-            cli.out.note(&format!("Broker {name} holds nothing and can be removed"));
-            if cli.out.is_table() { Ok(()) } else { print(cli, Vec::new()) }
+            let limit = self.patience.unwrap_or(Duration::MAX);
+            tokio::time::timeout(limit, self.report(cli, &site, &name)).await.map_err(|_| {
+                let headline = format!("broker {name} is not drained after {limit:?}");
+                CommandError::new(Kind::Partial, headline).hint(&again)
+            })?
         });
         drained.map_err(|error| match error.kind {
-            Kind::Interrupted if self.wait => {
-                error.hint(format!("to wait again: rmq broker drain {} --wait", quoted(&name)))
-            }
+            Kind::Interrupted if self.wait => error.hint(again),
             _ => error,
         })
     }
 }
 
 impl BrokerDrain {
+    async fn report(&self, cli: &Cli, site: &Site, name: &BrokerName) -> CommandResult {
+        let mut held = site.holdings(name).await?;
+        if self.wait {
+            if cli.out.is_table() && !held.is_empty() {
+                print(cli, held)?;
+            }
+            self.wait(cli, site, name).await?;
+            held = Vec::new();
+        }
+        let hidden = site.hidden_state(name).await?;
+        if held.is_empty() && hidden.is_empty() {
+            let advice = if self.wait { " and can be removed" } else { "" };
+            cli.out.note(&format!("Broker {name} holds nothing{advice}"));
+        }
+        if !self.wait || !cli.out.is_table() {
+            print(cli, held)?;
+        }
+        if hidden.is_empty() {
+            return Ok(());
+        }
+        let headline = format!("broker {name} may hold {}", hidden.join(" and "));
+        Err(CommandError::new(Kind::Partial, headline)
+            .because("it keeps them in RocksDB, where no request shows them")
+            .hint("keep the broker until its longest delay and invisible time have passed"))
+    }
+
     async fn wait(&self, cli: &Cli, site: &Site, name: &BrokerName) -> CommandResult {
         let mut status = Status::new(&cli.out);
         let (mut end, mut changed) = (None, Instant::now());
@@ -115,6 +136,12 @@ impl BrokerDrain {
                 changed = Instant::now();
             }
             if held.is_empty() && changed.elapsed() >= self.idle {
+                // A broker that was down at the start can be the master by now.
+                let settings = site.admin.settings_at(&site.address(name)?).await?;
+                if is_writable(properties::value(&settings, PERMISSION)) {
+                    let headline = format!("broker {name} accepts messages again");
+                    return Err(CommandError::failed(headline).hint("run the command again"));
+                }
                 return Ok(());
             }
             let reasons: BTreeSet<Reason> = held.iter().map(|holding| holding.reason).collect();
@@ -145,14 +172,16 @@ async fn only_on(admin: &Admin, address: &str, others: &[BrokerAt]) -> Result<Ve
     Ok(topics.into_keys().collect())
 }
 
+fn is_writable(permission: Option<&str>) -> bool {
+    permission.and_then(|bits| bits.parse::<i32>().ok()).is_none_or(|bits| bits & PERM_WRITE != 0)
+}
+
 /// Changes the slaves too, because one of them can become the master.
 async fn stop_writes(cli: &Cli, admin: &Admin, brokers: Vec<BrokerAt>) -> CommandResult {
     let mut writable = admin.configs_of(brokers).await;
     writable.retain(|row| {
         let permission = row.config.iter().find(|(key, _)| key == PERMISSION);
-        permission
-            .and_then(|(_, bits)| bits.parse::<i32>().ok())
-            .is_none_or(|bits| bits & PERM_WRITE != 0)
+        is_writable(permission.map(|(_, bits)| bits.as_str()))
     });
     let Some(first) = writable.first() else { return Ok(()) };
     cli.confirm(&format!("Stop producers from sending to broker {}?", first.broker_name))?;

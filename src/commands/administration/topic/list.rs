@@ -7,10 +7,9 @@ use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
+use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::topics::usage::TopicUsage;
 use crate::engine::admin::view::TopicRow;
-use crate::engine::protocol::name_rules::is_system_topic;
-use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
 
 /// List all topics
 ///
@@ -59,24 +58,25 @@ impl Command for TopicList {
                 rows.iter().map(|row| (row.topic.as_str(), row.error.as_ref())),
             );
         }
-        let names = cli.block_on(async { Ok(admin.topic_names().await?) })?;
+        let (names, brokers) =
+            cli.block_on(async { Ok((admin.topic_names().await?, admin.all_brokers().await?)) })?;
         let rows: Vec<NameRow> = names
             .iter()
-            .map(|topic| NameRow { topic: topic.to_string(), kind: kind(topic) })
+            .map(|topic| NameRow {
+                topic: topic.to_string(),
+                kind: word(TopicKind::of(topic, &brokers)),
+            })
             .collect();
         cli.out.list(&rows)
     }
 }
 
-fn kind(topic: &str) -> &'static str {
-    if topic.starts_with(RETRY_TOPIC_PREFIX) {
-        "retry"
-    } else if topic.starts_with(DEAD_LETTER_TOPIC_PREFIX) {
-        "dlq"
-    } else if is_system_topic(topic) {
-        "system"
-    } else {
-        "normal"
+fn word(kind: TopicKind) -> &'static str {
+    match kind {
+        TopicKind::User => "normal",
+        TopicKind::System => "system",
+        TopicKind::Retry => "retry",
+        TopicKind::DeadLetter => "dlq",
     }
 }
 

@@ -14,6 +14,7 @@ use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
+use crate::engine::admin::messages::transfer::site::Site;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::client::error::Result;
@@ -127,7 +128,7 @@ struct WaitingRow {
     level: Option<i32>,
     /// The delay in ms; null if it is unknown.
     delay_ms: Option<u64>,
-    /// Number of messages. Some transactions among them may be decided already.
+    /// Number of messages.
     messages: i64,
     /// Delivery time of the next message, or send time of the oldest transaction; null if unknown.
     next: Option<TimestampMs>,
@@ -159,8 +160,11 @@ async fn waiting_on(admin: &Admin, broker: &BrokerAt) -> Result<Vec<WaitingRow>>
     rows.order_by_key(|row| row.level);
     let timers = admin.timers(&broker.address, &figures).await?;
     rows.extend((timers > 0).then(|| row(Cause::Timer, timers, None)));
-    let half = admin.half_messages(&broker.address).await;
-    rows.extend(half.map(|half| row(Cause::Transaction, half.waiting, Some(half.born))));
+    let site = Site::of_broker(admin.clone(), broker);
+    let open = site.open_transactions(&broker.name).await?;
+    let count = open.values().map(|open| open.count).sum();
+    let oldest = open.values().filter_map(|open| open.oldest).min();
+    rows.extend((count > 0).then(|| row(Cause::Transaction, count, oldest)));
     Ok(rows)
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
-use crate::engine::protocol::names::{GroupName, RETRY_TOPIC_PREFIX, TopicName};
+use crate::engine::protocol::names::{GroupName, RETRY_TOPIC_PREFIX, TopicName, owner_of};
 use crate::engine::util::generics::CollectSorted;
 
 impl Admin {
@@ -28,15 +28,13 @@ impl Admin {
     /// Returns all retry topics, each with its group.
     pub(crate) async fn retry_topics(&self) -> Result<Vec<(TopicName, GroupName)>> {
         let topics = self.topic_names().await?;
-        let names = || {
-            let topics = topics.iter();
-            topics.filter_map(|topic| Some((topic, topic.strip_prefix(RETRY_TOPIC_PREFIX)?)))
-        };
-        let is_ambiguous = names().any(|(_, name)| pop_groups(name, &topics).next().is_some());
+        let retries = || topics.iter().filter(|topic| topic.starts_with(RETRY_TOPIC_PREFIX));
+        let is_ambiguous = retries()
+            .any(|topic| topic.match_indices('_').any(|(at, _)| exists(&topic[at + 1..], &topics)));
         let groups = if is_ambiguous { self.groups_of_masters().await? } else { BTreeSet::new() };
-        let owned =
-            names().map(|(topic, name)| (topic.clone(), owner(name, &topics, &groups).into()));
-        Ok(owned.collect())
+        Ok(retries()
+            .filter_map(|topic| Some((topic.clone(), owner(topic, &topics, &groups)?)))
+            .collect())
     }
 
     /// Returns the groups of users on all masters that answer.
@@ -50,19 +48,12 @@ impl Admin {
     }
 }
 
-/// The groups whose POP retries for one of the sorted `topics` would be in `%RETRY%name`.
-fn pop_groups<'n>(name: &'n str, topics: &[TopicName]) -> impl Iterator<Item = &'n str> {
-    let exists = |topic: &str| topics.binary_search_by(|own| own.as_str().cmp(topic)).is_ok();
-    let separators = name.match_indices(['_', '+']).map(|(at, _)| at);
-    separators.filter(move |at| exists(&name[at + 1..])).map(|at| &name[..at])
+fn exists(topic: &str, sorted: &[TopicName]) -> bool {
+    sorted.binary_search_by(|own| own.as_str().cmp(topic)).is_ok()
 }
 
-/// The group whose retries are in `%RETRY%name`.
-fn owner<'n>(name: &'n str, topics: &[TopicName], groups: &BTreeSet<GroupName>) -> &'n str {
-    // The name of a group cannot contain a plus.
-    let name = name.split_once('+').map_or(name, |(group, _)| group);
-    let mut candidates = std::iter::once(name).chain(pop_groups(name, topics));
-    candidates.find(|group| groups.contains(*group)).unwrap_or(name)
+fn owner(topic: &str, topics: &[TopicName], groups: &BTreeSet<GroupName>) -> Option<GroupName> {
+    Some(owner_of(topic, |name| groups.contains(name), |name| exists(name, topics))?.0.into())
 }
 
 #[cfg(test)]
@@ -82,7 +73,7 @@ mod tests {
             ("mail_Orders", "mail_Orders"),
             ("deleted_Orders", "deleted_Orders"),
         ] {
-            assert_eq!(owner(name, &topics, &groups), group);
+            assert_eq!(owner(&format!("%RETRY%{name}"), &topics, &groups), Some(group.into()));
         }
     }
 }

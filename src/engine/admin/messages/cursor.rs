@@ -13,6 +13,7 @@ use crate::engine::client::consume::subscription::Filter;
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
+use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::util::clock::TimestampMs;
 
 /// Messages of the first pull from each queue. Few, because most queues add little to a page.
@@ -21,6 +22,16 @@ const FIRST_PULL: i32 = 4;
 const LARGEST_PULL: i32 = 32;
 /// Most bytes of bodies that wait in the buffer of a queue.
 const LARGEST_BUFFER: usize = 512 << 10;
+
+/// The error of every reader whose pull makes no progress before the end that the queue had.
+pub(crate) fn ended_early(queue: &MessageQueue, at: QueueOffset) -> ClientError {
+    let MessageQueue { topic, broker_name, queue_id } = queue;
+    let problem = format!(
+        "queue {queue_id} of topic {topic} has no message at offset {at}; it was deleted or has \
+         lost messages"
+    );
+    ClientError::bad_answer(RequestCode::PullMessage, broker_name, problem)
+}
 
 /// Place of a message among those of all queues. As text: `TIME:BROKER:QUEUE:OFFSET`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -143,7 +154,7 @@ impl Unread {
             let (to, next) = (self.to, pulled.next_offset);
             let messages = pulled.messages.into_iter().filter(|m| m.queue_offset < to);
             if next <= first {
-                self.from = to;
+                return Err(ended_early(&self.queue, first));
             } else if is_forward {
                 self.buffer.extend(messages);
                 self.from = next;

@@ -6,7 +6,8 @@ use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::is_system_topic;
-use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX, TopicName};
+use crate::engine::protocol::names::TopicName;
+use crate::engine::protocol::names::is_group_topic;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
@@ -24,9 +25,7 @@ impl Admin {
             found.push(Found { group: Some(group), ..Found::new(FoundKind::Group) });
         }
         for topic in self.topic_names().await? {
-            if !topic.starts_with(RETRY_TOPIC_PREFIX)
-                && !topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
-            {
+            if !is_group_topic(&topic) {
                 if is_named(&topic) {
                     let topic = Some(topic.clone());
                     found.push(Found { topic, ..Found::new(FoundKind::Topic) });

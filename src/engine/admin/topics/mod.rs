@@ -1,6 +1,7 @@
 //! Shows, creates, changes and deletes topics.
 
 pub mod change;
+pub(crate) mod kind;
 pub(crate) mod lite;
 mod reports;
 pub(crate) mod search;

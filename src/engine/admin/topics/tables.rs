@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use crate::engine::admin::Admin;
+use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
 use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
-use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, is_system_group, is_system_topic};
-use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX, TopicName};
+use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
@@ -33,12 +33,13 @@ impl Admin {
         let mut table: TopicConfigTable = self.body_of(address, None, &request, PATIENCE).await?;
         let request = Request::bare(RequestCode::GetSystemTopicListFromBroker);
         let system: TopicList = self.body_of(address, None, &request, PATIENCE).await?;
-        let of_retries = |topic: &TopicName| {
-            topic.starts_with(RETRY_TOPIC_PREFIX) || topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
-        };
+
         table.topic_config_table.retain(|topic, _| {
-            let is_system = system.topic_list.contains(topic) || is_system_topic(topic);
-            !is_system && (with_retries || !of_retries(topic))
+            match TopicKind::given(topic, system.topic_list.contains(topic)) {
+                TopicKind::User => true,
+                TopicKind::System => false,
+                TopicKind::Retry | TopicKind::DeadLetter => with_retries,
+            }
         });
         Ok(table)
     }

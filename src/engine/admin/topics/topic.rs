@@ -15,9 +15,8 @@ use crate::engine::protocol::bodies::stats::TopicStatsTable;
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
 use crate::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
 use crate::engine::protocol::headers::topics::TopicHeader;
-use crate::engine::protocol::names::{
-    ClusterName, DEAD_LETTER_TOPIC_PREFIX, GroupName, RETRY_TOPIC_PREFIX, TopicName,
-};
+use crate::engine::protocol::names::is_group_topic;
+use crate::engine::protocol::names::{ClusterName, GroupName, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
@@ -53,11 +52,8 @@ impl Admin {
     /// Returns all topics with their clusters and consumer groups. Retry and dead-letter topics are
     /// left out, as in `mqadmin topicList -c`.
     pub async fn topic_list_with_groups(&self) -> Result<Vec<TopicRow>> {
-        let is_plain = |topic: &TopicName| {
-            !topic.starts_with(RETRY_TOPIC_PREFIX) && !topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
-        };
         let topics: Vec<TopicName> =
-            self.topic_names().await?.into_iter().filter(is_plain).collect();
+            self.topic_names().await?.into_iter().filter(|topic| !is_group_topic(topic)).collect();
         let rows = for_all(topics, |topic| {
             let admin = self.clone();
             async move {

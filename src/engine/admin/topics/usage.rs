@@ -3,12 +3,10 @@
 use serde::Serialize;
 
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
-use crate::engine::protocol::name_rules::{is_reply_topic, is_system_topic};
-use crate::engine::protocol::names::{
-    DEAD_LETTER_TOPIC_PREFIX, GroupName, RETRY_TOPIC_PREFIX, TopicName,
-};
+use crate::engine::protocol::names::{GroupName, TopicName};
 
 /// Size, rate and lag of a topic.
 #[derive(Clone, Debug, Default, Serialize, schemars::JsonSchema)]
@@ -38,15 +36,9 @@ impl Admin {
     /// Returns the usage of the topics of users and, if `with_internal` is true, of all others.
     pub(crate) async fn topic_usage(&self, with_internal: bool) -> Result<Vec<TopicUsage>> {
         let brokers = self.all_brokers().await?;
-        let is_internal = |topic: &str| {
-            is_system_topic(topic)
-                || is_reply_topic(topic)
-                || topic.starts_with(RETRY_TOPIC_PREFIX)
-                || topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
-                || brokers.iter().any(|b| b.name.as_str() == topic || b.cluster.as_str() == topic)
-        };
+
         let rows = self.topic_names().await?.into_iter().map(|topic| TopicUsage {
-            internal: is_internal(&topic),
+            internal: TopicKind::of(&topic, &brokers) != TopicKind::User,
             topic,
             ..TopicUsage::default()
         });

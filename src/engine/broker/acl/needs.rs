@@ -11,7 +11,7 @@ use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
 use crate::engine::protocol::bodies::groups::lock_batch::LockBatchBody;
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
 use crate::engine::protocol::name_rules::is_reply_topic;
-use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, retry_topic};
+use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, retry_topic, topic_of_pop_retries};
 use crate::engine::protocol::request::acl_rule::AclRule;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Frame;
@@ -96,5 +96,5 @@ pub(super) fn retried_topic<'t>(
     let is_about_delivery =
         matches!(code, RequestCode::AckMessage | RequestCode::ChangeInvisibleTime);
     let topic = topic.filter(|_| is_about_delivery)?;
-    topic.strip_prefix(&*retry_topic(group?))?.strip_prefix(['_', '+'])
+    topic_of_pop_retries(group?, topic)
 }

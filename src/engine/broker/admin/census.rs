@@ -1,7 +1,7 @@
 //! Counts the messages that wait in hidden topics, by the topic that their producer has chosen.
 //!
 //! Only the record of a message names that topic, so a count reads at most [`MAX_READ`] records. Further
-//! timer messages are counted under the empty name.
+//! messages, and those that cannot be read, are counted under the empty name.
 
 use std::collections::BTreeMap;
 
@@ -62,22 +62,23 @@ pub fn timers(broker: &Broker) -> Timers {
     let unseen = waiting.saturating_sub(open.len());
     census.by_topic.insert(String::new(), unseen as u64);
     for entry in without_dropped(store, open) {
-        let Ok(Some(bytes)) = store.record_at(entry.offset, Some(entry.size)) else { continue };
-        let Ok(record) = Record::decode(&bytes) else { continue };
-        *census.by_topic.entry(real_topic(&record).to_owned()).or_default() += 1;
+        let bytes =
+            store.record_at(entry.offset, Some(entry.size)).ok().flatten().unwrap_or_default();
+        let record = Record::decode(&bytes);
+        *census.by_topic.entry(record.as_ref().map_or("", real_topic).to_owned()).or_default() += 1;
         census.due.push(entry.due);
     }
     census
 }
 
-/// The transactions that are not decided yet, among the first [`MAX_READ`] that a master has still to
-/// check. Blocks.
+/// The transactions that a master has not decided yet. Blocks.
 pub fn open_transactions(broker: &Broker) -> ByTopic {
     let (store, mut by_topic) = (&*broker.store, ByTopic::new());
     let from = check_progress(store, &broker.offsets, HALF_TOPIC)
         .max(store.min_offset(HALF_TOPIC, HALF_QUEUE));
-    let units =
-        (from.0..).zip(units_from(store, (HALF_TOPIC, HALF_QUEUE), from).map_while(Result::ok));
+    let mut unseen = store.max_offset(HALF_TOPIC, HALF_QUEUE).since(from);
+    let units = units_from(store, (HALF_TOPIC, HALF_QUEUE), from).map_while(Result::ok);
+    let units = (from.0..).zip(units.inspect(|_| unseen -= 1));
     let is_open = |half: &Half| {
         broker.ledger().ok().is_none_or(|ledger| ledger.standing(half) == Standing::Open)
     };
@@ -87,12 +88,12 @@ pub fn open_transactions(broker: &Broker) -> ByTopic {
         is_open(&Half { origin: physical, offset, physical })
     });
     for (_, unit) in undecided.take(MAX_READ) {
-        let Ok(Some(bytes)) = store.record_of(&unit) else { continue };
-        if let Some(record) =
-            Record::decode(&bytes).ok().filter(|record| is_open(&Half::of(record)))
-        {
-            *by_topic.entry(real_topic(&record).to_owned()).or_default() += 1;
+        let bytes = store.record_of(&unit).ok().flatten().unwrap_or_default();
+        let record = Record::decode(&bytes).ok();
+        if record.as_ref().is_none_or(|record| is_open(&Half::of(record))) {
+            *by_topic.entry(record.as_ref().map_or("", real_topic).to_owned()).or_default() += 1;
         }
     }
+    *by_topic.entry(String::new()).or_default() += unseen.max(0).unsigned_abs();
     by_topic
 }

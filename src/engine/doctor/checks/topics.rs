@@ -7,13 +7,12 @@ use super::listed;
 use crate::engine::doctor::facts::Facts;
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::names::{
-    BrokerName, ClusterName, DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX, TopicName,
-};
+use crate::engine::protocol::names::is_group_topic;
+use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
 
 /// Whether users created the topic. Brokers create retry and dead-letter topics.
 fn is_plain(topic: &TopicName) -> bool {
-    !topic.starts_with(RETRY_TOPIC_PREFIX) && !topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
+    !is_group_topic(topic)
 }
 
 pub(in crate::engine::doctor) fn unrouted(facts: &Facts) -> Vec<Hit> {

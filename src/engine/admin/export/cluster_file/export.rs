@@ -8,7 +8,6 @@ use serde_json::{Map, Value};
 use super::rights::{Account, User};
 use super::{ClusterFile, Group, Topic, VERSION};
 use crate::engine::admin::Admin;
-use crate::engine::admin::messages::transfer::tables::topics_at;
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::client::error::{Result, unreadable_body};
@@ -81,7 +80,9 @@ impl Export {
         let topics = self.file.topics.get_or_insert_default();
         for master in masters {
             let broker = master.name.to_string();
-            for (name, config) in topics_at(admin, &master.address, false).await? {
+            for (name, config) in
+                admin.user_topics(&master.address, false).await?.topic_config_table
+            {
                 let here = Topic::of(&config);
                 let topic = topics.entry(name.to_string()).or_insert_with(|| here.clone());
                 topic.brokers.get_or_insert_default().push(broker.clone());
@@ -101,10 +102,8 @@ impl Export {
 
     /// Adds the accounts and users of a broker whose access control is on.
     async fn add_rights(&mut self, admin: &Admin, address: &str) -> Result<()> {
-        let request = Request::bare(RequestCode::GetBrokerConfig);
-        let answer = admin.session().ask(address, None, &request).await?;
-        let settings = properties::parse(&String::from_utf8_lossy(answer.body()));
-        let is_on = |key| settings.iter().any(|entry| entry.key == key && entry.value == "true");
+        let settings = admin.settings_at(address).await?;
+        let is_on = |key| properties::value(&settings, key) == Some("true");
         if is_on("authenticationEnabled") || is_on("authorizationEnabled") {
             let users =
                 users_at(admin, address).await?.into_iter().map(|(name, (user, _))| (name, user));

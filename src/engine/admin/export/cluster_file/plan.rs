@@ -10,7 +10,6 @@ use super::files::Wanted;
 use super::rights::Account;
 use super::{Group, Topic};
 use crate::engine::admin::Admin;
-use crate::engine::admin::messages::transfer::tables::topics_at;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::admin::topics::change::TopicSpec;
@@ -19,9 +18,7 @@ use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::{
-    ClusterName, DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX, TopicName,
-};
+use crate::engine::protocol::names::{ClusterName, TopicName, is_group_topic};
 use crate::engine::util::generics::SortIndirect;
 
 /// What happens to a topic, a group or another object.
@@ -201,7 +198,7 @@ impl Plan {
         let Some(topics) = &wanted.file.topics else { return Ok(()) };
         let mut tables = Vec::new();
         for master in masters {
-            tables.push(topics_at(admin, &master.address, true).await?);
+            tables.push(admin.user_topics(&master.address, true).await?.topic_config_table);
         }
         for (name, topic) in topics {
             let olds: Vec<Option<&TopicConfig>> =
@@ -227,9 +224,7 @@ impl Plan {
         }
         let mut there: Vec<&str> =
             tables.iter().flat_map(|own| own.keys()).map(|name| &**name).collect();
-        there.retain(|name| {
-            ![RETRY_TOPIC_PREFIX, DEAD_LETTER_TOPIC_PREFIX].iter().any(|p| name.starts_with(p))
-        });
+        there.retain(|name| !is_group_topic(name));
         there.order();
         there.dedup();
         let cluster = masters.first().map(|master| master.cluster.clone()).unwrap_or_default();

@@ -8,7 +8,8 @@ use super::site::Site;
 use super::tables::queues_of;
 use crate::engine::client::error::Result;
 use crate::engine::protocol::names::{
-    BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, TopicName,
+    BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, RETRY_TOPIC_PREFIX, TopicName,
+    owner_of,
 };
 use crate::engine::util::generics::SortIndirect;
 
@@ -24,6 +25,8 @@ pub(crate) enum Reason {
     Transaction,
     /// They are dead letters that were neither resent nor discarded.
     DeadLetter,
+    /// Apache 5 has delivered them, and waits for their acknowledgement.
+    Unacknowledged,
 }
 
 impl Reason {
@@ -33,6 +36,7 @@ impl Reason {
             Self::Delay => "delayed messages",
             Self::Transaction => "open transactions",
             Self::DeadLetter => "dead letters",
+            Self::Unacknowledged => "unacknowledged messages",
         }
     }
 }
@@ -53,12 +57,23 @@ pub(crate) struct Holding {
 impl Site {
     /// Returns the messages on `broker` that are still needed.
     pub(crate) async fn holdings(&self, broker: &BrokerName) -> Result<Vec<Holding>> {
-        // Messages move from transactions and delays to queues, so they are counted in this order.
-        let general = |reason, messages| Holding { reason, messages, group: None, topic: None };
-        let mut held = vec![general(Reason::Transaction, self.open_transactions(broker).await?)];
-        held.push(general(Reason::Delay, self.backlog(broker).await?.count().await?));
+        // A consumer that commits an offset can leave a delayed or an unacknowledged message, which
+        // later moves to a queue. Messages are counted in this order, so that none is missed.
         let committed = self.committed(broker).await?;
-        let groups = self.groups(broker).await?;
+        let open = self.open_transactions(broker).await?.values().map(|open| open.count).sum();
+        let general = |reason, messages| Holding { reason, messages, group: None, topic: None };
+        let mut held = vec![general(Reason::Transaction, open)];
+        held.push(general(Reason::Delay, self.backlog(broker).await?.count().await?));
+        for ((topic, group), messages) in self.unacknowledged(broker).await? {
+            held.push(Holding {
+                reason: Reason::Unacknowledged,
+                messages,
+                group: Some(group),
+                topic: Some(topic),
+            });
+        }
+        self.until_dispatched(broker).await?;
+        let (groups, topics) = (self.groups(broker).await?, self.topics(broker).await?);
         // A group needs the messages of its topics even if it has no offset on this broker yet.
         let mut pairs: BTreeSet<_> = BTreeSet::new();
         pairs.extend(committed.keys().filter(|(_, group)| groups.contains_key(group)).cloned());
@@ -67,7 +82,14 @@ impl Site {
             let there = self.committed(other).await?.into_keys();
             pairs.extend(there.filter(|(_, group)| groups.contains_key(group)));
         }
-        for (name, topic) in self.topics(broker).await? {
+        for name in topics.keys().filter(|name| name.starts_with(RETRY_TOPIC_PREFIX)) {
+            let is_group = |name: &str| groups.contains_key(name);
+            let owner = owner_of(name, is_group, |name| topics.contains_key(name));
+            pairs.extend(
+                owner.filter(|own| is_group(own.0)).map(|own| (name.clone(), own.0.into())),
+            );
+        }
+        for (name, topic) in topics {
             let queues: Vec<MessageQueue> = queues_of(broker, &topic).collect();
             let ends = self.all_ends(queues.clone()).await?;
             let of = |reason, messages, group| Holding {

@@ -13,4 +13,5 @@ pub(crate) mod mirror;
 pub(crate) mod reading;
 pub(crate) mod site;
 pub(crate) mod tables;
+mod unsettled;
 pub(crate) mod waiting;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::site::Site;
+use crate::engine::admin::messages::cursor::ended_early;
 use crate::engine::client::error::{ClientError, Result, unreadable};
 use crate::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
 use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
@@ -17,7 +18,7 @@ use crate::engine::protocol::headers::messages::query::{
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::{Record, RecordError};
 use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::name_rules::{TOOLS_GROUP, hides_messages};
+use crate::engine::protocol::name_rules::{TOOLS_GROUP, holds_state};
 use crate::engine::protocol::names::{MessageQueue, QueueOffset};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
@@ -230,9 +231,7 @@ fn is_closed_to_pulls(queue: &MessageQueue, error: &ClientError) -> bool {
         ClientError::Broker { code: ResponseCode::SystemError, remark, .. } => {
             remark.contains("is illegal")
         }
-        ClientError::Broker { code: ResponseCode::TopicNotExist, .. } => {
-            hides_messages(&queue.topic)
-        }
+        ClientError::Broker { code: ResponseCode::TopicNotExist, .. } => holds_state(&queue.topic),
         _ => false,
     }
 }
@@ -268,17 +267,7 @@ impl<'w> Walk<'w> {
             let chunk =
                 self.site.read_wanted(self.queue, part, Duration::ZERO, self.is_wanted).await?;
             if chunk.next <= self.next {
-                let MessageQueue { topic, broker_name, queue_id } = self.queue;
-                let problem = format!(
-                    "queue {queue_id} of topic {topic} has no message at offset {}; it was deleted \
-                     or has lost messages",
-                    self.next
-                );
-                return Err(ClientError::bad_answer(
-                    RequestCode::PullMessage,
-                    broker_name,
-                    problem,
-                ));
+                return Err(ended_early(self.queue, self.next));
             }
             self.next = chunk.next;
             if !chunk.records.is_empty() {

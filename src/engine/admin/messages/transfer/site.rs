@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::engine::admin::Admin;
+use crate::engine::admin::servers::BrokerAt;
 use crate::engine::client::error::{ClientError, Result, unreadable, unreadable_body};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
@@ -63,6 +64,13 @@ impl Site {
             return Err(ClientError::NoCluster { cluster, known });
         }
         Ok(site)
+    }
+
+    /// A site of one broker, which is not waited for.
+    pub(crate) fn of_broker(admin: Admin, broker: &BrokerAt) -> Self {
+        let site = Self { admin, cluster: None, patience: Duration::ZERO, masters: Arc::default() };
+        site.masters.lock().addresses.insert(broker.name.clone(), Some(broker.address.clone()));
+        site
     }
 
     /// The same masters for a caller that repeats failed requests itself.

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::site::Site;
-use crate::engine::admin::messages::waiting::CHECKING_GROUP;
-use crate::engine::admin::{Admin, for_all};
+use crate::engine::admin::for_all;
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR,
@@ -12,7 +11,6 @@ use crate::engine::protocol::bodies::groups::offsets::{
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
-use crate::engine::protocol::name_rules::{HALF_TOPIC, is_reply_topic, is_system_topic};
 use crate::engine::protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
@@ -35,18 +33,6 @@ pub(super) fn queues_of(
             queue_id: QueueId(id),
         }
     })
-}
-
-/// Returns the topics that users have created on a master, with retry and dead-letter topics if
-/// `with_retries` is set.
-pub(crate) async fn topics_at(
-    admin: &Admin,
-    address: &str,
-    with_retries: bool,
-) -> Result<BTreeMap<TopicName, TopicConfig>> {
-    let mut topics = admin.user_topics(address, with_retries).await?.topic_config_table;
-    topics.retain(|name, _| !is_system_topic(name) && !is_reply_topic(name));
-    Ok(topics)
 }
 
 impl Site {
@@ -76,7 +62,8 @@ impl Site {
         &self,
         broker: &BrokerName,
     ) -> Result<BTreeMap<TopicName, TopicConfig>> {
-        self.patiently(broker, |at| async move { topics_at(&self.admin, &at, true).await }).await
+        let table = |at: String| async move { self.admin.user_topics(&at, true).await };
+        Ok(self.patiently(broker, table).await?.topic_config_table)
     }
 
     /// Returns the first offset and the end of each of `queues`, in their order.
@@ -89,19 +76,6 @@ impl Site {
             async move { site.ends(&queue).await }
         });
         ends.await.into_iter().collect()
-    }
-
-    /// Returns the number of half messages that `broker` has not checked yet.
-    pub(super) async fn open_transactions(&self, broker: &BrokerName) -> Result<i64> {
-        let (topic, group) = (TopicName::from(HALF_TOPIC), GroupName::from(CHECKING_GROUP));
-        let queue = MessageQueue { topic, broker_name: broker.clone(), queue_id: QueueId(0) };
-        let (min, max) = self.ends(&queue).await?;
-        if min == max {
-            return Ok(0);
-        }
-        let committed = self.committed(broker).await?;
-        let checked = committed.get(&(queue.topic, group)).and_then(|own| own.get(&queue.queue_id));
-        Ok(max.since(checked.map_or(min, |offset| min.max(*offset))).max(0))
     }
 
     /// Returns the consumer groups of users on `broker`.

@@ -96,6 +96,8 @@ pub(crate) struct Backlog {
     /// Recalled and rolled timer messages, with the lowest number of a copy that counts. `None`
     /// before the timer topic is read for them.
     outdated: Option<HashMap<TimerKey, u32>>,
+    /// Whether the notes of Apache 5 about POP consumers are read in place of messages.
+    of_pop_notes: bool,
 }
 
 /// Topic, id and due time.
@@ -104,9 +106,8 @@ type TimerKey = (String, String, TimestampMs);
 impl Site {
     /// Returns the delay settings of `broker`.
     pub(super) async fn delaying(&self, broker: &BrokerName) -> Result<Delaying> {
-        let answer = self.ask(broker, &Request::bare(RequestCode::GetBrokerConfig)).await?;
-        let settings = properties::parse(&String::from_utf8_lossy(answer.body()));
-        let value = |key| settings.iter().find(|entry| entry.key == key).map(|entry| &entry.value);
+        let settings = self.settings(broker).await?;
+        let value = |key| properties::value(&settings, key);
         let levels = value("messageDelayLevel").and_then(|text| DelayLevels::parse(text).ok());
         let has_timers = value("timerWheelEnable").is_some_and(|on| on == "true");
         Ok(Delaying { levels: levels.unwrap_or_default(), has_timers })
@@ -142,7 +143,13 @@ impl Site {
             let next = levels.get(&(part.queue.queue_id.0 + 1)).copied();
             part.ends.0 = part.ends.0.max(next.unwrap_or_default());
         }
-        Ok(Backlog { site: self.clone(), parts: parts.into(), delivered, outdated: None })
+        Ok(Backlog {
+            site: self.clone(),
+            parts: parts.into(),
+            delivered,
+            outdated: None,
+            of_pop_notes: false,
+        })
     }
 
     /// Takes back a timer message.
@@ -183,6 +190,12 @@ impl Backlog {
             count += messages.len() as i64;
         }
         Ok(count)
+    }
+
+    /// Selects the notes of Apache 5 about POP consumers, which wait like timer messages.
+    pub(super) fn pop_notes(mut self) -> Self {
+        self.parts.retain(|part| part.delay.is_none());
+        Self { of_pop_notes: true, ..self }
     }
 
     /// Returns the next messages, or `None` after the last ones.
@@ -251,7 +264,7 @@ impl Backlog {
         let is_over = number == RECALLED
             || counting.is_some_and(|counting| number < *counting)
             || (record.queue_offset < self.delivered.next && key.2 <= self.delivered.until)
-            || key.0.starts_with(REVIVE_TOPIC_PREFIX);
+            || key.0.starts_with(REVIVE_TOPIC_PREFIX) != self.of_pop_notes;
         (!is_over).then_some(key.2)
     }
 }

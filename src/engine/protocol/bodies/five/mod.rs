@@ -2,6 +2,7 @@
 
 pub mod controller;
 pub mod lite;
+pub(crate) mod pop_notes;
 pub mod replication;
 pub mod reports;
 pub mod static_topic;

@@ -13,8 +13,7 @@ use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGro
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{
-    BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX,
-    TopicName,
+    BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueOffset, TopicName, owner_of,
 };
 use crate::engine::util::generics::CollectSorted;
 
@@ -87,15 +86,11 @@ impl Catalog {
     /// The group whose retries or dead letters are in `topic`. For the retries of a POP group, also
     /// returns the rest of the name: a separator and the topic that the group consumes.
     pub(crate) fn owner<'t>(&self, topic: &'t str) -> Option<(&'t str, &'t str)> {
-        if let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
-            return Some((group, ""));
-        }
-        let name = topic.strip_prefix(RETRY_TOPIC_PREFIX)?;
-        let mut of_pop = name.match_indices(['_', '+']).map(|(at, _)| name.split_at(at));
-        let of_pop = of_pop.find(|(group, rest)| {
-            self.groups.contains_key(*group) && self.topics.contains_key(&rest[1..])
-        });
-        Some(of_pop.filter(|_| !self.groups.contains_key(name)).unwrap_or((name, "")))
+        owner_of(
+            topic,
+            |name| self.groups.contains_key(name),
+            |name| self.topics.contains_key(name),
+        )
     }
 
     /// Fails if no topic matches one of `patterns`.

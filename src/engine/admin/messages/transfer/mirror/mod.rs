@@ -305,7 +305,7 @@ impl Mirror {
     ) -> Result<Option<&'static str>> {
         let (source, mut ends, mut open) = (&self.shared.source, Vec::new(), 0);
         for broker in source.brokers() {
-            open += source.open_transactions(&broker).await?;
+            open += source.open_transactions(&broker).await?.len();
             // With --topic, the delays and transactions of other topics count too.
             ends.extend(source.delay_queues(&broker).await?.iter().map(|part| part.ends.1));
         }

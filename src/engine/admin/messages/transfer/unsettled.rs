@@ -1,0 +1,169 @@
+//! Finds the messages that wait for the answer of a client: open transactions, and deliveries of
+//! Apache 5 that are not acknowledged. A message that is being settled may be counted; an open one is
+//! never missed.
+
+use std::collections::BTreeMap;
+
+use super::reading::{Walk, records};
+use super::site::Site;
+use crate::engine::admin::messages::waiting::CHECKING_GROUP;
+use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::five::pop_notes::{Ledger, REVIVE_GROUP};
+use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
+use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC, REVIVE_TOPIC_PREFIX};
+use crate::engine::protocol::names::{
+    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
+};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::properties::{self, Property};
+
+/// Settings with which Apache 5 keeps state in RocksDB, where no request shows it.
+const IN_ROCKSDB: [(&str, &str); 3] = [
+    ("popConsumerKVServiceEnable", "unacknowledged messages"),
+    ("timerRocksDBEnable", "delayed messages"),
+    ("transRocksDBEnable", "open transactions"),
+];
+
+/// The open transactions of one topic.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Open {
+    pub(crate) count: i64,
+    /// The earliest send time, if it is known.
+    pub(crate) oldest: Option<TimestampMs>,
+}
+
+/// A queue, and the offsets of a part of it.
+type Part = (MessageQueue, (QueueOffset, QueueOffset));
+
+impl Site {
+    /// Returns the undecided transactions on `broker`, by the topic of their producer. If this account
+    /// may not read them, all half messages that are not checked yet count, under the empty name.
+    pub(crate) async fn open_transactions(
+        &self,
+        broker: &BrokerName,
+    ) -> Result<BTreeMap<TopicName, Open>> {
+        let committed = self.committed(broker).await?;
+        let unchecked = async |topic: &'static str| -> Result<Part> {
+            let queue = MessageQueue {
+                topic: topic.into(),
+                broker_name: broker.clone(),
+                queue_id: QueueId(0),
+            };
+            let (min, max) = self.ends(&queue).await?;
+            let offsets = committed.get(&(topic.into(), CHECKING_GROUP.into()));
+            let checked = offsets.and_then(|own| own.get(&queue.queue_id)).unwrap_or(&min);
+            Ok((queue, (*checked.clamp(&min, &max), max)))
+        };
+        let halves @ (_, (from, end)) = &unchecked(HALF_TOPIC).await?;
+        if from == end {
+            return Ok(BTreeMap::new());
+        }
+        match async { self.undecided(halves, &unchecked(OP_HALF_TOPIC).await?).await }.await {
+            Err(error) if error.is_refused() => {
+                Ok([("".into(), Open { count: end.since(*from), oldest: None })].into())
+            }
+            open => open,
+        }
+    }
+
+    /// Counts the half messages that none of `notes` marks as finished.
+    async fn undecided(
+        &self,
+        (queue, ends): &Part,
+        notes: &Part,
+    ) -> Result<BTreeMap<TopicName, Open>> {
+        // An earlier note can name an offset from before the queue counted from 0 again.
+        let first = self.record_at(queue, ends.0).await?;
+        let first = records(&first).next().map(|(half, _)| half.physical_offset);
+        // Start and end of each run of undecided messages.
+        let mut runs = BTreeMap::from([*ends]);
+        let mut walk = Walk::new(self, &notes.0, notes.1);
+        while let Some(chunk) = walk.next().await? {
+            for (note, _) in records(&chunk).filter(|(note, _)| Some(note.physical_offset) > first)
+            {
+                let listed = str::from_utf8(note.body).unwrap_or_default().split(',');
+                for at in listed.filter_map(|offset| offset.parse().ok()).map(QueueOffset) {
+                    if let Some((&from, &to)) = runs.range(..=at).next_back()
+                        && at < to
+                    {
+                        runs.remove(&from);
+                        runs.extend(
+                            [(from, at), (at.plus(1), to)].into_iter().filter(|(a, b)| a < b),
+                        );
+                    }
+                }
+            }
+        }
+        let mut by_topic = BTreeMap::<TopicName, Open>::new();
+        for run in runs {
+            let mut walk = Walk::new(self, queue, run);
+            while let Some(chunk) = walk.next().await? {
+                for (half, _) in records(&chunk) {
+                    let topic = property_value(half.properties, property::REAL_TOPIC);
+                    let open = by_topic.entry(topic.unwrap_or_default().into()).or_default();
+                    open.count += 1;
+                    open.oldest = open.oldest.into_iter().chain([half.born_timestamp]).min();
+                }
+            }
+        }
+        Ok(by_topic)
+    }
+
+    /// Counts the unacknowledged messages that the offsets of their groups have passed. Only Apache 5
+    /// has such messages. Read the offsets before this call, and the retry topics after it.
+    pub(crate) async fn unacknowledged(
+        &self,
+        broker: &BrokerName,
+    ) -> Result<BTreeMap<(TopicName, GroupName), i64>> {
+        let (mut ledger, mut counts) = (Ledger::default(), BTreeMap::new());
+        if !self.patiently(broker, |at| async move { self.admin.is_apache_5(&at).await }).await? {
+            return Ok(counts);
+        }
+        // Notes move from the timer topic to the revive topic, so they are read in this order.
+        let mut backlog = self.backlog(broker).await?.pop_notes();
+        while let Some(notes) = backlog.next().await? {
+            notes
+                .iter()
+                .flat_map(|note| records(&note.record))
+                .for_each(|(note, _)| ledger.read(&note));
+        }
+        let settings = self.settings(broker).await?;
+        let value = |key| properties::value(&settings, key).unwrap_or_default();
+        let topic = TopicName::from(format!("{REVIVE_TOPIC_PREFIX}{}", value("brokerClusterName")));
+        let handled = self
+            .committed(broker)
+            .await?
+            .remove(&(topic.clone(), REVIVE_GROUP.into()))
+            .unwrap_or_default();
+        for queue_id in
+            (0..value("reviveQueueNum").parse().unwrap_or(8).min(MAX_QUEUES)).map(QueueId)
+        {
+            let queue =
+                MessageQueue { topic: topic.clone(), broker_name: broker.clone(), queue_id };
+            let (min, max) = self.ends(&queue).await?;
+            let from = handled.get(&queue_id).map_or(min, |last| last.plus(1).max(min));
+            let mut walk = Walk::new(self, &queue, (from, max));
+            while let Some(chunk) = walk.next().await? {
+                records(&chunk).for_each(|(note, _)| ledger.read(&note));
+            }
+        }
+        for ((topic, group, _), own) in ledger.0.into_iter().filter(|(_, own)| !own.open.is_empty())
+        {
+            *counts.entry((topic, group)).or_default() += own.open.len() as i64;
+        }
+        Ok(counts)
+    }
+
+    /// Names the kinds of message that `broker` may hold without showing them.
+    pub(crate) async fn hidden_state(&self, broker: &BrokerName) -> Result<Vec<&'static str>> {
+        let settings = self.settings(broker).await?;
+        let hidden =
+            IN_ROCKSDB.iter().filter(|(key, _)| properties::value(&settings, key) == Some("true"));
+        Ok(hidden.map(|(_, what)| *what).collect())
+    }
+
+    pub(super) async fn settings(&self, broker: &BrokerName) -> Result<Vec<Property>> {
+        self.patiently(broker, |at| async move { self.admin.settings_at(&at).await }).await
+    }
+}
