@@ -209,9 +209,10 @@ pub(super) async fn check(
     if delayed.map(|row| row.counts.missing + row.counts.changed).sum::<u64>() <= too_late {
         rows.retain(|row| row.part != Part::Delayed);
     }
-    let repeating =
-        rows.iter().filter(|row| row.result < Verdict::Lacks && row.counts.repeated > 0);
-    in_words(repeating).iter().for_each(|line| cli.out.warn(line));
+    let notable = rows.iter().filter(|row| row.counts.repeated > 0 || row.counts.expired > 0);
+    for line in in_words(notable.filter(|row| row.result < Verdict::Lacks)) {
+        cli.out.warn(&line);
+    }
     let losses = in_words(rows.iter().filter(|row| row.result == Verdict::Lacks));
     if losses.is_empty() {
         return Ok(());
@@ -265,7 +266,8 @@ impl View for Row {
             Part::Group => format!("group {group} in {topic}"),
             Part::DeadLetters => format!("dead letters of {group}"),
             Part::Delayed => format!("delayed messages of {topic}"),
-            Part::InFlight => format!("in flight in {topic}"),
+            Part::InFlight if self.topic.is_some() => format!("source of {topic}"),
+            Part::InFlight => "source".to_owned(),
         }
     }
 }

@@ -2,13 +2,15 @@
 
 use std::net::SocketAddr;
 
+use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
+use rmq::engine::util::clock::TimestampMs;
 use serde_json::Value;
 
 use super::{Running, assert_ends, fed, fill, rows, until_stored, words};
 use crate::support::connection::Peer;
 use crate::support::node_process::PATIENT;
-use crate::support::requests::{commit, create_group, create_topic, send};
+use crate::support::requests::{commit, create_group, create_topic, request, send};
 use crate::support::waiting::{until, until_ok};
 use crate::world::World;
 
@@ -136,12 +138,17 @@ fn settings_dead_letters_and_delayed_messages_are_compared() {
     source.ok("produce Orders forgotten --delay-level 18");
     source.ok("dlq discard billing --where .body==3 --yes");
     source.ok("topic create Audit");
+    let half = "producerGroup=P,topic=Orders,queueId=0,defaultTopic=TBW102,defaultTopicQueueNums=1,\
+                sysFlag=4,flag=0,properties=TRAN_MSG\u{1}true\u{2}PGROUP\u{1}P\u{2},bornTimestamp=";
+    let half = request(RequestCode::SendMessage, &format!("{half}{}", TimestampMs::now()));
+    ask(&source, [half.with_body("undecided")]);
     target.ok("group create billing --update --retries 3");
     let found = [
         "delayed messages of Orders: 1 missing",
         "topic Audit: not in the target",
         "group billing: retries is 3 instead of 16",
         "dead letters of billing: 1 pending again",
+        "source of Orders: 1 in open transactions on broker-a",
     ];
     assert_finds(&source, &line, 1, &found);
 }

@@ -26,6 +26,7 @@ use self::side::{Side, Topic};
 use self::tally::TARGET;
 use self::topic::Pair;
 use super::messages::transfer::copy::Meter;
+use super::messages::transfer::copy::catalog::Catalog;
 use super::messages::transfer::copy::names::Names;
 use super::messages::transfer::error::Result;
 use super::messages::transfer::site::Site;
@@ -87,6 +88,12 @@ pub(crate) async fn compare(
     catalog.check_patterns(&scope.patterns)?;
     catalog.select(&scope.patterns);
     scope.names.complete(&mut catalog)?;
+    let mut rows = match &source {
+        Source::Cluster(site) if depth != Depth::Losses => {
+            in_flight(site, &catalog, &scope.names).await?
+        }
+        _ => Vec::new(),
+    };
     // The source comes first: what a running copier adds meanwhile is then not missing.
     let source = match source {
         Source::Cluster(site) => Side::of_cluster(&site, catalog, identity).await?,
@@ -102,7 +109,38 @@ pub(crate) async fn compare(
     }
     let sides = [source, Side::of_cluster(target, catalog, identity).await?];
     let now = TimestampMs::now();
-    Comparison { sides, target, scope, depth, identity, now, meter }.rows().await
+    rows.extend(Comparison { sides, target, scope, depth, identity, now, meter }.rows().await?);
+    rows.order_by(|a, b| (a.part, &a.group, &a.topic).cmp(&(b.part, &b.group, &b.topic)));
+    Ok(rows)
+}
+
+/// Names the messages that the source can still deliver, although no queue or rest has them.
+async fn in_flight(site: &Site, catalog: &Catalog, names: &Names) -> Result<Vec<Row>> {
+    let mut rows = Vec::new();
+    for broker in site.brokers() {
+        site.until_dispatched(&broker).await?;
+        // An unknown topic has an empty name.
+        let mut add = |topic: &str, group, count: i64, words: String| {
+            if topic.is_empty() || catalog.topics.contains_key(topic) {
+                let topic = (!topic.is_empty()).then(|| names.topic(topic).into());
+                let mut row = Row { part: Part::InFlight, topic, group, ..Row::default() };
+                row.counts.source = count.unsigned_abs();
+                row.add(Verdict::Differs, format!("{words} on {broker}"));
+                rows.push(row);
+            }
+        };
+        for (topic, open) in site.open_transactions(&broker).await? {
+            add(&topic, None, open.count, format!("{} in open transactions", open.count));
+        }
+        for ((topic, group), count) in site.unacknowledged(&broker).await? {
+            let words = format!("{count} unacknowledged by {group}");
+            add(&topic, Some(names.group(&group)), count, words);
+        }
+        for what in site.hidden_state(&broker).await? {
+            add("", None, 0, format!("{what} cannot be seen"));
+        }
+    }
+    Ok(rows)
 }
 
 impl Comparison<'_> {
@@ -127,7 +165,6 @@ impl Comparison<'_> {
             let is_wanted = |row: &Row| self.depth != Depth::Losses || row.result > Verdict::Ahead;
             rows.extend(own.into_iter().filter(is_wanted));
         }
-        rows.order_by(|a, b| (a.part, &a.group, &a.topic).cmp(&(b.part, &b.group, &b.topic)));
         Ok(rows)
     }
 

@@ -70,7 +70,7 @@ public final class Toolkit {
             try (var receiver = cluster.receiver(name, name)) {
                 var message = receiver.receive(1, Duration.ofMinutes(5)).get(0);
                 isHeld.run();
-                String said = cluster.run("compare --from " + cluster.name() + " --topic " + name + " --rename " + name + "=" + name).with(1).out();
+                String said = ToolkitCluster.rmq("compare --to rmq --from " + cluster.name() + " --topic " + name).with(1).out();
                 require(said.contains("1 unacknowledged"), said);
                 receiver.ack(message);
             }
