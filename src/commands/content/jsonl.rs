@@ -1,4 +1,4 @@
-//! Reads messages from JSON lines, as `rmq consume -o jsonl` and `rmq dlq export` write them.
+//! Reads messages from JSON lines or a JSON array, as `rmq consume` and `rmq dlq export` write them.
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
@@ -7,7 +7,7 @@ use jaq_json::Val;
 use serde_json::Value;
 
 use super::expression::json_value;
-use crate::commands::messages::lines::read_until;
+use crate::commands::messages::lines::{MAX_LINE_LEN, is_fence, read_until};
 use crate::commands::messages::message_format::Record;
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::record::from_hex;
@@ -90,17 +90,70 @@ fn text_of(value: Value) -> String {
     if let Value::String(text) = value { text } else { value.to_string() }
 }
 
-/// Reads the next message. `line` counts the lines that were read.
-pub(crate) fn read(input: &mut impl BufRead, line: &mut u64) -> Result<Option<Incoming>, String> {
-    loop {
-        *line += 1;
-        let (text, has_end) = read_until(input, b"\n").map_err(|error| error.to_string())?;
-        match text.trim_ascii() {
-            [] if has_end => {}
-            [] => return Ok(None),
-            text => return parse(text).map(Some),
+/// Reads one object at a time, also from an array.
+#[derive(Default)]
+pub(crate) struct Objects {
+    is_in_array: bool,
+    line_ends: u64,
+}
+
+impl Objects {
+    /// Reads the next message. `line` is set to its first line.
+    pub(crate) fn read(
+        &mut self,
+        input: &mut impl BufRead,
+        line: &mut u64,
+    ) -> Result<Option<Incoming>, String> {
+        loop {
+            *line = self.line_ends + 1;
+            match (peek(input)?, self.is_in_array) {
+                (None, false) => return Ok(None),
+                (None, true) => return Err("the array is not closed".to_owned()),
+                (Some(b'\n'), _) => self.line_ends += 1,
+                (Some(b' ' | b'\t' | b'\r'), _) | (Some(b','), true) => {}
+                (Some(b'['), false) | (Some(b']'), true) => self.is_in_array ^= true,
+                (Some(b'{'), true) => return parse(&self.element(input)?).map(Some),
+                (Some(_), true) => {
+                    return Err("the array has a value that is no JSON object".to_owned());
+                }
+                (Some(_), false) => {
+                    let (text, _) = read_until(input, b"\n").map_err(|error| error.to_string())?;
+                    self.line_ends += 1;
+                    if is_fence(&text) {
+                        continue;
+                    }
+                    return parse(text.trim_ascii()).map(Some);
+                }
+            }
+            input.consume(1);
         }
     }
+
+    /// Reads up to the brace that closes an object.
+    fn element(&mut self, input: &mut impl BufRead) -> Result<Vec<u8>, String> {
+        let (mut text, mut depth, mut is_in_string, mut is_escaped) = (Vec::new(), 0, false, false);
+        while let Some(byte) = peek(input)?.filter(|_| text.len() < MAX_LINE_LEN) {
+            input.consume(1);
+            text.push(byte);
+            match byte {
+                _ if is_escaped => is_escaped = false,
+                b'\\' => is_escaped = true,
+                b'"' => is_in_string ^= true,
+                b'\n' => self.line_ends += 1,
+                b'{' if !is_in_string => depth += 1,
+                b'}' if !is_in_string => depth -= 1,
+                _ => {}
+            }
+            if depth == 0 {
+                return Ok(text);
+            }
+        }
+        Err(format!("the object is not closed, or is longer than {} MiB", MAX_LINE_LEN >> 20))
+    }
+}
+
+fn peek(input: &mut impl BufRead) -> Result<Option<u8>, String> {
+    Ok(input.fill_buf().map_err(|error| error.to_string())?.first().copied())
 }
 
 fn parse(text: &[u8]) -> Result<Incoming, String> {
@@ -129,7 +182,18 @@ fn parse(text: &[u8]) -> Result<Incoming, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::parse;
+    use super::{Objects, parse};
+
+    #[test]
+    fn an_array_is_read_object_by_object() {
+        let mut input = &b"```json\n[{\"body\":\n\"}\\\"\"},\n{\"body\": {\"a\": [1]}}"[..];
+        let (mut objects, mut line) = (Objects::default(), 0);
+        let mut next =
+            || objects.read(&mut input, &mut line).map(|read| (line, read.unwrap().record.body));
+        assert_eq!(next(), Ok((2, b"}\"".to_vec())));
+        assert_eq!(next(), Ok((4, br#"{"a":[1]}"#.to_vec())));
+        assert_eq!(next(), Err("the array is not closed".to_owned()));
+    }
 
     #[test]
     fn bodies_can_be_text_json_or_bytes() {

@@ -3,6 +3,7 @@
 
 mod expression;
 pub(crate) mod jsonl;
+pub(crate) mod layout;
 pub(crate) mod protobuf;
 pub(crate) mod spreadsheet;
 

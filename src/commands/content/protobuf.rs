@@ -1,11 +1,13 @@
 //! Converts bodies between protobuf and JSON, with a type from a `.proto` file.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use prost::Message;
 use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
+use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
 
 use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 
 /// Options that name the protobuf type of bodies.
 #[derive(Debug, Default, clap::Args)]
@@ -25,8 +27,13 @@ impl ProtoArgs {
         let file = path
             .canonicalize()
             .map_err(|error| CommandError::io(format!("reading {}", path.display()), &error))?;
-        let compiled = protox::Compiler::new(file.ancestors().skip(1).map(Path::to_owned))
-            .and_then(|mut compiler| Ok(compiler.open_file(&file)?.descriptor_pool()));
+        let mut folders = ChainFileResolver::new();
+        file.ancestors().skip(1).for_each(|folder| folders.add(Folder(folder.to_owned())));
+        folders.add(GoogleFileResolver::new());
+        let mut compiler = protox::Compiler::with_file_resolver(folders);
+        let compiled = compiler
+            .open_file(file.file_name().unwrap_or_default())
+            .map(|compiler| compiler.descriptor_pool());
         let pool = compiled.map_err(|error| {
             // Only this form of the error has the line.
             CommandError::usage(format!("{} is no valid .proto file", path.display()))
@@ -41,6 +48,21 @@ impl ProtoArgs {
                 .hint(format!("its types are {}", names.join(", ")))
         })?;
         Ok(Some(Schema(found)))
+    }
+}
+
+/// Reads the `.proto` files of a folder like all other text files.
+struct Folder(PathBuf);
+
+impl FileResolver for Folder {
+    fn open_file(&self, name: &str) -> Result<File, protox::Error> {
+        match read_text(&self.0.join(name), MAX_FILE_LEN) {
+            Ok(text) => File::from_source(name, &text),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                Err(protox::Error::file_not_found(name))
+            }
+            Err(error) => Err(protox::Error::new(format!("{name}: {error}"))),
+        }
     }
 }
 

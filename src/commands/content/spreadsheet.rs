@@ -6,11 +6,12 @@
 
 use std::io::{Cursor, Read, Take};
 
-use csv::{ByteRecord, ReaderBuilder};
+use csv::ByteRecord;
 use encoding_rs::GB18030;
 use serde_json::{Map, Value};
 
 use super::jsonl::{Incoming, OF_THE_ORIGINAL};
+use super::layout::{Layout, LayoutArgs};
 use crate::commands::messages::lines::{Lines, MAX_LINE_LEN};
 use crate::commands::output::spreadsheet::unmarked;
 use crate::engine::util::text::INPUT_LOG;
@@ -18,9 +19,6 @@ use crate::engine::util::text::reading::{DAMAGED, Text};
 
 /// Separator, header row and encoding are detected in this many bytes at the start of the input.
 const SAMPLE_LEN: u64 = 64 << 10;
-/// Rows of the sample that are examined.
-const SAMPLE_ROWS: usize = 100;
-const SEPARATORS: [u8; 4] = *b",;\t|";
 /// Follows the input as a row of its own. A cell with an open quote swallows it.
 const END: &[u8] = b"\n\0\n";
 /// Other spellings of the columns that are fields of a message.
@@ -39,25 +37,34 @@ const FIELDS: [(&str, &str); 8] = [
 pub(crate) struct Sheet {
     reader: csv::Reader<Take<Box<dyn Read + Send>>>,
     is_gbk: bool,
+    is_markdown: bool,
     columns: Vec<String>,
 }
 
 impl Sheet {
     /// Reads the input up to its header. `line` is set to the line that was read last.
-    pub(crate) fn open(input: impl Read + Send + 'static, line: &mut u64) -> Result<Self, String> {
+    pub(crate) fn open(
+        input: impl Read + Send + 'static,
+        given: LayoutArgs,
+        line: &mut u64,
+    ) -> Result<Self, String> {
         let (mut input, mut sample) = (Lines::new(input), Vec::new());
         input.by_ref().take(SAMPLE_LEN).read_to_end(&mut sample).map_err(|e| e.to_string())?;
-        let (separator, above) = layout(&sample);
+        let layout = Layout::of(&sample, given)?;
         let is_gbk = is_gbk(&sample[..sample.iter().rposition(|b| *b == b'\n').unwrap_or(0)]);
-        let input: Box<dyn Read + Send> = Box::new(Cursor::new(sample).chain(input).chain(END));
-        let reader = builder(separator).from_reader(input.take(0));
-        let mut sheet = Self { reader, is_gbk, columns: Vec::new() };
-        for _ in 0..=above {
-            let row = sheet.row(line)?.unwrap_or_default();
-            sheet.columns = row.iter().map(|name| name.trim().to_owned()).collect();
+        let input: Box<dyn Read + Send> =
+            Box::new(layout.plain(Cursor::new(sample).chain(input)).chain(END));
+        let reader = layout.reader(input.take(0));
+        let mut sheet =
+            Self { reader, is_gbk, is_markdown: layout.is_markdown, columns: Vec::new() };
+        sheet.columns =
+            sheet.row(line)?.iter().flatten().map(|name| name.trim().to_owned()).collect();
+        if layout.has_index {
+            let is_taken = sheet.columns.iter().any(|name| name == "index");
+            sheet.columns[0] = if is_taken { "_index" } else { "index" }.to_owned();
         }
-        if above > 0 {
-            tracing::warn!(target: INPUT_LOG, line = *line, "the rows above the header are skipped");
+        if layout.has_title {
+            tracing::warn!(target: INPUT_LOG, line = layout.header_line, "the rows above the header are skipped");
         }
         let named = || sheet.columns.iter().filter(|name| !name.is_empty());
         match named().enumerate().find(|(at, name)| named().take(*at).any(|other| other == *name)) {
@@ -136,6 +143,7 @@ impl Sheet {
     }
 
     fn text(&self, cell: &[u8]) -> Result<String, String> {
+        let cell = if self.is_markdown { cell.trim_ascii() } else { cell };
         let text = match self.is_gbk {
             true => GB18030.decode_without_bom_handling_and_without_replacement(cell),
             false => str::from_utf8(cell).ok().map(Into::into),
@@ -146,12 +154,6 @@ impl Sheet {
 
 fn is_gbk(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_err() && Text::decode(bytes.to_vec()).is_ok_and(|text| text.is_gbk())
-}
-
-fn builder(separator: u8) -> ReaderBuilder {
-    let mut builder = ReaderBuilder::new();
-    builder.has_headers(false).flexible(true).delimiter(separator);
-    builder
 }
 
 fn field(column: &str) -> Option<&'static str> {
@@ -167,37 +169,18 @@ fn filled(record: &ByteRecord) -> usize {
     record.iter().filter(|cell| !cell.trim_ascii().is_empty()).count()
 }
 
-/// Returns the separator, and the number of rows with text above the header.
-fn layout(sample: &[u8]) -> (u8, usize) {
-    let rows = |separator: u8| -> Vec<ByteRecord> {
-        let records = builder(separator).from_reader(sample).into_byte_records();
-        let records = records.map_while(Result::ok);
-        records.filter(|record| filled(record) > 0).take(SAMPLE_ROWS).collect()
-    };
-    let candidates = SEPARATORS.map(|separator| {
-        let rows = rows(separator);
-        // The width of the table is the most frequent one.
-        let frequency = |width: usize| rows.iter().filter(|row| row.len() == width).count();
-        let width =
-            rows.iter().map(ByteRecord::len).max_by_key(|w| (frequency(*w), *w)).unwrap_or(1);
-        let by_name = rows.iter().position(|row| row.len() >= width && row.iter().any(is_body));
-        let most = rows.iter().map(filled).max().unwrap_or(0).min(width);
-        let by_form = rows.iter().position(|row| row.len() >= width && filled(row) * 2 > most);
-        let score = (by_name.is_some(), width > 1, frequency(width), width);
-        (score, separator, by_name.or(by_form).unwrap_or(0))
-    });
-    let best = candidates.into_iter().rev().max_by_key(|(score, ..)| *score);
-    best.map_or((b',', 0), |(_, separator, above)| (separator, above))
-}
-
 #[cfg(test)]
 mod tests {
-    use super::Sheet;
+    use super::{LayoutArgs, Sheet};
 
     /// Returns tag and body of each message, or the line and the error.
     fn read(input: &[u8]) -> Result<Vec<String>, String> {
+        read_as(input, LayoutArgs::default())
+    }
+
+    fn read_as(input: &[u8], given: LayoutArgs) -> Result<Vec<String>, String> {
         let (mut line, mut messages) = (0, Vec::new());
-        let mut sheet = Sheet::open(std::io::Cursor::new(input.to_vec()), &mut line)?;
+        let mut sheet = Sheet::open(std::io::Cursor::new(input.to_vec()), given, &mut line)?;
         while let Some(read) = sheet.read(&mut line).map_err(|e| format!("{line}: {e}"))? {
             let body = String::from_utf8_lossy(&read.record.body);
             messages.push(format!("{} {body}", read.record.tag.unwrap_or_default()));
@@ -213,6 +196,9 @@ mod tests {
             "tag,id,name\nA,007,\"订单, 1\"\nB,8,",
             "\u{feff}tag;id;name\r\nA;007;订单, 1\r\n;;\r\n\r\nB;8;\r\n",
             "sep=;\nOrders, May;;\n\ntag;id;name\nA;007;订单, 1\nB;8;\n",
+            "tag, id, name\nA, 007, \"订单, 1\"\nB, 8, \n",
+            "```csv\ntag;id;name\nA;007;订单, 1;\nB;8;;\n```\n",
+            "| tag | id | name |\n|---|--:|---|\n| A | 007 | 订单, 1 |\n| B | 8 | |\n",
             "Orders\ntag\tid\tname\t\nA\t007\t订单, 1\t\nB\t8\t\t\n",
         ] {
             let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -221,6 +207,28 @@ mod tests {
                 assert_eq!(read(bytes), Ok(expected.map(String::from).to_vec()), "{text}");
             }
         }
+    }
+
+    #[test]
+    fn the_first_line_is_the_header() {
+        for (text, first) in [
+            ("part,kind\nDoor,Body\nFan,Motor\n", r#" {"part":"Door","kind":"Body"}"#),
+            (",n\n0,a\n1,b\n", r#" {"index":"0","n":"a"}"#),
+            ("\"\",\"n\"\n\"1\",\" a\"\n", r#" {"index":"1","n":" a"}"#),
+        ] {
+            let rows = read(text.as_bytes()).expect(text);
+            assert_eq!((rows.len(), rows[0].as_str()), (text.lines().count() - 1, first));
+        }
+    }
+
+    #[test]
+    fn an_option_decides_in_doubt() {
+        let text = b"colours\nred|blue\ngreen|grey\n";
+        assert!(read(text).unwrap_err().contains("line 1 or 2; choose one with --header-line"));
+        let at = |line| read_as(text, LayoutArgs { header_line: Some(line), separator: None });
+        assert_eq!(at(1).unwrap(), [r#" {"colours":"red|blue"}"#, r#" {"colours":"green|grey"}"#]);
+        assert_eq!(at(2).unwrap(), [r#" {"red":"green","blue":"grey"}"#]);
+        assert!(at(9).is_err());
     }
 
     #[test]

@@ -14,7 +14,8 @@ use super::lines::Lines;
 use super::message_format::Record;
 use super::payload::Payload;
 use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::content::jsonl::{self, Incoming};
+use crate::commands::content::jsonl::{Incoming, Objects};
+use crate::commands::content::layout::LayoutArgs;
 use crate::commands::content::protobuf::Schema;
 use crate::commands::content::spreadsheet::Sheet;
 use crate::engine::util::generics::spawn_blocking;
@@ -56,6 +57,7 @@ impl Source {
     /// Reads `input`, which errors call `name`.
     pub(crate) fn structured(
         format: InputFormat,
+        layout: LayoutArgs,
         input: Box<dyn Read + Send>,
         name: String,
     ) -> Self {
@@ -65,9 +67,9 @@ impl Source {
         };
         let next: Next = match format {
             InputFormat::Jsonl => {
-                let mut lines = Lines::new(input);
+                let (mut lines, mut objects) = (Lines::new(input), Objects::default());
                 Box::new(move |number, line| {
-                    jsonl::read(&mut lines, line).map_err(|problem| failed(number, *line, problem))
+                    objects.read(&mut lines, line).map_err(|problem| failed(number, *line, problem))
                 })
             }
             InputFormat::Csv => {
@@ -76,7 +78,7 @@ impl Source {
                 Box::new(move |number, line| {
                     let mut read = || {
                         if let Some(input) = input.take() {
-                            sheet = Some(Sheet::open(input, line)?);
+                            sheet = Some(Sheet::open(input, layout, line)?);
                         }
                         sheet.as_mut().map_or(Ok(None), |sheet| sheet.read(line))
                     };

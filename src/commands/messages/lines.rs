@@ -131,6 +131,11 @@ pub(crate) fn read_until(input: &mut impl BufRead, end: &[u8]) -> io::Result<(Ve
     Ok((bytes, false))
 }
 
+/// Whether `line` begins or ends a code block of Markdown.
+pub(crate) fn is_fence(line: &[u8]) -> bool {
+    line.trim_ascii().starts_with(b"```")
+}
+
 /// Removes the CR of a line that ended in CRLF.
 pub(crate) fn drop_cr(line: &mut Vec<u8>) {
     while line.pop_if(|byte| *byte == b'\r').is_some() {}

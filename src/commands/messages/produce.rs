@@ -13,6 +13,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{delay_level, duration, future_time, pair};
+use crate::commands::content::layout::LayoutArgs;
 use crate::commands::content::protobuf::ProtoArgs;
 use crate::commands::messages::send_view::SendView;
 use crate::engine::admin::Admin;
@@ -85,6 +86,8 @@ pub struct Produce {
     #[arg(long, value_name = "FORMAT", value_enum, hide_possible_values = true)]
     #[arg(conflicts_with_all = ["body", "format", "count", "size", "batch"])]
     input: Option<InputFormat>,
+    #[command(flatten)]
+    layout: LayoutArgs,
     #[command(flatten)]
     proto: ProtoArgs,
     /// Tag of the messages
@@ -192,17 +195,23 @@ impl Command for Produce {
 
 impl Produce {
     fn source(&self, cli: &Cli) -> CommandResult<Source> {
+        if self.layout != LayoutArgs::default() && self.input != Some(InputFormat::Csv) {
+            return Err(CommandError::usage("--header-line and --separator need --input csv"));
+        }
         let schema = self.proto.load()?;
         let source = match (self.input, &self.file) {
             (None, _) => self.payload(cli)?.into(),
-            (Some(format), None) => {
-                Source::structured(format, Box::new(std::io::stdin()), "standard input".to_owned())
-            }
+            (Some(format), None) => Source::structured(
+                format,
+                self.layout,
+                Box::new(std::io::stdin()),
+                "standard input".to_owned(),
+            ),
             (Some(format), Some(path)) => {
                 let name = path.display().to_string();
                 let file = File::open(path)
                     .map_err(|error| CommandError::io(format!("reading {name}"), &error))?;
-                Source::structured(format, Box::new(file), name)
+                Source::structured(format, self.layout, Box::new(file), name)
             }
         };
         Ok(match schema {
