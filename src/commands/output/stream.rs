@@ -72,6 +72,52 @@ impl<'p> Stream<'p> {
     }
 }
 
+/// Prints a list of any length in bounded memory. A long table is printed in parts.
+pub(crate) struct Listing<'p, T> {
+    stream: Stream<'p>,
+    rows: Vec<T>,
+    len: usize,
+}
+
+impl<'p, T: View> Listing<'p, T> {
+    /// Bytes that a row takes besides its body, and that all waiting rows may take.
+    const ROW_LEN: usize = 1 << 10;
+    const MAX_LEN: usize = 16 << 20;
+
+    pub(crate) fn new(out: &'p Printer) -> Self {
+        Self { stream: Stream::new(out), rows: Vec::new(), len: 0 }
+    }
+
+    /// Adds a row whose body has `len` bytes.
+    pub(crate) fn push(&mut self, row: T, len: usize) -> CommandResult {
+        let view = &self.stream.out.view;
+        // The options for rows and columns need the whole list.
+        if self.len > Self::MAX_LEN && view.columns.is_empty() && view.sort_by.is_none() {
+            self.flush()?;
+        }
+        self.rows.push(row);
+        self.len += Self::ROW_LEN + len;
+        Ok(())
+    }
+
+    fn flush(&mut self) -> CommandResult {
+        self.len = 0;
+        let rows = std::mem::take(&mut self.rows);
+        if self.stream.is_text() {
+            return self.stream.out.list(&rows);
+        }
+        rows.into_iter().try_for_each(|row| self.stream.push(|| row, Vec::new))
+    }
+
+    pub(crate) fn finish(mut self) -> CommandResult {
+        if self.stream.written == 0 {
+            return self.stream.out.list(&self.rows);
+        }
+        self.flush()?;
+        self.stream.finish()
+    }
+}
+
 /// Encodes `view` between two texts.
 fn json(view: &impl Serialize, (before, after): (&str, &str)) -> CommandResult<Vec<u8>> {
     // Enough for a short message, so that the buffer seldom grows.

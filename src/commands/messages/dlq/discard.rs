@@ -5,7 +5,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::counted;
-use crate::commands::content::{Content, JQ_HELP};
+use crate::commands::content::JQ_HELP;
 use crate::commands::messages::message_view::MessageView;
 use crate::engine::protocol::names::GroupName;
 
@@ -39,17 +39,17 @@ impl Command for DlqDiscard {
         let group = GroupName::from(self.group.as_str());
         cli.with_admin(async |admin| {
             let (found, mut marks) = self.selection.find(cli, &admin, (&group, false)).await?;
-            if !self.dry_run && !found.is_empty() {
-                let letters = counted(found.len(), "dead-letter message");
+            if !self.dry_run && found.count > 0 {
+                let letters = counted(found.count, "dead-letter message");
                 cli.confirm(&format!("Discard {letters} of consumer group {group}?"))?;
-                found.iter().for_each(|letter| marks.add(letter));
+                marks.add_all(&found);
                 marks.store().await?;
                 cli.out.note(&format!("Discarded {letters}"));
                 if cli.out.sums_up() {
                     return Ok(());
                 }
             }
-            Content::default().print_all(cli, &found)
+            found.print(cli).await
         })
     }
 }

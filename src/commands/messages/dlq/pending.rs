@@ -1,6 +1,7 @@
 //! Reads the dead letters of a group, and marks them as handled.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::nothing_given_up;
 use crate::commands::cli::error::{CommandError, CommandResult};
@@ -8,11 +9,18 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{Start, time};
 use crate::commands::content::FilterArgs;
 use crate::commands::messages::message::scan::{Found, Scan};
+use crate::commands::messages::message_view::MessageView;
+use crate::commands::output::stream::Listing;
 use crate::engine::admin::Admin;
+use crate::engine::admin::messages::cursor::Cursor;
 use crate::engine::admin::messages::dead_letters::Handled;
+use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::client::error::Result;
 use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{GroupName, MessageQueue, dead_letter_topic};
+use crate::engine::protocol::name_rules::TOOLS_GROUP;
+use crate::engine::protocol::names::{
+    BrokerName, GroupName, MessageQueue, QueueOffset, TopicName, dead_letter_topic,
+};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::text::escaping::quoted;
 
@@ -81,6 +89,12 @@ impl Marks {
         }
     }
 
+    pub(super) fn add_all(&mut self, chosen: &Chosen) {
+        for (queue, letters) in &chosen.queues {
+            self.queues.entry(queue.clone()).or_default().add_all(letters);
+        }
+    }
+
     pub(super) async fn store(&mut self) -> CommandResult {
         const HEADLINE: &str = "some of the handled messages still count as pending";
         for (queue, handled) in &mut self.queues {
@@ -96,9 +110,57 @@ impl Marks {
     }
 }
 
+/// Selected letters. Only ranges of their offsets are kept, and the letters are read again.
+#[derive(Default)]
+pub(super) struct Chosen {
+    pub(super) count: usize,
+    /// The brokers of the letters, with the topics from which they were consumed.
+    pub(super) sources: BTreeSet<(BrokerName, TopicName)>,
+    queues: BTreeMap<MessageQueue, Handled>,
+    lowest: Option<QueueOffset>,
+    cursor: Option<Cursor>,
+}
+
+impl Chosen {
+    fn add(&mut self, group: &str, (queue, letter): Found) {
+        self.count += 1;
+        self.sources.insert((queue.broker_name.clone(), letter.consumed_topic(group).into()));
+        self.lowest = self.lowest.into_iter().chain([letter.queue_offset]).min();
+        self.queues.entry(queue).or_default().add(letter.queue_offset, letter.store_timestamp);
+    }
+
+    /// Reads the next of the `count` letters, oldest first.
+    pub(super) async fn next(&mut self, cli: &Cli) -> CommandResult<Found> {
+        let cursor = match &mut self.cursor {
+            Some(cursor) => cursor,
+            none => {
+                let consumer = Arc::new(PullConsumer::start(cli.client_config()?, TOOLS_GROUP));
+                let queues = self.queues.keys().cloned().collect();
+                none.insert(
+                    Cursor::forward(consumer, queues, self.lowest.unwrap_or_default()).await?,
+                )
+            }
+        };
+        while let Some((queue, letter)) = cursor.next().await? {
+            if self.queues[&queue].contains(letter.queue_offset) {
+                return Ok((queue, letter));
+            }
+        }
+        Err(CommandError::failed("some of the selected messages have expired meanwhile"))
+    }
+
+    pub(super) async fn print(mut self, cli: &Cli) -> CommandResult {
+        let mut listing = Listing::new(&cli.out);
+        for _ in 0..self.count {
+            let (queue, letter) = self.next(cli).await?;
+            listing.push(MessageView::new(&letter, &queue), letter.body.len())?;
+        }
+        listing.finish()
+    }
+}
+
 impl Selection {
-    /// Returns the selected letters, unchanged and oldest first. `with_handled` adds those that were
-    /// resent or discarded.
+    /// Returns the selected letters. `with_handled` adds those that were resent or discarded.
     ///
     /// # Errors
     /// The group has no dead letter with one of the given ids.
@@ -107,7 +169,7 @@ impl Selection {
         cli: &Cli,
         admin: &Admin,
         (group, with_handled): (&GroupName, bool),
-    ) -> CommandResult<(Vec<Found>, Marks)> {
+    ) -> CommandResult<(Chosen, Marks)> {
         let content = self.filter.compile()?;
         let marks = Marks::load(admin, group).await?;
         let has = |message: &ReceivedMessage, id: &String| {
@@ -125,7 +187,16 @@ impl Selection {
                 && (self.ids.is_empty() || self.ids.iter().any(|id| has(message, id)))
                 && (!content.has_condition() || content.accept(&mut message.clone(), queue))
         };
-        let mut found = scan.collect_where(cli, &is_wanted).await?;
+        let (mut chosen, mut found) = (Chosen::default(), Vec::new());
+        let mut keep = |queue, letter| {
+            if self.ids.is_empty() {
+                chosen.add(group, (queue, letter))
+            } else {
+                found.push((queue, letter))
+            }
+            Ok(())
+        };
+        scan.run_where(cli, &is_wanted, &mut keep).await?;
         content.report(cli);
         for id in &self.ids {
             // A message that has failed again has several letters. The pending ones are meant.
@@ -139,9 +210,10 @@ impl Selection {
                 return Err(CommandError::not_found(headline).hint(hint));
             }
         }
-        if found.is_empty() {
+        found.into_iter().for_each(|letter| chosen.add(group, letter));
+        if chosen.count == 0 {
             cli.out.note("No pending dead-letter messages are selected");
         }
-        Ok((found, marks))
+        Ok((chosen, marks))
     }
 }

@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::pending::{Marks, Selection};
+use super::pending::{Chosen, Marks, Selection};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::{Cli, interrupted};
 use crate::commands::cli::stopping::Stopping;
 use crate::commands::cli::values::counted;
-use crate::commands::content::{Content, JQ_HELP};
-use crate::commands::messages::message::scan::Found;
+use crate::commands::content::JQ_HELP;
 use crate::commands::messages::message_view::MessageView;
 use crate::commands::messages::send_view::SendView;
 use crate::commands::output::progress::Bar;
+use crate::commands::output::stream::Listing;
 use crate::engine::admin::Admin;
-use crate::engine::client::produce::outgoing::Message;
+use crate::engine::admin::groups::retries::Retries;
 use crate::engine::client::produce::producer::{Producer, ProducerConfig};
 use crate::engine::protocol::names::GroupName;
 
@@ -68,23 +68,34 @@ impl Command for DlqResend {
         cli.run_to_end(async {
             let mut stopping = Stopping::listen()?;
             let finding = self.selection.find(cli, &admin, (&group, self.handled));
-            let (found, mut marks) = stopping.or(finding).await?;
-            if self.dry_run || found.is_empty() {
-                return Content::default().print_all(cli, &found);
+            let (mut found, mut marks) = stopping.or(finding).await?;
+            if self.dry_run || found.count == 0 {
+                return stopping.or(found.print(cli)).await;
             }
-            let letters = counted(found.len(), "dead-letter message");
+            let routing = async { Ok(Retries::find(&admin, &group, &found.sources).await?) };
+            let retries = stopping.or(routing).await?;
+            let letters = counted(found.count, "dead-letter message");
             cli.confirm(&format!("Resend {letters} to consumer group {group}?"))?;
             let producer = Producer::start(ProducerConfig::new(config, PRODUCER_GROUP));
-            let mut sent = Vec::new();
-            let work = (&producer, &mut stopping, &mut marks);
-            let outcome = self.send(cli, &found, work, &mut sent).await;
-            producer.shutdown().await;
-            let stored = if sent.is_empty() { Ok(()) } else { marks.store().await };
-            cli.out.list(&sent)?;
-            if outcome.is_err() {
-                cli.out.warn(&format!("{} of {} messages were sent", sent.len(), found.len()));
+            let (mut sent, mut listing) = (0, Listing::new(&cli.out));
+            let mut report = |view| {
+                sent += 1;
+                listing.push(view, 0)
+            };
+            let work = (&producer, &retries, &mut stopping, &mut marks);
+            let outcome = async {
+                retries.open().await?;
+                self.send(cli, &mut found, work, &mut report).await
             }
-            stored.and(outcome)
+            .await;
+            producer.shutdown().await;
+            let stored = if sent == 0 { Ok(()) } else { marks.store().await };
+            let closed = retries.close().await;
+            listing.finish()?;
+            if outcome.is_err() {
+                cli.out.warn(&format!("{sent} of {} messages were sent", found.count));
+            }
+            stored.and(outcome).and(closed.map_err(Into::into))
         })
     }
 }
@@ -93,15 +104,15 @@ impl DlqResend {
     async fn send(
         &self,
         cli: &Cli,
-        found: &[Found],
-        (producer, stopping, marks): (&Producer, &mut Stopping, &mut Marks),
-        sent: &mut Vec<SendView>,
+        found: &mut Chosen,
+        (producer, retries, stopping, marks): (&Producer, &Retries, &mut Stopping, &mut Marks),
+        report: &mut dyn FnMut(SendView) -> CommandResult,
     ) -> CommandResult {
-        let group = GroupName::from(self.group.as_str());
         let pause = self.rate.map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate);
-        let mut bar = Bar::new(&cli.out, Some(found.len() as u64), true);
+        let mut bar = Bar::new(&cli.out, Some(found.count as u64), true);
         let (mut due, mut marked) = (Instant::now(), Instant::now());
-        for letter in found {
+        for number in 1..=found.count as u64 {
+            let letter = stopping.or(found.next(cli)).await?;
             tokio::select! {
                 biased;
                 () = stopping.asked() => {
@@ -109,11 +120,13 @@ impl DlqResend {
                 }
                 () = async { if due > Instant::now() { tokio::time::sleep_until(due).await } } => {}
             }
-            sent.push(producer.send(&Message::retry_of(&letter.1, &group)).await?.into());
+            let (retry, queue) = retries.of(&letter.0.broker_name, &letter.1);
+            let sent = producer.send_to(&retry, &queue).await?;
             // A slow broker earns no burst afterwards.
             due = (due + pause).max(Instant::now() - Duration::from_millis(10));
-            marks.add(letter);
-            bar.set(sent.len() as u64);
+            marks.add(&letter);
+            report(sent.into())?;
+            bar.set(number);
             if marked.elapsed() >= MARK_EVERY {
                 marks.store().await?;
                 marked = Instant::now();

@@ -1,9 +1,13 @@
 //! `rmq message by-offset`: show the messages of a queue from an offset on.
 
+use std::sync::Arc;
+
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::messages::message_view::MessageView;
+use crate::commands::output::stream::Listing;
+use crate::engine::admin::messages::cursor::Cursor;
 use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
@@ -42,33 +46,25 @@ impl Command for MessageByOffset {
             queue_id: QueueId(self.queue),
         };
         let config = cli.client_config()?;
-        let views = cli.block_on(async {
-            let consumer = PullConsumer::start(config, TOOLS_GROUP);
-            let mut views = Vec::new();
-            let mut at = QueueOffset(self.offset);
-            loop {
-                let left = self.count - i32::try_from(views.len()).unwrap_or(i32::MAX);
-                let result = consumer.pull(&queue, at, left.min(32), &Filter::All, None).await?;
-                views.extend(result.messages.iter().map(|m| MessageView::new(m, &queue)));
-                if views.is_empty() {
-                    let (min, max) = (result.min_offset, result.max_offset);
-                    return Err(self.missing(min, max));
-                }
-                if result.messages.is_empty() || left <= 1 || views.len() >= self.wanted() {
-                    return Ok(views);
-                }
-                at = result.next_offset;
+        cli.block_on(async {
+            let consumer = Arc::new(PullConsumer::start(config, TOOLS_GROUP));
+            let lowest = QueueOffset(self.offset);
+            let first = consumer.pull(&queue, lowest, 1, &Filter::All, None).await?;
+            if first.messages.is_empty() {
+                return Err(self.missing(first.min_offset, first.max_offset));
             }
-        })?;
-        cli.out.list(&views)
+            let mut cursor = Cursor::forward(consumer, vec![queue], lowest).await?;
+            let mut listing = Listing::new(&cli.out);
+            for _ in 0..self.count {
+                let Some((queue, message)) = cursor.next().await? else { break };
+                listing.push(MessageView::new(&message, &queue), message.body.len())?;
+            }
+            listing.finish()
+        })
     }
 }
 
 impl MessageByOffset {
-    fn wanted(&self) -> usize {
-        usize::try_from(self.count).unwrap_or(usize::MAX)
-    }
-
     fn missing(&self, min: QueueOffset, max: QueueOffset) -> CommandError {
         let Self { topic, broker, queue, offset, .. } = self;
         let headline = format!(

@@ -145,17 +145,8 @@ impl Scan {
 
     /// Returns the selected messages, sorted by store time.
     pub async fn collect(&self, cli: &Cli) -> CommandResult<Vec<Found>> {
-        self.collect_where(cli, &|_, _| true).await
-    }
-
-    /// Like [`Scan::collect`], for the messages that `is_wanted` accepts.
-    pub(crate) async fn collect_where(
-        &self,
-        cli: &Cli,
-        is_wanted: Condition<'_>,
-    ) -> CommandResult<Vec<Found>> {
         let mut found = Vec::new();
-        self.run_where(cli, is_wanted, &mut |queue, message| {
+        self.run(cli, |queue, message| {
             found.push((queue, message));
             Ok(())
         })

@@ -11,3 +11,4 @@ pub mod offset;
 pub(crate) mod outlook;
 pub mod reset;
 mod reset_in_broker;
+pub(crate) mod retries;

@@ -198,6 +198,17 @@ impl Cursor {
         (Self { consumer, queues, is_forward: origin.is_forward }, failure)
     }
 
+    /// Reads all of `queues` from the offset `lowest` on.
+    pub(crate) async fn forward(
+        consumer: Arc<PullConsumer>,
+        queues: Vec<MessageQueue>,
+        lowest: QueueOffset,
+    ) -> Result<Self> {
+        let origin = Origin { position: None, lowest, is_forward: true };
+        let (cursor, failure) = Self::open(consumer, queues, &origin).await;
+        failure.map_or(Ok(cursor), Err)
+    }
+
     /// Returns the next message, or `None` after the last one.
     pub(crate) async fn next(&mut self) -> Result<Option<(MessageQueue, ReceivedMessage)>> {
         loop {

@@ -53,6 +53,13 @@ impl Handled {
         self.add_range(offset.0..offset.0.saturating_add(1));
     }
 
+    /// Adds all letters of `other`.
+    pub(crate) fn add_all(&mut self, other: &Self) {
+        self.newest = self.newest.max(other.newest);
+        self.add_range(0..other.floor);
+        other.ranges.iter().for_each(|(start, end)| self.add_range(*start..*end));
+    }
+
     fn add_range(&mut self, Range { mut start, mut end }: Range<i64>) {
         while let Some((&from, &to)) = self.ranges.range(..=end).next_back()
             && to >= start

@@ -3,7 +3,7 @@
 use super::outgoing::Message;
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
+use crate::engine::protocol::names::{GroupName, TopicName, retry_topic, topic_of_pop_retries};
 
 /// Properties that belong to one stored message and must not be copied to another.
 const NOT_COPIED: [&str; 18] = [
@@ -27,6 +27,14 @@ const NOT_COPIED: [&str; 18] = [
     property::INNER_MULTI_QUEUE_OFFSET,
 ];
 
+impl ReceivedMessage {
+    /// The topic from which `group` first received this retry or dead letter.
+    pub(crate) fn consumed_topic(&self, group: &str) -> &str {
+        let topic = self.property(property::RETRY_TOPIC).unwrap_or(&self.topic);
+        topic_of_pop_retries(group, topic).unwrap_or(topic)
+    }
+}
+
 impl Message {
     /// Copies `received` to a new message for `topic` with a new unique id.
     pub fn copy_of(received: &ReceivedMessage, topic: TopicName) -> Self {
@@ -44,7 +52,7 @@ impl Message {
     /// the message id, and consumers see the original topic (`broker.md` 5.4).
     pub fn retry_of(received: &ReceivedMessage, group: &GroupName) -> Self {
         let kept = |name| received.property(name);
-        let topic = kept(property::RETRY_TOPIC).unwrap_or(&received.topic);
+        let topic = received.consumed_topic(group);
         let id = received.message_id();
         let origin = kept(property::ORIGIN_MESSAGE_ID).unwrap_or(&id);
         Self::copy_of(received, retry_topic(group))

@@ -18,7 +18,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
 /// The committed offsets on one broker.
-pub(super) type Committed = BTreeMap<(TopicName, GroupName), BTreeMap<QueueId, QueueOffset>>;
+pub(crate) type Committed = BTreeMap<(TopicName, GroupName), BTreeMap<QueueId, QueueOffset>>;
 
 /// The queues of `topic` on `broker` that can have messages.
 pub(super) fn queues_of(
@@ -43,7 +43,7 @@ impl Site {
     }
 
     /// Returns the offsets of all groups on `broker`.
-    pub(super) async fn committed(&self, broker: &BrokerName) -> Result<Committed> {
+    pub(crate) async fn committed(&self, broker: &BrokerName) -> Result<Committed> {
         let request = Request::bare(RequestCode::GetAllConsumerOffset);
         let table: ConsumerOffsetTable = self.body(broker, &request).await?;
         let mut committed = Committed::new();

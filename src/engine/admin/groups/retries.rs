@@ -1,0 +1,181 @@
+//! Finds the queues from which a group reads its retries.
+//!
+//! That is `%RETRY%GROUP`, except for POP and gRPC groups on Apache 5, which read `%RETRY%GROUP_TOPIC`.
+//! Apache accepts a send to that topic only if a group `GROUP_TOPIC` exists, so such a stand-in exists
+//! between [`Retries::open`] and [`Retries::close`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::engine::admin::Admin;
+use crate::engine::admin::messages::transfer::site::Site;
+use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::admin::servers::{BrokerAt, Target};
+use crate::engine::admin::topics::change::TopicSpec;
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::client::produce::outgoing::Message;
+use crate::engine::client::produce::producer::QueueChoice;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::protocol::names::{
+    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName, pop_retry_topics,
+    retry_topic,
+};
+use crate::engine::util::properties;
+use crate::engine::util::text::INPUT_LOG;
+
+/// Where the retries of one group go.
+pub(crate) struct Retries {
+    admin: Admin,
+    group: GroupName,
+    /// By broker and consumed topic.
+    of_pop: BTreeMap<(BrokerName, TopicName), PopQueue>,
+}
+
+struct PopQueue {
+    queue: MessageQueue,
+    master: Target,
+    exists: bool,
+    /// `None` if the group exists.
+    stand_in: Option<GroupName>,
+}
+
+impl Retries {
+    /// Finds the queues for messages that `group` has consumed from `sources`. Changes nothing.
+    pub(crate) async fn find(
+        admin: &Admin,
+        group: &GroupName,
+        sources: &BTreeSet<(BrokerName, TopicName)>,
+    ) -> Result<Self> {
+        let mut retries =
+            Self { admin: admin.clone(), group: group.clone(), of_pop: BTreeMap::new() };
+        let masters = admin.all_masters().await?;
+        for source @ (broker, topic) in sources {
+            let master = masters.iter().find(|master| master.name == *broker);
+            let master = master.ok_or_else(|| ClientError::NoBroker { broker: broker.clone() })?;
+            let is_apache_5 = match admin.is_apache_5(&master.address).await {
+                Err(error) if error.is_refused() => {
+                    tracing::warn!(target: INPUT_LOG, %broker, "this account cannot see the kind of broker; on Apache 5, gRPC consumers get only what an administrator resends");
+                    false
+                }
+                answer => answer?,
+            };
+            if is_apache_5 && retries.pops(master, topic).await? {
+                let queue = retries.pop_queue(master, topic).await?;
+                retries.of_pop.insert(source.clone(), queue);
+            }
+        }
+        Ok(retries)
+    }
+
+    /// Whether the group pops. Other consumers subscribe to `%RETRY%GROUP`, and commit an offset there.
+    async fn pops(&self, master: &BrokerAt, topic: &str) -> Result<bool> {
+        let Self { admin, group, .. } = self;
+        let online = admin.group_connections_at(group, &master.address).await?;
+        if let Some(online) = online.filter(|online| !online.connection_set.is_empty()) {
+            return Ok(!online.subscription_table.contains_key(&retry_topic(group)));
+        }
+        let committed = Site::of_broker(admin.clone(), master).committed(&master.name).await?;
+        let reads = |topic: &str| committed.contains_key(&(topic.into(), group.clone()));
+        match (
+            reads(&retry_topic(group)),
+            pop_retry_topics(group, topic).iter().any(|own| reads(own)),
+        ) {
+            (true, true) => Err(self.refusal("has both pulled and popped; start a consumer first")),
+            (pulls, pops) => Ok(!pulls && (pops || reads(topic))),
+        }
+    }
+
+    async fn pop_queue(&self, master: &BrokerAt, topic: &str) -> Result<PopQueue> {
+        let (Self { admin, group, .. }, address) = (self, &master.address);
+        let groups = admin.user_groups(address).await?.subscription_group_table;
+        let topics = admin.user_topics(address, true).await?.topic_config_table;
+        let settings = admin.settings_at(address).await?;
+        let has = |key, value| properties::value(&settings, key) == Some(value);
+        if groups.get(group).is_some_and(|own| own.consume_message_orderly)
+            || !topics.contains_key(topic)
+            || (has("enableRetryTopicV2", "true")
+                && has("retrieveMessageFromPopRetryTopicV1", "false"))
+        {
+            let problem = format!(
+                "would not receive retries of {topic} on {}; use `rmq dlq export`",
+                master.name
+            );
+            return Err(self.refusal(&problem));
+        }
+        let [name, _] = pop_retry_topics(group, topic).map(TopicName::from);
+        Ok(PopQueue {
+            exists: topics.contains_key(&name),
+            queue: MessageQueue {
+                topic: name,
+                broker_name: master.name.clone(),
+                queue_id: QueueId(0),
+            },
+            master: Target::Broker(address.clone()),
+            stand_in: Some(GroupName::from(format!("{group}_{topic}")))
+                .filter(|name| !groups.contains_key(name)),
+        })
+    }
+
+    /// Creates the missing topics and stand-ins.
+    pub(crate) async fn open(&self) -> Result<()> {
+        for PopQueue { queue, master, exists, stand_in } in self.of_pop.values() {
+            if !exists {
+                let spec = TopicSpec {
+                    read_queues: 1,
+                    write_queues: 1,
+                    ..TopicSpec::new(queue.topic.clone())
+                };
+                self.check(self.admin.topic_create(&spec, master).await?.brokers)?;
+                self.admin.session().commit_offset(&self.group, queue, QueueOffset(0)).await?;
+            }
+            if let Some(name) = stand_in {
+                self.check(
+                    self.admin
+                        .group_update(master, &SubscriptionGroupConfig::new(name.as_str()))
+                        .await?,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The retry of a dead letter on `broker`, and its queue.
+    pub(crate) fn of(
+        &self,
+        broker: &BrokerName,
+        letter: &ReceivedMessage,
+    ) -> (Message, QueueChoice) {
+        let mut retry = Message::retry_of(letter, &self.group);
+        let source = (broker.clone(), letter.consumed_topic(&self.group).into());
+        let Some(PopQueue { queue, .. }) = self.of_pop.get(&source) else {
+            return (retry, QueueChoice::Any);
+        };
+        retry.topic = queue.topic.clone();
+        (retry, QueueChoice::Queue(queue.clone()))
+    }
+
+    /// Deletes the stand-ins.
+    pub(crate) async fn close(&self) -> Result<()> {
+        for PopQueue { master, stand_in, .. } in self.of_pop.values() {
+            if let Some(name) = stand_in {
+                self.check(self.admin.group_delete(master, name, false).await?)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&self, outcomes: Vec<Outcome>) -> Result<()> {
+        let failure = outcomes.into_iter().find_map(|outcome| outcome.error);
+        failure.map_or(Ok(()), |own| {
+            Err(self.refusal(&format!("needs a change of the broker that failed: {}", own.message)))
+        })
+    }
+
+    fn refusal(&self, problem: &str) -> ClientError {
+        ClientError::Illegal {
+            what: "consumer group",
+            value: self.group.to_string(),
+            problem: problem.to_owned(),
+        }
+    }
+}
