@@ -178,3 +178,19 @@ fn the_account_of_the_tools_is_read_like_other_files() {
     let output = world.command(&["acl", "list"]).env("ROCKETMQ_HOME", "tools").output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }
+
+#[test]
+fn a_context_saves_the_secret_of_the_environment_only_on_request() {
+    let world = World::without_cluster();
+    for (more, is_saved) in [(&[][..], false), (&["--access-key", "shop"], true)] {
+        let mut add = world.command(&["context", "add", "c", "--replace", "-n", &world.namesrv()]);
+        let add = add.args(more).env("RMQ_CONFIG_DIR", world.path());
+        let output =
+            add.envs([("RMQ_ACCESS_KEY", "shop"), ("RMQ_SECRET_KEY", "hush")]).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stderr).contains("not saved"), !is_saved);
+        assert_eq!(
+            std::fs::read_to_string(world.path().join("contexts.toml")).unwrap().contains("hush"),
+            is_saved
+        );
+    }
+}

@@ -87,3 +87,17 @@ fn one_port_serves_everything_and_keeps_the_messages() {
     assert!(printed(&world, &["kv", "get", "CONFIG", "key"]).contains("value"));
     assert!(!page(&world, "/").contains("<html"));
 }
+
+#[test]
+fn a_broker_without_a_file_stays_drained_until_that_is_undone() {
+    let world = World::without_cluster();
+    let mut server = Server::start(&world, &["--set", "brokerName=a", "--topic", "Orders"]);
+    for (line, accepts) in
+        [("broker drain a --yes", false), ("broker config set brokerPermission=6 --yes", true)]
+    {
+        world.ok(line);
+        server.stop();
+        server = Server::start(&world, &["--set", "brokerName=a"]);
+        assert_eq!(world.tried("produce Orders x").is_ok(), accepts, "{line}");
+    }
+}

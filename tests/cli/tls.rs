@@ -19,7 +19,7 @@ fn a_cluster_that_takes_tls_only() {
 
     let (text, code) = said(&world, &["cluster", "list"]);
     assert_eq!(code, Some(5), "{text}");
-    assert!(text.contains("--tls"), "{text}");
+    assert!(text.contains("--tls") && text.contains("`--context default`"), "{text}");
     let (text, code) = said(&world, &["--tls", "cluster", "list"]);
     assert_eq!(code, Some(5), "{text}");
     assert!(text.contains("UnknownIssuer") && text.contains("--ca FILE"), "{text}");

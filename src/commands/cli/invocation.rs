@@ -74,7 +74,30 @@ impl Cli {
         let context = context.as_ref().map(|(_, context)| context);
         config.credentials = credentials(&self.global, context)?;
         config.tls = encryption(&self.global, context)?;
+        if context.is_none() && config.tls.is_none() {
+            self.warn_of_lost_tls(&config.namesrv.to_string());
+        }
         Ok(config)
+    }
+
+    /// Warns once if `namesrv` is of the current context, whose TLS options do not apply.
+    fn warn_of_lost_tls(&self, namesrv: &str) {
+        static CHECKED: std::sync::Once = std::sync::Once::new();
+        CHECKED.call_once(|| {
+            // A command that names its cluster works without a readable file.
+            let contexts = Contexts::load().unwrap_or_default();
+            let Some((name, own)) = contexts.current() else { return };
+            let is_named = |address: &str| {
+                namesrv.split([',', ';']).any(|given| given.trim() == address.trim())
+            };
+            if (own.tls || own.insecure || own.ca.is_some() || own.cert.is_some())
+                && own.namesrv.split([',', ';']).any(is_named)
+            {
+                self.out.warn(&format!(
+                    "connecting without TLS; add `--context {name}` for its TLS options"
+                ));
+            }
+        });
     }
 
     /// Returns the context that applies, with its name: that of `--context`, or the current one if
@@ -179,6 +202,7 @@ fn result_of<T>(
 }
 
 async fn until_ctrl_c(task: Task<'_>) {
+    super::stopping::guard(tokio::signal::unix::SignalKind::interrupt());
     tokio::select! {
         // Ctrl-C has priority: if it arrives when the task ends, it would otherwise be ignored, and
         // `--watch` would continue.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use crate::commands::administration::topic::confirm_stranding;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -88,6 +89,7 @@ impl Command for Apply {
             let planned: Vec<ApplyRow> = plan.changes.iter().map(ApplyRow::planned).collect();
             if self.dry_run || self.check {
                 cli.out.list(&planned)?;
+                confirm_stranding(cli, &plan.stranding, true)?;
                 if let Err(error) = self.check_queues(&plan) {
                     cli.out.warn(&format!("{}; this needs --fewer-queues", error.headline));
                 }
@@ -96,7 +98,8 @@ impl Command for Apply {
                 return if self.check { Err(error) } else { Ok(()) };
             }
             self.check_queues(&plan)?;
-            confirm_deletions(cli, &plan)?;
+            confirm_stranding(cli, &plan.stranding, false)?;
+            confirm_deletions(cli, &plan, &wanted)?;
             let rows = make(cli, &admin, &plan).await;
             cli.out.list(&rows)?;
             verify(&admin, (&target, &wanted, self.prune), &rows).await
@@ -120,7 +123,7 @@ fn refuse_fewer_queues(plan: &Plan) -> CommandResult {
         .hint("first lower `queues` and keep `readQueues`; when the queues are consumed, use `rmq apply --fewer-queues`"))
 }
 
-fn confirm_deletions(cli: &Cli, plan: &Plan) -> CommandResult {
+fn confirm_deletions(cli: &Cli, plan: &Plan, wanted: &Wanted) -> CommandResult {
     let deleted = plan
         .changes
         .iter()
@@ -131,6 +134,11 @@ fn confirm_deletions(cli: &Cli, plan: &Plan) -> CommandResult {
     names.dedup();
     if names.is_empty() {
         return Ok(());
+    }
+    if let Some(folder) = wanted.unread.first() {
+        return Err(CommandError::usage(format!("--prune would delete {}", names.join(", ")))
+            .because(format!("the files in {} are not read; nothing was changed", folder.display()))
+            .hint("add the subfolder with -f, or name single files"));
     }
     cli.confirm(&format!("Delete {}, with their messages and offsets?", names.join(", ")))
 }
@@ -163,16 +171,20 @@ async fn verify(
         plan => plan?,
     };
     // Brokers of Apache reload their accounts a moment later.
-    let mut rest = plan.changes.iter().map(|change| &change.difference);
-    match rest.find(|own| own.action == Action::Change && matches!(own.kind, "topic" | "group")) {
-        None => Ok(()),
-        Some(Difference { kind, name, settings, .. }) => Err(CommandError::new(
-            Kind::Partial,
-            format!("a broker has not kept a setting of {kind} {name}"),
-        )
-        .because(settings.join(", "))
-        .hint("brokers of Apache 4 have no types, attributes and retry policies")),
+    let rest = plan.changes.iter().map(|change| &change.difference);
+    let rest =
+        rest.filter(|own| own.action != Action::Delete && matches!(own.kind, "topic" | "group"));
+    let mut lost: Vec<String> = rest
+        .map(|own| format!("{} {} ({})", own.kind, own.name, own.settings.join(", ")))
+        .collect();
+    lost.order();
+    lost.dedup();
+    if lost.is_empty() {
+        return Ok(());
     }
+    Err(CommandError::new(Kind::Partial, "a broker has not kept a setting")
+        .because(lost.join("; "))
+        .hint("brokers of Apache 4 have no types, attributes and retry policies"))
 }
 
 /// Options that set up a cluster which is being started.

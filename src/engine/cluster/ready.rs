@@ -92,7 +92,9 @@ impl Clusters {
 
 /// Whether the broker was made read-only while it ran, which its file then records.
 fn is_drained(node: &PlannedNode) -> bool {
-    let settings = properties::parse(&std::fs::read_to_string(&node.config).unwrap_or_default());
+    let settings = properties::read(&node.config)
+        .map(|text| properties::parse(text.as_str()))
+        .unwrap_or_default();
     let bits = properties::value(&settings, "brokerPermission").and_then(|bits| bits.parse().ok());
     bits.is_some_and(|bits: i32| bits & PERM_WRITE == 0)
 }

@@ -101,3 +101,45 @@ fn the_schema_file_is_fresh() {
     let file = include_str!("../../../docs/cluster-file.schema.json");
     assert!(schema == file, "docs/cluster-file.schema.json is stale: run `just gen`");
 }
+
+#[test]
+fn queues_with_unconsumed_messages_are_removed_only_after_a_confirmation() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders --queues 4");
+    world.ok("produce Orders x --queue 2 --count 5");
+    super::until_stored(&world, "Orders", 5);
+    world.ok("topic update Orders --queues 3");
+    world.ok("group create billing");
+    world.ok("offset reset billing Orders --queue 2 --to-offset 2 --new --yes");
+    for line in [
+        "topic update Orders --queues 2",
+        "topic create Orders --queues 2 --update",
+        "apply -f - --fewer-queues",
+    ] {
+        for (more, code) in [(" --dry-run", 0), ("", 2)] {
+            assert_ends(
+                &fed(&world, &format!("{line}{more}"), b"topics: {Orders: {queues: 2}}"),
+                code,
+                "unreadable: 3",
+            );
+        }
+    }
+    world.ok("offset reset billing Orders --to-latest --yes");
+    world.ok("topic update Orders --queues 2");
+}
+
+#[test]
+fn nothing_is_pruned_while_a_subfolder_is_not_read() {
+    let world = World::with_cluster();
+    fs::create_dir_all(world.path().join("all/team")).expect("a folder");
+    fs::write(world.path().join("all/a.yaml"), "topics: {A: }").expect("a file");
+    fs::write(world.path().join("all/team/b.yaml"), "topics: {MAIL_REPLY_TOPIC: }")
+        .expect("a file");
+    world.ok("topic create Old");
+    world.ok("apply -f all -f all/team --prune --yes");
+    assert_ends(&world.rmq(&words("apply -f all")), 0, "all/team");
+    assert_ends(&world.rmq(&words("apply -f all --prune --yes")), 2, "all/team");
+    assert!(
+        world.ok("export cluster").contains("topics:\n  A: {}\n  MAIL_REPLY_TOPIC: {}\ngroups")
+    );
+}

@@ -1,10 +1,14 @@
 //! Structured input of `rmq produce`, jq expressions and protobuf bodies.
 
 use std::fs;
+use std::io::Read;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::json;
 
-use super::{assert_ends, fed, fill, rows, until_stored, words};
+use super::{Running, assert_ends, fed, fill, rows, until_stored, words};
+use crate::support::waiting::eventually;
 use crate::world::World;
 
 #[test]
@@ -55,6 +59,7 @@ fn a_spreadsheet_becomes_json_bodies() {
 fn protobuf_bodies_are_encoded_filtered_and_shown() {
     let world = World::with_cluster();
     let proto = "syntax = 'proto3'; package shop; message Order { int32 amount = 1; }";
+    let proto: Vec<u8> = proto.encode_utf16().flat_map(u16::to_le_bytes).collect();
     fs::write(world.path().join("order.proto"), proto).expect("a file");
     let typed = "Orders --proto order.proto --type shop.Order";
     world.ok("topic create Orders --queues 1");
@@ -74,4 +79,20 @@ fn an_idle_consumer_ends() {
     let world = World::with_cluster();
     world.ok("topic create Quiet");
     assert_eq!(world.ok("consume Quiet --idle 200ms"), "");
+}
+
+#[test]
+fn a_signal_ends_a_command_that_waits_for_its_pipe() {
+    let world = World::with_cluster();
+    world.ok("topic create Large --queues 1");
+    world.ok("produce Large --size 2000000");
+    until_stored(&world, "Large", 1);
+    for (line, signal) in
+        [("consume Large", Signal::SIGTERM), ("message list Large -o json", Signal::SIGINT)]
+    {
+        let mut running = Running(world.command(&words(line)).spawn().expect("rmq starts"));
+        running.0.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("output");
+        kill(Pid::from_raw(running.0.id().try_into().expect("a pid")), signal).expect("a signal");
+        assert_eq!(eventually(line, || running.0.try_wait().expect("a child")).code(), Some(130));
+    }
 }

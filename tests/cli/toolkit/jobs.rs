@@ -1,6 +1,6 @@
 //! Dead letters, recalls and drained brokers: jobs that have an end.
 
-use super::{fill, rows, total, until_stored};
+use super::{assert_ends, fill, rows, total, until_stored, words};
 use crate::support::waiting::until;
 use crate::world::World;
 
@@ -46,6 +46,11 @@ fn a_drained_broker_stays_read_only_and_ends_empty() {
     world.ok("group create billing");
     world.ok("offset reset billing Orders --to-offset 2 --new --yes");
     assert_eq!(total(&world, "broker drain broker-a --yes", "messages"), 6);
+    assert_ends(
+        &world.rmq(&words("broker drain broker-a --wait --patience 100ms")),
+        4,
+        "not drained",
+    );
     world.ok("down");
     world.ok("up");
     assert!(world.tried("produce Orders late").is_err());
@@ -53,4 +58,29 @@ fn a_drained_broker_stays_read_only_and_ends_empty() {
     assert_eq!(total(&world, "broker drain broker-a", "messages"), 3);
     world.ok("offset reset billing --all-topics --to-latest --yes");
     world.ok("broker drain broker-a --wait --idle 1ms");
+}
+
+#[test]
+fn only_undecided_transactions_are_open() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders");
+    for end in ["commit", "unknown", "rollback", "unknown", "commit"] {
+        world.ok(&format!("produce Orders x --count 2 --transaction {end}"));
+    }
+    until_stored(&world, "Orders", 4);
+    for line in ["message waiting", "broker drain broker-a --dry-run"] {
+        until(line, || total(&world, line, "messages") == 4);
+    }
+}
+
+#[test]
+fn dead_letters_that_are_printed_in_parts_are_one_document() {
+    let world = World::with_cluster();
+    world.ok("topic create %DLQ%billing --queues 1");
+    world.ok("produce %DLQ%billing --size 1000000 --count 20");
+    until_stored(&world, "%DLQ%billing", 20);
+    let text = world.ok("dlq discard billing --all --yes -o json");
+    let letters: Vec<serde_json::Value> = serde_json::from_str(&text).expect("an array");
+    assert!(letters.iter().map(|letter| letter["queueOffset"].as_u64()).eq((0..20).map(Some)));
+    assert_eq!(world.ok("dlq export billing --pending"), "");
 }

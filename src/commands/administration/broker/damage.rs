@@ -10,6 +10,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
+use crate::commands::cli::values::duration;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out, conclude_outcomes};
 use crate::commands::output::progress::Status;
 use crate::commands::output::view::{Column, View};
@@ -37,6 +38,9 @@ pub struct BrokerScrub {
     /// Show the current state without starting a check
     #[arg(long)]
     status: bool,
+    /// Longest wait for the result [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "status")]
+    patience: Option<Duration>,
 }
 
 /// Give up damaged messages that wait for a repair
@@ -149,7 +153,11 @@ impl Command for BrokerScrub {
                 return Ok(rows);
             }
             conclude_outcomes(&admin.scrub(&brokers).await)?;
-            watch(cli, &admin, &brokers).await
+            let limit = self.patience.unwrap_or(Duration::MAX);
+            tokio::time::timeout(limit, watch(cli, &admin, &brokers)).await.map_err(|_| {
+                CommandError::new(Kind::Partial, format!("the check still runs after {limit:?}"))
+                    .hint("rmq broker scrub --status")
+            })?
         })?;
         cli.out.list(&rows)?;
         if rows.iter().any(|row| row.damaged_bytes > 0 || row.lost_messages > 0) {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+use crate::commands::administration::cluster::node::members;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -84,7 +85,14 @@ impl Command for BrokerDrain {
                 ));
             }
             if !self.dry_run {
+                let reached = own.len();
                 stop_writes(cli, &admin, own).await?;
+                // A broker outside a failover group has no members.
+                if let Ok((_, Some(all))) = members(&admin, &name).await
+                    && all.split(',').count() > reached
+                {
+                    cli.out.warn("a member is down and not drained; drain again when it is back");
+                }
             }
             let limit = self.patience.unwrap_or(Duration::MAX);
             tokio::time::timeout(limit, self.report(cli, &site, &name)).await.map_err(|_| {

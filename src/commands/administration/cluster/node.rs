@@ -243,7 +243,10 @@ async fn make(
 }
 
 /// The address of the leader, and the members that it knows.
-async fn members(admin: &Admin, group: &BrokerName) -> CommandResult<(String, Option<String>)> {
+pub(crate) async fn members(
+    admin: &Admin,
+    group: &BrokerName,
+) -> CommandResult<(String, Option<String>)> {
     let brokers = admin.cluster_list().await?;
     let leader =
         brokers.into_iter().find(|row| row.broker_name == *group && row.broker_id == MASTER_ID);

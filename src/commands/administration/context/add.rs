@@ -45,7 +45,17 @@ impl Command for ContextAdd {
                 .hint(format!("rmq context add {} -n HOST:PORT", quoted(&self.name))));
         };
         NamesrvAddrs::parse(&namesrv)?;
-        let account = (cli.global.access_key.clone(), cli.global.secret_key.clone());
+        let environment = |name| std::env::var(name).ok().filter(|text| !text.is_empty());
+        let mut account = (cli.global.access_key.clone(), cli.global.secret_key.clone());
+        // The environment can be that of another cluster, so its secret is saved only on request.
+        if account.0.is_some() {
+            account.1 = account.1.or_else(|| environment("RMQ_SECRET_KEY"));
+        } else if let Some(key) = environment("RMQ_ACCESS_KEY") {
+            cli.out.warn(&format!(
+                "RMQ_ACCESS_KEY is not saved; to save it, add --access-key {}",
+                quoted(&key)
+            ));
+        }
         if account.0.is_some() != account.1.is_some() {
             return Err(CommandError::usage("an account needs both --access-key and --secret-key"));
         }

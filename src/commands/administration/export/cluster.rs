@@ -31,7 +31,7 @@ impl Command for ExportCluster {
     const EXAMPLES: &'static [&'static str] =
         &["rmq export cluster > cluster.yaml", "rmq export cluster --kv my-namespace -o json"];
     const EXITS: &'static [Kind] =
-        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
 
     fn run(self, cli: &Cli) -> CommandResult {
         if matches!(cli.out.format(), Format::Csv | Format::Name) {
@@ -47,6 +47,9 @@ impl Command for ExportCluster {
                 "{what} differs between brokers; the file has the settings of the first"
             ));
         }
+        for topic in &export.flagged {
+            cli.out.warn(&format!("the file lacks the unit flags of topic {topic}"));
+        }
         let document = export.document();
         let text = match cli.out.format() {
             Format::Json => format!("{document:#}\n"),
@@ -55,10 +58,21 @@ impl Command for ExportCluster {
                 CommandError::failed("cannot encode the result as YAML").because(error)
             })?,
         };
-        let Some(path) = &self.file else { return cli.out.raw(text.as_bytes()) };
-        std::fs::write(path, text)
-            .map_err(|error| CommandError::io(format!("writing {}", path.display()), &error))?;
-        cli.out.note(&format!("Wrote {}", path.display()));
-        Ok(())
+        if let Some(path) = &self.file {
+            std::fs::write(path, text)
+                .map_err(|error| CommandError::io(format!("writing {}", path.display()), &error))?;
+            cli.out.note(&format!("Wrote {}", path.display()));
+        } else {
+            cli.out.raw(text.as_bytes())?;
+        }
+        if export.missing.is_empty() {
+            return Ok(());
+        }
+        let brokers = Vec::from_iter(export.missing).join(", ");
+        Err(CommandError::new(
+            Kind::Partial,
+            format!("the file lacks the topics and groups of {brokers}"),
+        )
+        .because("no master is registered"))
     }
 }

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use super::{parse_perm, state, state_of, with_type};
+use super::{confirm_stranding, parse_perm, state, state_of, with_type};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, UNCHANGED, conclude_outcomes, with_outcomes};
 use crate::engine::admin::Admin;
-use crate::engine::admin::servers::Target;
+use crate::engine::admin::servers::{Target, brokers_in};
 use crate::engine::admin::topics::change::TopicSpec;
+use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::route::{BrokerData, ClusterInfo, MASTER_ID};
+use crate::engine::protocol::bodies::route::{BrokerData, ClusterInfo, MASTER_ID, QueueData};
 use crate::engine::protocol::bodies::topic_config::{MESSAGE_TYPE, TopicType};
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::{BrokerName, TopicName};
@@ -83,6 +84,15 @@ impl Command for TopicCreate {
             if let (Some(row), false) = (other, self.update) {
                 return Err(exists(&self.topic, row));
             }
+            let mut stranding = Stranding::default();
+            for master in brokers_in(&info)
+                .iter()
+                .filter(|own| rows.iter().any(|row| row.address == own.address))
+            {
+                let old = before.get(&master.name).map(|(old, _)| (old.read_queue_nums, old.perm));
+                stranding.add(&admin, master, old, &spec).await;
+            }
+            confirm_stranding(cli, &stranding, self.dry_run)?;
             if self.dry_run || rows.iter().all(|row| row.result == UNCHANGED) && !rows.is_empty() {
                 return cli.out.list(&rows);
             }
@@ -98,7 +108,7 @@ impl Command for TopicCreate {
 }
 
 /// Queues, permission and type of the topic on each broker that has it.
-type Before = BTreeMap<BrokerName, (String, Option<TopicType>)>;
+type Before = BTreeMap<BrokerName, (QueueData, Option<TopicType>)>;
 
 async fn before(admin: &Admin, topic: &TopicName) -> CommandResult<Before> {
     let route = match admin.topic_route(topic).await {
@@ -113,7 +123,7 @@ async fn before(admin: &Admin, topic: &TopicName) -> CommandResult<Before> {
             Some(address) => admin.topic_type(topic, address).await,
             None => None,
         };
-        before.insert(queues.broker_name.clone(), (state_of(queues), kind));
+        before.insert(queues.broker_name.clone(), (queues.clone(), kind));
     }
     Ok(before)
 }
@@ -158,7 +168,7 @@ fn planned(
     let row = |(name, address): &(BrokerName, String)| {
         let known = before.get(name);
         let kept = known.and_then(|(_, kind)| *kind);
-        let before = known.map(|(state, kind)| with_type(state.clone(), *kind));
+        let before = known.map(|(queues, kind)| with_type(state_of(queues), *kind));
         ChangeRow::planned(name, address, before, Some(with_type(after.clone(), kind.or(kept))))
     };
     masters.iter().map(row).collect()

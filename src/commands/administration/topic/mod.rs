@@ -11,10 +11,26 @@ pub mod route;
 pub mod status;
 pub mod update;
 
+use crate::commands::cli::error::CommandResult;
+use crate::commands::cli::invocation::Cli;
 use crate::engine::admin::topics::change::TopicSpec;
+use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::protocol::bodies::route::QueueData;
 use crate::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicType};
 use crate::engine::protocol::names::TopicName;
+
+/// Warns of messages that would be stranded. Outside a preview, asks for a confirmation.
+pub(crate) fn confirm_stranding(
+    cli: &Cli,
+    stranding: &Stranding,
+    is_preview: bool,
+) -> CommandResult {
+    stranding.risks.iter().chain(&stranding.losses).for_each(|text| cli.out.warn(text));
+    if is_preview || stranding.losses.is_empty() {
+        return Ok(());
+    }
+    cli.confirm("Remove the queues with these messages?")
+}
 
 /// Formats permission bits as `RW`, `R`, `W` or `-`.
 fn perm_text(perm: i32) -> &'static str {

@@ -1,6 +1,6 @@
 //! `rmq topic update`: change the number of queues or the permission of a topic.
 
-use super::{parse_perm, spec_of};
+use super::{confirm_stranding, parse_perm, spec_of};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -9,6 +9,7 @@ use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::admin::topics::change::TopicSpec;
+use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::names::TopicName;
 use crate::engine::util::text::escaping::quoted;
@@ -94,6 +95,11 @@ pub async fn update(
         ))
         .hint(format!("rmq topic route {}", quoted(topic))));
     }
+    let mut stranding = Stranding::default();
+    for (master, before, after) in &changed {
+        stranding.add(admin, master, Some((before.read_queues, before.perm)), after).await;
+    }
+    confirm_stranding(cli, &stranding, dry_run)?;
     let state = |spec: &TopicSpec| super::state(spec.read_queues, spec.write_queues, spec.perm);
     let plan = changed.iter().map(|(master, before, after)| {
         let (before, after) = (Some(state(before)), Some(state(after)));

@@ -7,6 +7,7 @@ mod reports;
 pub(crate) mod search;
 pub(crate) mod static_plan;
 mod static_topic;
+pub(crate) mod stranded;
 pub mod tables;
 pub mod topic;
 pub(crate) mod usage;

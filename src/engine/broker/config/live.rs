@@ -16,7 +16,7 @@ use super::added::{AddedKeys, BrokerSettings};
 use super::rules::{ConfigError, Overruled};
 use super::start_error::StartError;
 use super::unsupported::check_settings;
-use super::{BrokerConfig, BrokerRole};
+use super::{BrokerConfig, BrokerRole, drained};
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::util::config_keys::SetError;
 use crate::engine::util::config_keys::running::{ChangedKeys, Current, RunningConfig};
@@ -167,12 +167,21 @@ impl LiveConfig {
             let error = |source| ChangeError::File { path: path.clone(), source };
             change.save(path).map_err(error)?;
         }
+        let mut saved_in = self.file.clone();
+        if change.keys.live.iter().any(|key| key == "brokerPermission") {
+            let path = drained::path(&change.current);
+            match drained::save(&change.current, self.file.is_some()) {
+                Ok(true) if change.entries.len() == 1 => saved_in = Some(path),
+                Ok(_) => {}
+                Err(source) => return Err(ChangeError::File { path, source }),
+            }
+        }
         apply(&change.current);
         let keys = change.keys.clone();
         added.apply();
         change.apply();
         self.version.send_modify(|version| *version = version.next());
-        Ok(Changed { keys, saved_in: self.file.clone() })
+        Ok(Changed { keys, saved_in })
     }
 
     /// Changes the role of a broker in a group. Does not change the file.

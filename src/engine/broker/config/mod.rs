@@ -6,6 +6,7 @@
 //! except those whose description says that only rmq has them.
 
 pub mod added;
+pub(crate) mod drained;
 pub mod live;
 pub mod rules;
 pub(super) mod start_error;

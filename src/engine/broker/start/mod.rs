@@ -220,6 +220,7 @@ impl Broker {
         check_format(&*disk, config.root())
             .and_then(|_| check_supported(config.root()))
             .map_err(|source| StartError::Store { path: config.root().to_owned(), source })?;
+        super::config::drained::restore(&mut config)?;
         config.tls = config.tls.clone().with_file()?;
         config.use_tls |= config.tls.is_client();
         let tls = ServerTls::open(config.tls.clone())?;

@@ -90,6 +90,8 @@ impl Topic {
         attributes.retain(|name, value| {
             !DEFAULT_ATTRIBUTES.contains(&(name, value)) && (name != MESSAGE_TYPE || kind.is_none())
         });
+        // Brokers set these attributes themselves, and the order of message groups depends on them.
+        attributes.retain(|name, _| !name.starts_with("rmq."));
         Self {
             queues: config.write_queue_nums,
             read_queues: Some(config.read_queue_nums).filter(|n| *n != config.write_queue_nums),
@@ -269,5 +271,21 @@ impl Group {
             (_, 0..=MAX_QUEUES) => Ok(()),
             _ => Err(("retryQueues", format!("expected 0 to {MAX_QUEUES} queues"))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Topic, TopicConfig};
+
+    #[test]
+    fn attributes_of_the_broker_are_not_removed() {
+        let mut old = TopicConfig::new("A", 8);
+        old.attributes
+            .extend(["rmq.message.groups", "reserve.time"].map(|name| (name.into(), "1".into())));
+        assert_eq!(
+            Topic::default().spec("A", Some(&old)).attributes.as_deref(),
+            Some("-reserve.time")
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! Reads the state of a cluster, and describes it as a cluster file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -52,14 +52,21 @@ pub(crate) struct Export {
     file: ClusterFile,
     /// What differs between the brokers in a way that the file cannot express.
     pub(crate) uneven: Vec<String>,
+    /// Topics with unit flags, for which the file has no key.
+    pub(crate) flagged: BTreeSet<String>,
+    /// Brokers that have no master, and are not described.
+    pub(crate) missing: BTreeSet<String>,
 }
 
 impl Export {
     /// Describes the masters of `target`, and the keys in `namespaces` and in that of ordered topics.
     pub(crate) async fn of(admin: &Admin, target: &Target, namespaces: &[String]) -> Result<Self> {
         let file = ClusterFile { version: Some(VERSION), ..ClusterFile::default() };
-        let mut export = Self { file, uneven: Vec::new() };
-        let masters = admin.masters_of(target).await?;
+        let (masters, mut others): (Vec<_>, Vec<_>) =
+            admin.brokers_of(target).await?.into_iter().partition(BrokerAt::is_master);
+        others.retain(|own| !masters.iter().any(|master| master.name == own.name));
+        let missing = others.iter().map(|own| own.name.to_string()).collect_sorted();
+        let mut export = Self { file, uneven: Vec::new(), flagged: BTreeSet::new(), missing };
         export.add_topics(admin, &masters).await?;
         for BrokerAt { address, .. } in &masters {
             let groups = admin.user_groups(address).await?.subscription_group_table;
@@ -83,6 +90,7 @@ impl Export {
             for (name, config) in
                 admin.user_topics(&master.address, false).await?.topic_config_table
             {
+                self.flagged.extend((config.topic_sys_flag != 0).then(|| name.to_string()));
                 let here = Topic::of(&config);
                 let topic = topics.entry(name.to_string()).or_insert_with(|| here.clone());
                 topic.brokers.get_or_insert_default().push(broker.clone());

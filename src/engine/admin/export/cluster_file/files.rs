@@ -1,6 +1,6 @@
 //! Reads and checks cluster files, and the JSON of `rmq export metadata`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -36,6 +36,8 @@ pub(crate) struct Wanted {
     pub(super) summed_groups: Vec<String>,
     /// Topics that are created if they are missing, and otherwise left as they are.
     pub(super) required_topics: Vec<String>,
+    /// Subfolders with files that were not given.
+    pub(crate) unread: Vec<PathBuf>,
 }
 
 #[derive(Deserialize)]
@@ -48,14 +50,26 @@ struct Metadata {
 impl Wanted {
     /// Reads files, the files in folders, and standard input for `-`.
     pub(crate) fn read(paths: &[PathBuf]) -> Result<Self, FileError> {
-        let mut wanted = Self::default();
+        let (mut wanted, mut seen) = (Self::default(), BTreeSet::new());
+        let unreadable = |path: &Path, source| FileError::Read { path: path.to_owned(), source };
         for given in paths {
-            let unreadable =
-                |path: &Path, source| FileError::Read { path: path.to_owned(), source };
             for path in files_of(given).map_err(|error| unreadable(given, error))? {
                 let text = text_of(&path).map_err(|error| unreadable(&path, error))?;
+                seen.extend(path.canonicalize());
                 wanted.add(&text).map_err(|problem| FileError::Invalid { path, problem })?;
             }
+        }
+        let mut folders: Vec<PathBuf> =
+            paths.iter().filter(|path| path.is_dir()).cloned().collect();
+        // Links can lead to a file or a folder twice.
+        let mut is_new = |path: &PathBuf| path.canonicalize().is_ok_and(|path| seen.insert(path));
+        while let Some(folder) = folders.pop() {
+            let Ok((subfolders, files)) = entries_of(&folder) else {
+                wanted.unread.push(folder);
+                continue;
+            };
+            wanted.unread.extend(files.iter().any(&mut is_new).then_some(folder));
+            folders.extend(subfolders.into_iter().filter(&mut is_new));
         }
         Ok(wanted)
     }
@@ -136,21 +150,29 @@ fn files_of(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let mut files = Vec::new();
-    for entry in path.read_dir()? {
-        let file = entry?.path();
-        let is_hidden =
-            file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-        let extension = file.extension().unwrap_or_default();
-        if EXTENSIONS.iter().any(|own| extension.eq_ignore_ascii_case(own)) && !is_hidden {
-            files.push(file);
-        }
-    }
-    files.order();
+    let (_, files) = entries_of(path)?;
     if files.is_empty() {
         return Err(io::Error::new(io::ErrorKind::NotFound, "it has no .yaml, .yml or .json file"));
     }
     Ok(files)
+}
+
+/// The subfolders and the cluster files in `folder`, without hidden ones.
+fn entries_of(folder: &Path) -> io::Result<(Vec<PathBuf>, Vec<PathBuf>)> {
+    let mut paths = Vec::new();
+    for entry in folder.read_dir()? {
+        let path = entry?.path();
+        let is_hidden =
+            path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        let extension = path.extension().unwrap_or_default();
+        if !is_hidden
+            && (path.is_dir() || EXTENSIONS.iter().any(|own| extension.eq_ignore_ascii_case(own)))
+        {
+            paths.push(path);
+        }
+    }
+    paths.order();
+    Ok(paths.into_iter().partition(|path| path.is_dir()))
 }
 
 fn text_of(path: &Path) -> io::Result<String> {

@@ -13,6 +13,7 @@ use crate::engine::admin::Admin;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::admin::topics::change::TopicSpec;
+use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::admin::users::UserChange;
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
@@ -78,6 +79,7 @@ pub(crate) struct Plan {
     pub(crate) changes: Vec<Change>,
     /// Differences that are left as they are.
     pub(crate) warnings: Vec<String>,
+    pub(crate) stranding: Stranding,
 }
 
 /// Compares one kind of object on one broker.
@@ -158,6 +160,10 @@ impl Plan {
         prune: bool,
     ) -> Result<Self> {
         let mut plan = Self::default();
+        let unread = wanted.unread.iter().map(|folder| folder.display());
+        plan.warnings.extend(
+            unread.map(|folder| format!("the subfolder {folder} is not read; add it with -f")),
+        );
         let (brokers, masters) = (admin.brokers_of(target).await?, admin.masters_of(target).await?);
         if let Some(broker) = brokers.iter().find(|b| !masters.iter().any(|m| m.name == b.name)) {
             return Err(ClientError::NoBroker { broker: broker.name.clone() });
@@ -219,6 +225,10 @@ impl Plan {
                     true => share(topic, *old, &olds),
                     false => topic.on(&master.name),
                 };
+                if let Some(new) = &new {
+                    let before = old.map(|old| (old.read_queue_nums, old.perm));
+                    self.stranding.add(admin, master, before, &new.spec(name, *old)).await;
+                }
                 self.put_topic(master, name, *old, new);
             }
         }

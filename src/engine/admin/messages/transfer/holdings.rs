@@ -1,15 +1,17 @@
 //! Finds what would be lost if a broker were removed.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use serde::Serialize;
 
 use super::site::Site;
 use super::tables::queues_of;
 use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
 use crate::engine::protocol::names::{
-    BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, RETRY_TOPIC_PREFIX, TopicName,
-    owner_of,
+    BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueId, RETRY_TOPIC_PREFIX,
+    TopicName, owner_of,
 };
 use crate::engine::util::generics::SortIndirect;
 
@@ -55,6 +57,27 @@ pub(crate) struct Holding {
 }
 
 impl Site {
+    /// Counts the messages in the queues `ids` of `topic` that a group has not consumed; without a
+    /// group, all of them.
+    pub(crate) async fn unconsumed(
+        &self,
+        broker: &BrokerName,
+        topic: &TopicName,
+        ids: Range<i32>,
+    ) -> Result<i64> {
+        let (mut committed, groups) = (self.committed(broker).await?, self.groups(broker).await?);
+        committed.retain(|(own, group), _| own == topic && groups.contains_key(group));
+        let ids = ids.take(MAX_QUEUES as usize).map(QueueId);
+        let queue =
+            |queue_id| MessageQueue { topic: topic.clone(), broker_name: broker.clone(), queue_id };
+        let ends = self.all_ends(ids.clone().map(queue).collect()).await?;
+        let lags = ids.zip(ends).map(|(id, (min, max))| {
+            let slowest = committed.values().map(|offsets| offsets.get(&id)).min().flatten();
+            max.since(slowest.map_or(min, |offset| *offset.clamp(&min, &max)))
+        });
+        Ok(lags.fold(0, i64::saturating_add))
+    }
+
     /// Returns the messages on `broker` that are still needed.
     pub(crate) async fn holdings(&self, broker: &BrokerName) -> Result<Vec<Holding>> {
         // A consumer that commits an offset can leave a delayed or an unacknowledged message, which

@@ -1,0 +1,45 @@
+//! Finds the messages that a change of a topic would put out of the reach of consumers.
+
+use super::change::TopicSpec;
+use crate::engine::admin::Admin;
+use crate::engine::admin::messages::transfer::site::Site;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::protocol::bodies::topic_config::PERM_READ;
+
+/// Sentences about the harm that changes of topics can do.
+#[derive(Default)]
+pub(crate) struct Stranding {
+    /// Stored messages are affected, so the changes need a confirmation.
+    pub(crate) losses: Vec<String>,
+    pub(crate) risks: Vec<String>,
+}
+
+impl Stranding {
+    /// Examines the change to `new` on `master`. `old` has the read queues and the permission so far.
+    pub(crate) async fn add(
+        &mut self,
+        admin: &Admin,
+        master: &BrokerAt,
+        old: Option<(i32, i32)>,
+        new: &TopicSpec,
+    ) {
+        let place = format!("topic {} on {}", new.topic, master.name);
+        if new.write_queues > new.read_queues {
+            self.risks.push(format!("{place} has write queues that consumers do not read"));
+        }
+        let Some((queues, perm)) = old else { return };
+        let site = Site::of_broker(admin.clone(), master);
+        let describe = async |ids| match site.unconsumed(&master.name, &new.topic, ids).await {
+            Ok(0) => None,
+            Ok(count) => Some(format!("unconsumed messages of {place} become unreadable: {count}")),
+            Err(error) => Some(format!("messages of {place} may become unreadable: {error}")),
+        };
+        if new.read_queues < queues {
+            self.losses.extend(describe(new.read_queues..queues).await);
+        }
+        // To withdraw the permission is the way to pause all consumers.
+        if perm & !new.perm & PERM_READ != 0 {
+            self.risks.extend(describe(0..queues).await);
+        }
+    }
+}

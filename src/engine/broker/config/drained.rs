@@ -1,0 +1,46 @@
+//! Keeps a drain through the restarts of a broker that has no configuration file. While the empty file
+//! `config/drained` exists in its store, the broker starts without the permission to write.
+
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+
+use super::BrokerConfig;
+use super::start_error::StartError;
+use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
+use crate::engine::util::text_file::sync_directory_of;
+
+pub(super) fn path(config: &BrokerConfig) -> PathBuf {
+    config.root().join("config/drained")
+}
+
+/// Notes a new `brokerPermission`. Returns whether the store keeps it.
+pub(super) fn save(config: &BrokerConfig, has_file: bool) -> io::Result<bool> {
+    let (path, is_kept) = (path(config), !has_file && config.broker_permission & PERM_WRITE == 0);
+    match (is_kept, path.try_exists()?) {
+        (true, _) => {
+            fs::create_dir_all(path.with_file_name(""))?;
+            fs::File::create(&path)?.sync_all()?;
+        }
+        (false, true) => fs::remove_file(&path)?,
+        (false, false) => return Ok(false),
+    }
+    sync_directory_of(&path).map(|()| is_kept)
+}
+
+/// Applies a saved drain.
+pub(crate) fn restore(config: &mut BrokerConfig) -> Result<(), StartError> {
+    let path = path(config);
+    match fs::metadata(&path) {
+        Ok(_) => {
+            config.broker_permission &= !PERM_WRITE;
+            tracing::warn!(
+                "the broker is drained until `rmq broker config set brokerPermission=6`"
+            );
+        }
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {}
+        Err(source) => return Err(StartError::Table { path, source }),
+    }
+    Ok(())
+}
