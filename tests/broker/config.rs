@@ -137,7 +137,7 @@ async fn changes_that_only_a_start_reads_have_to_go_together() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_file_a_change_lasts_until_the_end() {
+async fn without_a_file_only_live_keys_change() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
     let peer = Peer::new(&broker.address);

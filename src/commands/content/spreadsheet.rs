@@ -80,7 +80,8 @@ impl Sheet {
         if let Some(at) =
             (0..cells.len()).find(|at| !is_named(*at) && !cells[*at].trim().is_empty())
         {
-            return Err(format!("column {} has a value, but no name in the header", at + 1));
+            let number = at + 1;
+            return Err(format!("column {number} has a value, but no name; see --header-line"));
         }
         cells.resize(self.columns.len(), String::new());
         let cells = self.columns.iter().zip(cells).filter(|(name, _)| !name.is_empty());

@@ -10,8 +10,10 @@ use super::start_error::StartError;
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::util::text_file::sync_directory_of;
 
+pub(super) const FILE: &str = "config/drained";
+
 pub(super) fn path(config: &BrokerConfig) -> PathBuf {
-    config.root().join("config/drained")
+    config.root().join(FILE)
 }
 
 /// Notes a new `brokerPermission`. Returns whether the store keeps it.

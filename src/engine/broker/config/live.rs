@@ -56,7 +56,7 @@ pub type CurrentConfig = Current<BrokerConfig>;
 pub struct Changed {
     /// The changed keys.
     pub keys: ChangedKeys,
-    /// The file with the changed values; `None` if the broker was started without one.
+    /// The file with the changed values; `None` if they last only until the broker stops.
     pub saved_in: Option<PathBuf>,
 }
 
@@ -207,6 +207,9 @@ impl LiveConfig {
 impl fmt::Display for Changed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let saved = match &self.saved_in {
+            Some(path) if path.ends_with(drained::FILE) => {
+                "kept in the broker's store (it was started without -c FILE)".to_owned()
+            }
             Some(path) => format!("kept in {}", path.display()),
             None if self.keys.live.is_empty() && self.keys.unused.is_empty() => String::new(),
             None => "until the broker stops (it was started without -c FILE)".to_owned(),
