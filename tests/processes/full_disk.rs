@@ -29,17 +29,17 @@ const QUEUES: i32 = 4;
 const DISK: usize = 24 << 20;
 
 /// A small file system. Dropping the value unmounts it.
-struct SmallDisk {
+pub struct SmallDisk {
     holder: Child,
     _stdin: ChildStdin,
-    root: PathBuf,
+    pub root: PathBuf,
     _dir: tempfile::TempDir,
 }
 
 impl SmallDisk {
     /// Mounts the file system. Returns `None` if this user cannot mount, with or without a user
     /// namespace.
-    fn mount() -> Option<Self> {
+    pub fn mount() -> Option<Self> {
         [&["--mount"][..], &["--user", "--map-root-user", "--mount"]]
             .into_iter()
             .find_map(Self::mount_with)
@@ -67,7 +67,7 @@ impl SmallDisk {
     }
 
     /// Writes a file of `bytes` bytes, or as large as the file system allows, and returns its path.
-    fn ballast(&self, name: &str, bytes: usize) -> PathBuf {
+    pub fn ballast(&self, name: &str, bytes: usize) -> PathBuf {
         let path = self.root.join(name);
         let mut file = std::fs::File::create(&path).unwrap();
         let mut left = bytes;

@@ -3,6 +3,7 @@
 #![allow(clippy::print_stdout, reason = "a run prints its seed and what it did")]
 
 mod cluster;
+mod copies;
 mod damage;
 mod extreme_requests;
 mod failover;
