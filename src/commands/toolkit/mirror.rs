@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use indicatif::{HumanCount, HumanDuration};
 use serde::Serialize;
 
-use super::{admin_of, check_too_late};
+use super::admin_of;
+use super::compare::check;
+use super::omissions::Omissions;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -16,6 +18,8 @@ use crate::commands::output::progress::Status;
 use crate::commands::output::stream::Stream;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
+use crate::engine::admin::compare::{Scope, Source};
+use crate::engine::admin::messages::transfer::copy::notes::DEFAULT_NAME;
 use crate::engine::admin::messages::transfer::copy::origin::digest;
 use crate::engine::admin::messages::transfer::mirror::{self, Lag};
 use crate::engine::admin::messages::transfer::site::Site;
@@ -35,7 +39,8 @@ const STEP: Duration = Duration::from_secs(1);
 ///
 /// To move: start the mirror. For each consumer group, stop its members, wait until the mirror shows
 /// no group behind, and start them on the target. Stop the producers, run the mirror with --finish,
-/// and start them on the target. Only --finish copies the delayed messages that still wait.
+/// and start them on the target. Only --finish copies the delayed messages that still wait. It ends
+/// with a quick `rmq compare`. A mirror in the other direction takes a move back.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Mirror {
     /// The source: a context, or addresses of name servers
@@ -54,8 +59,14 @@ pub(crate) struct Mirror {
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration, requires = "finish")]
     idle: Duration,
     /// Name that tells apart several mirrors into one target
-    #[arg(long, value_name = "NAME", default_value = "default")]
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_NAME)]
     name: String,
+    /// Accept that other messages in the target make groups repeat messages; implied by --name
+    #[arg(long)]
+    append: bool,
+    /// Longest wait for a broker, and for the source to become quiet [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    patience: Option<Duration>,
 }
 
 impl Command for Mirror {
@@ -105,18 +116,31 @@ impl Command for Mirror {
 }
 
 impl Mirror {
+    fn patience(&self) -> Duration {
+        self.patience.unwrap_or(Duration::MAX)
+    }
+
+    fn appends(&self) -> bool {
+        self.append || self.name != DEFAULT_NAME
+    }
+
     async fn start(
         &self,
         cli: &Cli,
         source: Admin,
         target: Admin,
     ) -> CommandResult<(mirror::Mirror, FileLock)> {
-        let source = Site::connect(source, None, Duration::MAX).await?;
-        let target = Site::connect(target, None, Duration::MAX).await?;
+        let source = Site::connect(source, None, self.patience()).await?;
+        let target = Site::connect(target, None, self.patience()).await?;
         let lock = self.lock(&source, &target)?;
-        let mirror =
-            mirror::Mirror::start(source.clone(), target.clone(), &self.name, &self.patterns)
-                .await?;
+        let mirror = mirror::Mirror::start(
+            source.clone(),
+            target.clone(),
+            &self.name,
+            &self.patterns,
+            self.appends(),
+        )
+        .await?;
         cli.out.note(&format!(
             "Copying from {} to {}",
             brokers(&source).join(", "),
@@ -160,21 +184,42 @@ impl Mirror {
     }
 
     async fn copy(&self, mirror: &mut mirror::Mirror, report: &mut Report<'_>) -> CommandResult {
+        // The smallest lag so far, and since when. Catching up is no waiting.
+        let mut best = (u64::MAX, Instant::now());
         loop {
             let lag = mirror.step().await?;
             let obstacle = if self.finish { mirror.obstacle(&lag, self.idle).await? } else { None };
+            best = best.min((lag.messages.unwrap_or(u64::MAX), Instant::now()));
             report.show(MirrorRow { waiting_for: obstacle, ..MirrorRow::new(lag) })?;
-            if self.finish && obstacle.is_none() {
-                let (lag, finished) = mirror.finish().await?;
-                report.show(MirrorRow {
-                    delayed: finished.delayed,
-                    finished: true,
-                    ..MirrorRow::new(lag)
-                })?;
-                return check_too_late(finished.too_late);
+            match obstacle {
+                None if self.finish => return self.end(mirror, report).await,
+                Some(what) if best.1.elapsed().saturating_sub(self.idle) > self.patience() => {
+                    return Err(CommandError::failed(format!("gave up waiting for {what}"))
+                        .hint("the same command continues the mirror; --patience sets the time"));
+                }
+                _ => tokio::time::sleep(STEP).await,
             }
-            tokio::time::sleep(STEP).await;
         }
+    }
+
+    async fn end(&self, mirror: &mut mirror::Mirror, report: &mut Report<'_>) -> CommandResult {
+        let (cli, (lag, done)) = (report.cli, mirror.finish().await?);
+        let (moved, (source, target)) =
+            (&done.carried.moved | &done.carried.online, mirror.sites());
+        let scope = Scope { patterns: self.patterns.clone(), moved, ..Scope::default() };
+        let checked =
+            check(cli, Source::Cluster(source.clone()), target, scope, done.too_late).await;
+        report.show(MirrorRow {
+            delayed: done.delayed,
+            finished: checked.is_ok(),
+            ..MirrorRow::new(lag)
+        })?;
+        let mut omissions = Omissions::default();
+        omissions.repeats(cli, &done.carried, self.appends());
+        omissions.unsettled(cli, &done.unsettled);
+        omissions.expired(done.expired);
+        omissions.too_late(done.too_late);
+        omissions.end(cli, checked)
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod apply;
 pub(crate) mod backup;
 pub(crate) mod compare;
 pub(crate) mod mirror;
+mod omissions;
 
 use super::cli::client_errors::{WHO_ANSWERS, WHO_SIGNS};
 use super::cli::error::{CommandError, CommandResult, Kind};
@@ -17,7 +18,7 @@ impl From<CopyError> for CommandError {
         let headline = error.to_string();
         let failed = |hint: &str| Self::failed(&headline).hint(hint);
         match error {
-            CopyError::Client(error) => error.into(),
+            CopyError::Client(error) | CopyError::GaveUp(error) => error.into(),
             CopyError::NotCreated { failure, .. } => of_failure(headline, &failure),
             CopyError::Unknown { .. } => Self::not_found(headline),
             CopyError::SameName { .. } => Self::usage(headline),
@@ -27,15 +28,19 @@ impl From<CopyError> for CommandError {
             CopyError::Lost(_) | CopyError::NotQuiet(_) => {
                 failed("run the command again: it copies what is missing")
             }
+            CopyError::Replaced(_) => failed("run the command again"),
+            CopyError::InTheWay(..) => failed(
+                "delete the topic in the target, or move the group past these messages there; --append accepts the repeats",
+            ).because("the group would receive the copies of its consumed messages too"),
             CopyError::Rival(_) => failed("run only one mirror or restore for a topic at a time"),
             CopyError::OtherSource(_) | CopyError::Shortened(_) => failed(
-                "another --name copies all messages again, after those in the target",
+                "delete the topic in the target; or another --name adds the messages that it lacks",
             )
             .because(
                 "the source is another cluster, has lost messages, or its topic was created again",
             ),
             CopyError::Occupied(_) => failed(
-                "--rename OLD=NEW restores into another topic; --append adds to the messages",
+                "--rename OLD=NEW restores into another topic; --append adds the messages that the topic lacks",
             ),
             CopyError::Gap(_) => {
                 failed("name the earlier files before this one; --append restores it alone")
@@ -60,17 +65,4 @@ fn of_failure(headline: String, failure: &Failure) -> CommandError {
         Failure { refused: true, .. } => error(Kind::Refused).hint(WHO_SIGNS),
         _ => error(Kind::Failed),
     }
-}
-
-/// Fails if `too_late` delayed messages were not copied.
-fn check_too_late(too_late: u64) -> CommandResult {
-    if too_late == 0 {
-        return Ok(());
-    }
-    Err(CommandError::new(
-        Kind::Partial,
-        format!("delayed messages that were not copied: {too_late}"),
-    )
-    .because("they are due later than the longest delay of the target")
-    .hint("run the command again nearer to their time, or allow longer delays in the target"))
 }

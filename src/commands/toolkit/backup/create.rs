@@ -14,6 +14,7 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::stopping::Stopping;
 use crate::commands::cli::values::time;
 use crate::commands::output::{self, progress::Bar};
+use crate::commands::toolkit::omissions::Omissions;
 use crate::engine::admin::messages::transfer::backup::Summary;
 use crate::engine::admin::messages::transfer::backup::create::{Scope, Snapshot};
 use crate::engine::admin::messages::transfer::copy::Meter;
@@ -53,29 +54,31 @@ impl Command for BackupCreate {
         "rmq backup create tuesday.rmq --since monday.rmq",
         "rmq backup create - --topic 'Order*' --from yesterday | ssh vault 'cat > orders.rmq'",
     ];
-    const EXITS: &'static [Kind] =
-        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused, Kind::Interrupted];
+    const EXITS: &'static [Kind] = &[
+        Kind::Failed,
+        Kind::NotFound,
+        Kind::Partial,
+        Kind::Unreachable,
+        Kind::Refused,
+        Kind::Interrupted,
+    ];
     const JSON: &'static [JsonForm] = &[JsonForm::one::<BackupView>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
         self.check(cli)?;
         let written = cli.run_to_end(async { Stopping::listen()?.or(self.write(cli)).await });
-        let summary = written.map_err(|error| match error.kind {
+        let (summary, mut omissions) = written.map_err(|error| match error.kind {
             Kind::Interrupted => error.hint("no backup was written; run the command again"),
             _ => error,
         })?;
-        if summary.expired() > 0 {
-            cli.out.warn(&format!(
-                "messages that expired before they were read: {}",
-                summary.expired()
-            ));
-        }
+        omissions.expired(summary.expired());
         let view = BackupView::new(&summary);
         if is_pipe(&self.file) || cli.out.is_table() {
             cli.out.note(&format!("Wrote {}", view.contents()));
-            return Ok(());
+        } else {
+            cli.out.item(&view, String::new)?;
         }
-        cli.out.item(&view, String::new)
+        omissions.end(cli, Ok(()))
     }
 }
 
@@ -100,7 +103,7 @@ impl BackupCreate {
         }
     }
 
-    async fn write(&self, cli: &Cli) -> CommandResult<Summary> {
+    async fn write(&self, cli: &Cli) -> CommandResult<(Summary, Omissions)> {
         let earlier = match &self.since {
             Some(path) => Some(verify(cli, path).await?),
             None => None,
@@ -116,6 +119,8 @@ impl BackupCreate {
         let scope =
             Scope { patterns: self.topics.clone(), from: self.from, until: self.until, earlier };
         let snapshot = Snapshot::take(site, scope).await?;
+        let mut omissions = Omissions::default();
+        omissions.unsettled(cli, &snapshot.unsettled);
         // A closed pipe is a failure here: the reader has no complete backup.
         let failed = |error: io::Error| {
             let name = if is_pipe(&self.file) {
@@ -135,7 +140,7 @@ impl BackupCreate {
             },
         )?;
         partial.map(|partial| partial.rename(&self.file)).transpose().map_err(failed)?;
-        Ok(summary)
+        Ok((summary, omissions))
     }
 }
 

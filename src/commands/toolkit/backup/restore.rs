@@ -1,6 +1,6 @@
 //! `rmq backup restore`: restore backups into a running cluster.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -13,8 +13,12 @@ use crate::commands::cli::stopping::Stopping;
 use crate::commands::cli::values::{or_dash, pair};
 use crate::commands::output::progress::Bar;
 use crate::commands::output::view::{Column, View};
-use crate::commands::toolkit::check_too_late;
-use crate::engine::admin::messages::transfer::backup::restore::{Options, Restore};
+use crate::commands::toolkit::compare::check;
+use crate::commands::toolkit::omissions::Omissions;
+use crate::engine::admin::compare::{Recording, Scope, Source};
+use crate::engine::admin::messages::transfer::backup::restore::{
+    Chain, Options, Restore, Restored,
+};
 use crate::engine::admin::messages::transfer::copy::Meter;
 use crate::engine::admin::messages::transfer::copy::names::Names;
 use crate::engine::admin::messages::transfer::error::CopyError;
@@ -27,7 +31,7 @@ use crate::engine::util::generics::CollectSorted;
 /// cluster can have other brokers than the one of the backup. A file is checked before anything
 /// changes, and a pipe while it is read. After an interruption, run the same command again: it sends
 /// only what is missing. Name a full backup and those that continue it in one command, because only
-/// the delayed messages of the last file are restored.
+/// the delayed messages of the last file are restored. The restore ends with a quick `rmq compare`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BackupRestore {
     /// Backups, the oldest first, or - for standard input
@@ -87,9 +91,7 @@ impl BackupRestore {
         let target = self.site.connect(cli).await?;
         let mut previous = None;
         for path in &self.files {
-            // A pipe can be read only once.
-            let is_file = !is_pipe(path) && (path.is_file() || !path.exists());
-            let header = if is_file { Some(verify(cli, path).await?.header) } else { None };
+            let header = if is_file(path) { Some(verify(cli, path).await?.header) } else { None };
             if let (Some(header), Some(previous)) = (&header, &previous)
                 && header.previous.as_ref() != Some(previous)
             {
@@ -99,66 +101,109 @@ impl BackupRestore {
             }
             previous = header.map(|header| header.id);
         }
-        let mut too_late = 0;
+        let mut work = Work::default();
         for (at, path) in self.files.iter().enumerate() {
-            too_late += self.restore_one(cli, &target, (path, at), rows).await?;
+            rows.push(self.restore_one(cli, &target, (path, at), &mut work).await?);
         }
-        check_too_late(too_late)
+        let Work { recording, mut omissions, last: Restored { too_late, carried, .. }, .. } = work;
+        if self.dry_run {
+            return omissions.end(cli, Ok(()));
+        }
+        for group in &carried.online {
+            cli.out.warn(&format!("the offsets of {group} were not set, because it has members; stop them and run the command again"));
+        }
+        for group in &carried.moved {
+            cli.out
+                .note(&format!("Group {group} keeps its offsets, which are newer than the backup"));
+        }
+        omissions.repeats(cli, &carried, self.append);
+        omissions.too_late(too_late);
+        let scope = Scope {
+            patterns: self.patterns.clone(),
+            names: self.names(),
+            moved: &carried.moved | &carried.online,
+        };
+        let checked =
+            check(cli, Source::Backup(Box::new(recording)), &target, scope, too_late).await;
+        omissions.end(cli, checked)
     }
 
-    /// Restores the file with the number `at`. Returns how many delayed messages are due too late.
+    fn names(&self) -> Names {
+        Names {
+            topics: self.rename.iter().cloned().collect_sorted(),
+            groups: self.rename_group.iter().cloned().collect_sorted(),
+        }
+    }
+
+    /// Restores the file with the number `at`.
     async fn restore_one(
         &self,
         cli: &Cli,
         target: &Site,
-        (path, at): (&PathBuf, usize),
-        rows: &mut Vec<RestoreRow>,
-    ) -> CommandResult<u64> {
-        let names = Names {
-            topics: self.rename.iter().cloned().collect_sorted(),
-            groups: self.rename_group.iter().cloned().collect_sorted(),
-        };
+        (path, at): (&Path, usize),
+        work: &mut Work,
+    ) -> CommandResult<RestoreRow> {
         // In a dry run, the target lacks the earlier files.
         let appends = self.append || (self.dry_run && at > 0);
-        let options = Options { patterns: self.patterns.clone(), names, appends };
+        let options = Options { patterns: self.patterns.clone(), names: self.names(), appends };
         let file = open(path).await?;
-        let restore = Restore::plan(target, file.header(), &options).await?;
-        for topic in &restore.left_out {
-            cli.out.warn(&format!(
-                "{topic} is left out, because its group keeps its name; see --rename-group"
-            ));
+        let mut restore = Restore::plan(target, file.header(), &options, &mut work.chain).await?;
+        if is_file(path) && (self.dry_run || !appends) {
+            restore.search(open(path).await?).await.map_err(|error| explain(path, error))?;
         }
-        let ((topics, groups), present) = (restore.size(), restore.present);
-        let mut row = RestoreRow {
-            file: path.display().to_string(),
+        if !appends {
+            restore.check_vacant()?;
+        }
+        for topic in &restore.left_out {
+            work.omissions.add(
+                format!("{topic} is left out"),
+                "its group keeps its name, and would take these messages for those of the old topic",
+                "--rename-group restores them for another group",
+            );
+        }
+        let ((topics, groups), (total, messages)) = (restore.size(), restore.messages());
+        let (name, present) = (path.display().to_string(), total.saturating_sub(messages));
+        let row = RestoreRow {
+            file: name,
             topics,
             groups,
-            messages: restore.total - present,
+            messages,
             present,
             delayed: None,
             result: "would restore",
         };
-        let mut too_late = 0;
-        if !self.dry_run {
-            let (meter, is_last) = (Arc::new(Meter::default()), at + 1 == self.files.len());
-            let bar = |total| Bar::new(&cli.out, Some(total), true);
-            let done = with_bar(&meter, bar, restore.run(file, is_last, &meter)).await;
-            let done = done.map_err(|error| match error {
-                CopyError::Damaged { .. } => explain(path, error).hint(
-                    "the messages before this place were restored; an intact copy continues there",
-                ),
-                other => explain(path, other),
-            })?;
-            for group in &done.online {
-                cli.out.warn(&format!("the offsets of {group} were not set, because it has members; stop them and run the command again"));
-            }
-            (row.messages, row.present, row.delayed) =
-                (done.messages, done.present, Some(done.delayed));
-            (row.result, too_late) = ("done", done.too_late);
+        if self.dry_run {
+            return Ok(row);
         }
-        rows.push(row);
-        Ok(too_late)
+        let (meter, is_last) = (Arc::new(Meter::default()), at + 1 == self.files.len());
+        work.recording.begin(file.header());
+        let recording = std::mem::take(&mut work.recording);
+        let run =
+            restore.run((file, is_last), &mut work.chain, (recording, Recording::add), &meter);
+        let done = with_bar(&meter, |total| Bar::new(&cli.out, Some(total), true), run).await;
+        (work.last, work.recording) = done.map_err(|error| match error {
+            CopyError::Damaged { .. } => explain(path, error).hint(
+                "the messages before this place were restored; an intact copy continues there",
+            ),
+            other => explain(path, other),
+        })?;
+        let Restored { messages, present, delayed, .. } = work.last;
+        Ok(RestoreRow { messages, present, delayed: Some(delayed), result: "done", ..row })
     }
+}
+
+/// Whether `path` can be read more than once.
+fn is_file(path: &Path) -> bool {
+    !is_pipe(path) && (path.is_file() || !path.exists())
+}
+
+/// What the files of one command have in common.
+#[derive(Default)]
+struct Work {
+    chain: Chain,
+    recording: Recording,
+    omissions: Omissions,
+    last: Restored,
 }
 
 /// A restored file.
@@ -172,7 +217,7 @@ struct RestoreRow {
     groups: usize,
     /// Number of messages that were sent, or would be sent.
     messages: u64,
-    /// Number of messages that an earlier attempt had restored.
+    /// Number of messages that the cluster already had.
     present: u64,
     /// Number of delayed messages that were sent; null in a dry run.
     delayed: Option<u64>,

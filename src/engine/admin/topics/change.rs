@@ -63,7 +63,7 @@ impl TopicSpec {
     }
 
     /// The settings of an existing topic. Its attributes stay as they are.
-    pub(super) fn of(config: &TopicConfig) -> Self {
+    pub(crate) fn of(config: &TopicConfig) -> Self {
         Self {
             topic: config.topic_name.clone(),
             read_queues: config.read_queue_nums,
@@ -75,7 +75,7 @@ impl TopicSpec {
         }
     }
 
-    pub(super) fn header(&self, filter: TopicFilterType) -> UpdateTopicHeader {
+    pub(crate) fn header(&self, filter: TopicFilterType) -> UpdateTopicHeader {
         UpdateTopicHeader {
             topic: self.topic.clone(),
             default_topic: TopicName::from(AUTO_CREATE_TOPIC),
@@ -187,7 +187,11 @@ impl Admin {
 
     /// Waits until the route has the settings of `spec` for every broker of `addresses`. Returns
     /// false if this takes longer than [`ROUTE_PATIENCE`].
-    async fn wait_for_route(&self, spec: &TopicSpec, addresses: &[&str]) -> Result<bool> {
+    pub(crate) async fn wait_for_route(
+        &self,
+        spec: &TopicSpec,
+        addresses: &[&str],
+    ) -> Result<bool> {
         let deadline = Instant::now() + ROUTE_PATIENCE;
         loop {
             match self.topic_route(&spec.topic).await {

@@ -13,7 +13,7 @@ use crate::engine::protocol::bodies::topic_config::{
 };
 
 /// Attributes with the values that a topic without them has.
-const DEFAULT_ATTRIBUTES: [(&str, &str); 4] = [
+pub(crate) const DEFAULT_ATTRIBUTES: [(&str, &str); 4] = [
     (MESSAGE_TYPE, "UNSPECIFIED"),
     (MESSAGE_TYPE, "MIXED"),
     ("queue.type", "SimpleCQ"),

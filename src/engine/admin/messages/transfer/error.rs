@@ -4,7 +4,7 @@ use std::io;
 
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::client::error::ClientError;
-use crate::engine::protocol::names::{MessageQueue, TopicName};
+use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
 
 pub(crate) type Result<T, E = CopyError> = std::result::Result<T, E>;
 
@@ -13,6 +13,9 @@ pub(crate) type Result<T, E = CopyError> = std::result::Result<T, E>;
 pub(crate) enum CopyError {
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// A temporary error that has outlasted the patience.
+    #[error(transparent)]
+    GaveUp(ClientError),
     #[error("{what} cannot be created")]
     NotCreated { what: String, failure: Failure },
     #[error("there is no {what} `{name}`")]
@@ -27,12 +30,16 @@ pub(crate) enum CopyError {
     Rival(MessageQueue),
     #[error("the copies in {} are not from this source", named(.0))]
     OtherSource(MessageQueue),
-    #[error("{} has become shorter in the source", named(.0))]
+    #[error("{} has lost messages in the source, or was created again", named(.0))]
     Shortened(MessageQueue),
+    #[error("{} was deleted while it was read", named(.0))]
+    Replaced(MessageQueue),
     #[error("{} has received messages again in the source", named(.0))]
     NotQuiet(MessageQueue),
     #[error("topic {0} has messages that are not from this backup")]
     Occupied(TopicName),
+    #[error("{} has other messages in the target, which group {} has not consumed", named(.0), .1)]
+    InTheWay(MessageQueue, GroupName),
     #[error("topic {0} lacks the messages of the backup that this one continues")]
     Gap(TopicName),
     #[error(transparent)]

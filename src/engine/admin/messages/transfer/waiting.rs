@@ -259,6 +259,15 @@ impl Backlog {
             let delay = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
             return Some(TimestampMs(record.store_timestamp.0.saturating_add(delay)));
         }
+        self.timer_due(record)
+    }
+
+    /// Whether a record between two messages that [`Backlog::next`] has returned waits too.
+    pub(super) fn has(&self, record: &Record<'_>) -> bool {
+        record.topic == SCHEDULE_TOPIC || self.timer_due(record).is_some()
+    }
+
+    fn timer_due(&self, record: &Record<'_>) -> Option<TimestampMs> {
         let (key, number) = copy_of(record)?;
         let counting = self.outdated.as_ref().and_then(|outdated| outdated.get(&key));
         let is_over = number == RECALLED

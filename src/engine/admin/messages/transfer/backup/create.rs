@@ -12,9 +12,11 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::format::{Block, Encoder};
-use super::{Header, Mark, Span, Summary};
+use super::{Header, Span, Summary};
 use crate::engine::admin::for_all;
 use crate::engine::admin::messages::transfer::copy::Meter;
+use crate::engine::admin::messages::transfer::copy::alignment::Landmark;
+use crate::engine::admin::messages::transfer::copy::catalog::Unsettled;
 use crate::engine::admin::messages::transfer::copy::origin::LogId;
 use crate::engine::admin::messages::transfer::error::{CopyError, Result};
 use crate::engine::admin::messages::transfer::reading::{Walk, records};
@@ -49,6 +51,7 @@ pub(crate) struct Snapshot {
     site: Site,
     header: Header,
     backlogs: Vec<Backlog>,
+    pub(crate) unsettled: Unsettled,
     times: (Option<TimestampMs>, Option<TimestampMs>),
 }
 
@@ -63,10 +66,13 @@ impl Snapshot {
             _ => scope.patterns,
         };
         catalog.select(&patterns);
+        site.until_all_dispatched().await?;
+        let unsettled = site.unsettled(&catalog).await?;
         let (brokers, mut backlogs) = (site.brokers(), Vec::new());
         for broker in &brokers {
             backlogs.push(site.backlog(broker).await?);
         }
+        site.until_all_dispatched().await?;
         let mut known = HashMap::new();
         for (span, count) in
             earlier.iter().flat_map(|e| e.header.spans.iter().zip(&e.trailer.counts))
@@ -75,14 +81,17 @@ impl Snapshot {
         }
         let times = (scope.from, scope.until);
         let spans = for_all(catalog.queues(), |queue| {
-            let (site, log, earlier) =
-                (site.clone(), LogId::new(&id, &queue), known.get(&queue).cloned());
+            let (site, log, earlier) = (
+                site.clone(),
+                LogId::new(&id, &queue),
+                known.get(&queue).cloned().zip(earlier.map(|own| own.header.created)),
+            );
             async move { span(&site, (queue, log), times, earlier).await }
         });
         let spans = spans.await.into_iter().collect::<Result<_, _>>()?;
         let previous = earlier.map(|earlier| earlier.header.id.clone());
         let header = Header { id, previous, created, patterns, brokers, catalog, spans };
-        Ok(Self { site, header, backlogs, times })
+        Ok(Self { site, header, backlogs, unsettled, times })
     }
 
     /// Reads the messages and writes the backup. `meter` counts the messages. After an error, or if
@@ -130,11 +139,20 @@ impl Snapshot {
                 let (site, blocks, meter) = (self.site.clone(), blocks.clone(), meter.clone());
                 tasks.spawn(boxed(async move {
                     let mut walk = Walk::new(&site, &span.queue, (span.from, span.to));
+                    let (mut first, mut chunks) = (None, 0);
                     while let Some(chunk) = walk.next().await? {
+                        first = first
+                            .or_else(|| records(&chunk).next().map(|own| Landmark::of(&own.0)));
+                        chunks += 1;
                         meter.add(records(&chunk).count() as u64);
                         drop(blocks.send(Some(Block::Messages(number, chunk))).await);
                     }
-                    Ok(())
+                    match first.filter(|_| chunks > 1) {
+                        Some(first) if first.confirm(&site, &span.queue).await?.is_none() => {
+                            Err(CopyError::Replaced(span.queue))
+                        }
+                        _ => Ok(()),
+                    }
                 }));
             }
             let Some(ended) = tasks.join_next().await else { break };
@@ -158,12 +176,12 @@ impl Snapshot {
 }
 
 /// Decides which part of `queue` the backup has. `earlier` is its span in the earlier backup, with
-/// the last message that this and all backups before it have.
+/// the last message that this and all backups before it have, and the time of that backup.
 async fn span(
     site: &Site,
     (queue, log): (MessageQueue, LogId),
     (from, until): (Option<TimestampMs>, Option<TimestampMs>),
-    earlier: Option<Span>,
+    earlier: Option<(Span, TimestampMs)>,
 ) -> Result<Span, ClientError> {
     let (min, max) = site.ends(&queue).await?;
     let offset_at = async |time: Option<TimestampMs>, otherwise: QueueOffset| {
@@ -174,11 +192,13 @@ async fn span(
     };
     let (from, to) = (offset_at(from, min).await?, offset_at(until, max).await?);
     let mut span = Span { queue, log, from, to: to.max(from), after: None };
-    let Some(earlier) = earlier.filter(|earlier| earlier.to <= max) else { return Ok(span) };
-    // A topic that was deleted and created again has other messages at the same offsets.
-    if let Some(Mark { offset, stored }) = earlier.after.filter(|last| last.offset >= min) {
-        let bytes = site.record_at(&span.queue, offset).await?;
-        if records(&bytes).next().is_none_or(|(record, _)| record.store_timestamp != stored) {
+    let Some((earlier, created)) = earlier.filter(|own| own.0.to <= max) else { return Ok(span) };
+    // A topic that was deleted and created again has newer messages at the same offsets.
+    if earlier.to > min {
+        let last = earlier.after.filter(|last| last.offset >= min);
+        let bytes = site.record_at(&span.queue, last.map_or(min, |last| last.offset)).await?;
+        let is_old = |stored| last.map_or(stored <= created, |last| stored == last.stored);
+        if !records(&bytes).next().is_some_and(|(record, _)| is_old(record.store_timestamp)) {
             return Ok(span);
         }
     }

@@ -1,11 +1,11 @@
 //! Restores a backup into a running cluster. A restore that is repeated sends only what is missing.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Read};
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 
 use super::create::{BLOCKS_AHEAD, QUEUES_AT_ONCE};
 use super::format::{Block, Decoder};
@@ -14,7 +14,8 @@ use crate::engine::admin::for_all;
 use crate::engine::admin::messages::transfer::copy::Meter;
 use crate::engine::admin::messages::transfer::copy::catalog::Catalog;
 use crate::engine::admin::messages::transfer::copy::names::Names;
-use crate::engine::admin::messages::transfer::copy::offsets::Consumed;
+use crate::engine::admin::messages::transfer::copy::notes::DEFAULT_NAME;
+use crate::engine::admin::messages::transfer::copy::offsets::{Carried, Consumed, Reader};
 use crate::engine::admin::messages::transfer::copy::origin::LogId;
 use crate::engine::admin::messages::transfer::copy::placement::Placement;
 use crate::engine::admin::messages::transfer::copy::timers::Timers;
@@ -22,8 +23,8 @@ use crate::engine::admin::messages::transfer::copy::writer::Writer;
 use crate::engine::admin::messages::transfer::error::{CopyError, Result};
 use crate::engine::admin::messages::transfer::reading::records;
 use crate::engine::admin::messages::transfer::site::Site;
-use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
-use crate::engine::util::generics::{boxed, spawn_blocking};
+use crate::engine::protocol::names::{MessageQueue, TopicName};
+use crate::engine::util::generics::{CollectSorted, boxed, spawn_blocking};
 
 /// What to restore, and how.
 #[derive(Clone, Default)]
@@ -45,8 +46,15 @@ pub(crate) struct Restored {
     pub(crate) delayed: u64,
     /// Delayed messages that are due later than the target can delay them.
     pub(crate) too_late: u64,
-    /// Groups whose offsets were not set, because they have members.
-    pub(crate) online: Vec<GroupName>,
+    pub(crate) carried: Carried,
+}
+
+/// What the restore of a file passes on to that of the next one.
+#[derive(Default)]
+pub(crate) struct Chain {
+    /// By the queues of the target.
+    writers: BTreeMap<MessageQueue, Writer>,
+    offsets: BTreeMap<Reader, Consumed>,
 }
 
 /// A restore that has changed nothing yet.
@@ -55,20 +63,21 @@ pub(crate) struct Restore {
     catalog: Catalog,
     names: Arc<Names>,
     placement: Placement,
-    /// By the numbers of the restored spans. A writer is missing while it writes.
+    spans: Vec<Span>,
+    /// By the numbers of the restored spans.
     writers: HashMap<usize, Writer>,
-    /// The log and the queue in the target, by the queues of the backup.
-    logs: HashMap<MessageQueue, (LogId, MessageQueue)>,
-    /// The messages in the restored spans, and how many of them the target has.
-    pub(crate) total: u64,
-    pub(crate) present: u64,
     /// Retry and dead-letter topics with messages that belong to the old name of a topic.
     pub(crate) left_out: Vec<TopicName>,
 }
 
 impl Restore {
     /// Decides where each queue goes, and finds what an earlier attempt has restored.
-    pub(crate) async fn plan(target: &Site, header: &Header, options: &Options) -> Result<Self> {
+    pub(crate) async fn plan(
+        target: &Site,
+        header: &Header,
+        options: &Options,
+        chain: &mut Chain,
+    ) -> Result<Self> {
         let (mut catalog, mut names) = (header.catalog.clone(), options.names.clone());
         catalog.check_patterns(&options.patterns)?;
         catalog.select(&options.patterns);
@@ -76,37 +85,31 @@ impl Restore {
         left_out.retain(|topic| {
             header.spans.iter().any(|span| span.queue.topic == *topic && span.len() > 0)
         });
-        let placement = Placement::new(target, &catalog, &names).await?;
+        let placement = Placement::new(target, DEFAULT_NAME, &catalog, &names).await?;
         target.until_all_dispatched().await?;
         let names = Arc::new(names);
-        let placed = header.spans.iter().enumerate();
-        let placed =
-            placed.filter_map(|(at, span)| Some((at, span, placement.queues.get(&span.queue)?)));
-        let opened = for_all(placed.collect::<Vec<_>>(), |(at, span, queue)| {
+        let mut slowest = HashMap::new();
+        for own in &catalog.offsets {
+            let lowest = slowest.entry(&own.queue).or_insert(own.offset.0);
+            *lowest = own.offset.0.min(*lowest);
+        }
+        let openings = header.spans.iter().enumerate().filter_map(|(at, span)| {
+            let queue = placement.queues.get(&span.queue)?.clone();
+            let earlier = chain.writers.remove(&queue).filter(|own| own.survey.log == span.log);
             let opening = Opening {
                 target: target.clone(),
                 names: names.clone(),
-                is_new: placement.new_queues.contains(queue),
+                is_new: placement.new_queues.contains(&queue),
                 appends: options.appends,
                 own_log: LogId::new(&header.id, &span.queue),
+                slowest: slowest.get(&span.queue).copied(),
             };
-            let (span, queue) = (span.clone(), queue.clone());
-            async move {
-                opening.open(&span, queue.clone()).await.map(|writer| (at, span, queue, writer))
-            }
+            let span = span.clone();
+            Some(async move { Ok((at, opening.open(&span, queue, earlier).await?)) })
         });
-        let (mut writers, mut logs, mut total, mut present) =
-            (HashMap::new(), HashMap::new(), 0_u64, 0_u64);
-        for opened in opened.await {
-            let (at, span, queue, writer) = opened?;
-            let done = writer.last().map_or(0, |last| last.offset.plus(1).since(span.from).max(0));
-            total = total.saturating_add(span.len());
-            present = present.saturating_add(span.len().min(done as u64));
-            logs.insert(span.queue, (writer.log().clone(), queue));
-            writers.insert(at, writer);
-        }
-        let target = target.clone();
-        Ok(Self { target, catalog, names, placement, writers, logs, total, present, left_out })
+        let writers = for_all(openings, |open| open).await.into_iter().collect::<Result<_>>()?;
+        let (target, spans) = (target.clone(), header.spans.clone());
+        Ok(Self { target, catalog, names, placement, spans, writers, left_out })
     }
 
     /// The numbers of topics and groups.
@@ -114,56 +117,124 @@ impl Restore {
         (self.catalog.topics.len(), self.catalog.groups.len())
     }
 
-    /// Restores the rest of `file`; its delayed messages only `with_delayed`. `meter` counts messages.
-    pub(crate) async fn run(
-        mut self,
-        mut file: Decoder<impl Read + Send + 'static>,
-        with_delayed: bool,
-        meter: &Arc<Meter>,
-    ) -> Result<Restored> {
-        meter.start(self.total);
-        self.placement.create(&self.target).await?;
-        let (sender, mut blocks) = mpsc::channel(BLOCKS_AHEAD);
-        let reading = spawn_blocking(move || -> Result<()> {
-            while let Some(block) = file.next()?
-                && sender.blocking_send(block).is_ok()
-            {}
-            Ok(())
-        });
-        let mut writes = Writes { idle: std::mem::take(&mut self.writers), ..Writes::default() };
-        let mut timers = Timers::new(&self.target, &self.placement, &self.names);
-        while let Some(block) = blocks.recv().await {
-            match block {
-                Block::Messages(span, bytes) => writes.start(span, bytes, meter.clone()).await?,
-                Block::Delayed(_, messages) if with_delayed => {
-                    // An overdue message is delivered at once, and belongs after the copies.
-                    writes.finish().await?;
-                    timers.send(&messages).await?;
-                }
-                Block::Delayed(..) => {}
-            }
-        }
-        writes.finish().await?;
-        reading.await.map_err(io::Error::other)??;
-        let online = self.target.carry_offsets(self.consumed()).await?.into_iter().collect();
-        let Timers { sent: delayed, too_late, .. } = timers;
-        Ok(Restored {
-            messages: writes.sent,
-            present: writes.read - writes.sent,
-            delayed,
-            too_late,
-            online,
+    /// The number of messages in the restored spans, and how many of them the target lacks.
+    pub(crate) fn messages(&self) -> (u64, u64) {
+        self.writers.iter().fold((0, 0), |(total, lacking), (at, writer)| {
+            let span = &self.spans[*at];
+            (total.saturating_add(span.len()), lacking.saturating_add(missing(span, writer)))
         })
     }
 
-    fn consumed(&self) -> Vec<Consumed> {
-        let placed = self.catalog.offsets.iter().filter_map(|own| {
-            let (log, queue) = self.logs.get(&own.queue)?.clone();
-            let group = self.names.group(&own.group);
-            Some(Consumed { group, queue, log, offset: own.offset, rewinds: false })
-        });
-        placed.collect()
+    /// Finds the messages of `file` that the target has by other means. Changes nothing.
+    pub(crate) async fn search(&mut self, file: Decoder<impl Read + Send + 'static>) -> Result<()> {
+        let can_find = |(at, own): (&usize, &Writer)| {
+            own.survey.has_foreign() && missing(&self.spans[*at], own) > 0
+        };
+        if !self.writers.iter().any(can_find) {
+            return Ok(());
+        }
+        let (mut blocks, reading) = read(file, (), |(), _| Ok(()));
+        while let Some(block) = blocks.recv().await {
+            if let Block::Messages(span, bytes) = block
+                && let Some(writer) = self.writers.get_mut(&span)
+            {
+                writer.survey.missing(&bytes).await?;
+            }
+        }
+        reading.await.map_err(io::Error::other)?
     }
+
+    /// Fails if the first copies for a queue would follow other or newer messages. Retries and dead
+    /// letters may: a group has them for all its topics.
+    pub(crate) fn check_vacant(&self) -> Result<()> {
+        for (at, writer) in &self.writers {
+            let (span, survey) = (&self.spans[*at], &writer.survey);
+            let begins = survey.last.is_none() && missing(span, writer) > 0;
+            let has_newer = survey.alignment.lock().forth.gap(span.from.0).end < span.to.0;
+            if begins
+                && (has_newer || survey.has_foreign())
+                && self.catalog.owner(&span.queue.topic).is_none()
+            {
+                return Err(CopyError::Occupied(self.names.topic(&span.queue.topic).into()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores the rest of `file`; delayed messages and offsets only if it `is_last`. `meter` counts
+    /// messages. `watch` sees each block, with `watcher`.
+    pub(crate) async fn run<W: Send + 'static>(
+        mut self,
+        (file, is_last): (Decoder<impl Read + Send + 'static>, bool),
+        chain: &mut Chain,
+        (watcher, watch): (W, Watch<W>),
+        meter: &Arc<Meter>,
+    ) -> Result<(Restored, W)> {
+        meter.start(self.messages().0);
+        self.placement.create(&self.target).await?;
+        self.target.reset_stale_offsets(self.placement.queues.values().collect_sorted()).await?;
+        let (mut blocks, reading) = read(file, watcher, watch);
+        let mut writes = Writes { idle: std::mem::take(&mut self.writers), ..Writes::default() };
+        let mut block = blocks.recv().await;
+        while let Some(Block::Messages(span, bytes)) = block {
+            writes.start(span, bytes, meter.clone()).await?;
+            block = blocks.recv().await;
+        }
+        writes.finish().await?;
+        let placed = |at: usize| self.placement.queues[&self.spans[at].queue].clone();
+        chain.writers.extend(writes.idle.into_iter().map(|(at, writer)| (placed(at), writer)));
+        let mut timers = Timers::new(&self.target, &self.placement, &self.names);
+        while let Some(own) = block {
+            match own {
+                Block::Delayed(_, messages) if is_last => {
+                    timers.send(&messages, &mut chain.writers).await?
+                }
+                Block::Delayed(..) => {}
+                Block::Messages(..) => Err(io::Error::other("its blocks are not in order"))?,
+            }
+            block = blocks.recv().await;
+        }
+        let watcher = reading.await.map_err(io::Error::other)??;
+        chain.offsets.extend(self.catalog.offsets.iter().filter_map(|own| {
+            let queue = self.placement.queues.get(&own.queue)?;
+            let survey = &chain.writers.get(queue)?.survey;
+            let (alignment, is_outdated) =
+                (survey.alignment.clone(), survey.is_source && survey.last.is_none());
+            let consumed = Consumed { offset: own.offset.0, alignment, is_outdated };
+            Some(((self.names.group(&own.group), queue.clone()), consumed))
+        }));
+        let carried = match is_last {
+            true => self.target.carry_offsets(None, &chain.offsets).await?,
+            false => Carried::default(),
+        };
+        let Timers { sent: delayed, too_late, .. } = timers;
+        let (messages, present) = (writes.sent, writes.read - writes.sent);
+        Ok((Restored { messages, present, delayed, too_late, carried }, watcher))
+    }
+}
+
+/// The number of messages in `span` that the target is not known to have.
+fn missing(span: &Span, Writer { survey, .. }: &Writer) -> u64 {
+    survey.alignment.lock().forth.unmapped(span.from.0.max(survey.floor)..span.to.0)
+}
+
+type Watch<W> = fn(&mut W, &Block) -> io::Result<()>;
+
+/// Decodes `file` on a thread, which returns `watcher` at the end.
+fn read<W: Send + 'static>(
+    mut file: Decoder<impl Read + Send + 'static>,
+    mut watcher: W,
+    watch: Watch<W>,
+) -> (mpsc::Receiver<Block>, JoinHandle<Result<W>>) {
+    let (sender, blocks) = mpsc::channel(BLOCKS_AHEAD);
+    let reading = spawn_blocking(move || {
+        while let Some(block) = file.next()? {
+            watch(&mut watcher, &block)?;
+            sender.blocking_send(block).map_err(|_| io::Error::from(io::ErrorKind::Interrupted))?;
+        }
+        Ok(watcher)
+    });
+    (blocks, reading)
 }
 
 /// What is needed to open the writer of a span.
@@ -174,28 +245,37 @@ struct Opening {
     appends: bool,
     /// The log of a span that continues no other.
     own_log: LogId,
+    /// The lowest offset of a group in the queue.
+    slowest: Option<i64>,
 }
 
 impl Opening {
-    async fn open(self, span: &Span, queue: MessageQueue) -> Result<Writer> {
+    /// `earlier` has written the queue for the file before this one.
+    async fn open(
+        self,
+        span: &Span,
+        queue: MessageQueue,
+        earlier: Option<Writer>,
+    ) -> Result<Writer> {
         let open = |log| {
             Writer::open(self.target.clone(), (log, queue.clone()), self.names.clone(), self.is_new)
         };
-        let writer = open(span.log.clone()).await?;
-        let last = writer.last().map(|last| last.offset);
-        let has_gap = last < span.after.map(|after| after.offset);
-        if span.len() == 0 || (last.is_some() && !has_gap) {
-            return Ok(writer);
-        }
-        match (has_gap, self.appends) {
-            (true, false) => Err(CopyError::Gap(queue.topic)),
-            // Under the shared id, these copies would hide that the earlier messages are missing.
-            (true, true) => open(self.own_log.clone()).await,
-            (false, false) if !self.is_new => {
-                let (min, max) = self.target.ends(&queue).await?;
-                if min < max { Err(CopyError::Occupied(queue.topic)) } else { Ok(writer) }
-            }
-            (false, _) => Ok(writer),
+        let (mut writer, slowest) = match earlier {
+            Some(writer) => (writer, None),
+            None => (open(span.log.clone()).await?, self.slowest),
+        };
+        writer.names = self.names.clone();
+        let Some(after) = span.after.map(|after| after.offset.0) else { return Ok(writer) };
+        let survey = &writer.survey;
+        let lacks = |at| at >= survey.floor && survey.alignment.lock().forth.get(at).is_none();
+        let has_gap = span.len() > 0 && lacks(after);
+        // Only the earlier files can tell whether a group needs one of the other messages.
+        let is_unclear = survey.has_foreign() && slowest.is_some_and(|at| at <= after && lacks(at));
+        match self.appends {
+            false if has_gap || is_unclear => Err(CopyError::Gap(queue.topic)),
+            // Under the shared id, the earlier messages could later count as expired.
+            true if has_gap => open(self.own_log.clone()).await,
+            _ => Ok(writer),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::notes::{DEFAULT_NAME, Notes, Places};
 use crate::engine::admin::messages::transfer::error::CopyError;
 use crate::engine::admin::messages::transfer::site::Site;
 use crate::engine::admin::messages::transfer::tables::queues_of;
@@ -26,6 +27,9 @@ pub(crate) struct Catalog {
     /// The queues of ordered topics, as the name servers have them.
     pub(crate) orders: BTreeMap<String, String>,
     pub(crate) offsets: Vec<GroupOffset>,
+    /// For the topics that were copied into this cluster, where their queues came from.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) places: BTreeMap<String, Places>,
 }
 
 /// The next message that a group consumes in a queue.
@@ -36,7 +40,35 @@ pub(crate) struct GroupOffset {
     pub(crate) offset: QueueOffset,
 }
 
+/// Messages of a cluster that no copy contains.
+#[derive(Debug, Default)]
+pub(crate) struct Unsettled {
+    /// Their transactions are open.
+    pub(crate) transactions: i64,
+    /// Apache 5 has moved the offsets of their groups past them.
+    pub(crate) unacknowledged: i64,
+    /// What brokers keep where no request can read it.
+    pub(crate) hidden: Vec<String>,
+}
+
 impl Site {
+    /// Finds what a copy of the topics in `catalog` would lack now.
+    pub(crate) async fn unsettled(&self, catalog: &Catalog) -> Result<Unsettled> {
+        let (mut all, is_copied) =
+            (Unsettled::default(), |t: &str| t.is_empty() || catalog.topics.contains_key(t));
+        for broker in self.brokers() {
+            let open = self.open_transactions(&broker).await?.into_iter();
+            all.transactions +=
+                open.filter(|own| is_copied(&own.0)).map(|own| own.1.count).sum::<i64>();
+            let popped = self.unacknowledged(&broker).await?.into_iter();
+            all.unacknowledged +=
+                popped.filter(|((topic, _), _)| is_copied(topic)).map(|own| own.1).sum::<i64>();
+            let hidden = self.hidden_state(&broker).await?;
+            all.hidden.extend(hidden.iter().map(|what| format!("{what} of {broker}")));
+        }
+        Ok(all)
+    }
+
     /// Reads the catalog from all masters.
     pub(crate) async fn catalog(&self) -> Result<Catalog> {
         let mut catalog = Catalog::default();
@@ -50,6 +82,7 @@ impl Site {
             let orders = |_| self.admin.kv_list(ORDER_TOPIC_CONFIG);
             catalog.orders = self.patiently(&broker, orders).await?;
         }
+        catalog.places = Notes::read(self, DEFAULT_NAME).await?.all;
         self.update_offsets(&mut catalog).await?;
         Ok(catalog)
     }
@@ -117,6 +150,7 @@ impl Catalog {
             self.topics.keys().filter(|t| is_named(t) || self.owner(t).is_some_and(is_theirs));
         let kept: BTreeSet<TopicName> = kept.cloned().collect_sorted();
         self.topics.retain(|topic, _| kept.contains(topic));
+        self.places.retain(|topic, _| kept.contains(topic.as_str()));
         self.groups.retain(|group, _| groups.contains(group));
         self.drop_loose_offsets();
     }

@@ -1,16 +1,21 @@
 //! Writes the messages of one cluster into another, and translates the offsets of groups.
 //!
-//! Each queue of the source gets a queue of its own in the target (`placement.rs`). Each copy names
-//! its original in a property (`origin.rs`). The target is therefore the only state: a copy continues
-//! after the last message that the target has (`writer.rs`), and the offset of a group moves only
-//! over copies of messages that the group has consumed (`offsets.rs`).
+//! Each queue of the source gets a queue of its own in the target (`placement.rs`). A message and its
+//! copies have one identity (`origin.rs`). `survey.rs` finds which messages the target queue has, and
+//! where (`alignment.rs`). `writer.rs` sends the others, and `offsets.rs` moves the groups. All state
+//! is in the target: in its messages, and in two kinds of note (`notes.rs`).
 
+pub(super) mod alignment;
 pub(crate) mod catalog;
+mod creation;
+mod index;
 pub(crate) mod names;
-pub(super) mod offsets;
+pub(crate) mod notes;
+pub(crate) mod offsets;
 pub(crate) mod origin;
 pub(super) mod placement;
 mod send;
+pub(super) mod survey;
 pub(super) mod timers;
 pub(super) mod writer;
 

@@ -1,30 +1,28 @@
-//! Chooses a queue of the target for each queue of the source, and creates missing topics and groups.
+//! Chooses a queue of the target for each queue of the source.
 //!
-//! Two queues never share one, because a group has only one offset in a queue. If the target has the
-//! same queues, each keeps its broker and id. Otherwise the n-th queue of the source goes to the n-th
-//! of the target, so that producers which choose queues by a hash keep their order.
+//! Two queues never share one, because a group has only one offset in a queue. At the first copy of a
+//! topic, each queue keeps its broker and id if the target has the same queues. Otherwise the n-th
+//! queue of the source goes to the n-th of the target, so that producers which choose queues by a hash
+//! keep their order. The choice is noted: a queue keeps its place whatever is added later, and a copy
+//! in the other direction returns each queue to the one that it came from.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalog::Catalog;
+use super::creation::Creation;
 use super::names::Names;
-use crate::engine::admin::messages::transfer::error::{CopyError, Result};
+use super::notes::{Notes, Place, Places};
+use crate::engine::admin::messages::transfer::error::Result;
 use crate::engine::admin::messages::transfer::site::Site;
-use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::admin::servers::Target;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::admin::topics::change::TopicSpec;
-use crate::engine::protocol::bodies::groups::subscription_group::{
-    PRIORITY_FACTOR, SubscriptionGroupConfig,
-};
-use crate::engine::protocol::bodies::topic_config::{
-    MAX_QUEUES, MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig,
-};
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
 use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
 use crate::engine::util::generics::CollectSorted;
 
 /// Numbers of queues by broker.
 type Counts = BTreeMap<BrokerName, i32>;
+/// The settings of a topic on its brokers.
+type Parts = BTreeMap<BrokerName, TopicConfig>;
 
 /// Where the messages go, and what the target lacks for them.
 #[derive(Default)]
@@ -33,81 +31,93 @@ pub(crate) struct Placement {
     pub(crate) queues: BTreeMap<MessageQueue, MessageQueue>,
     /// The queues of the target that do not exist yet.
     pub(crate) new_queues: BTreeSet<MessageQueue>,
-    topics: Vec<(BrokerName, TopicSpec)>,
-    groups: Vec<(BrokerName, SubscriptionGroupConfig)>,
-    orders: Vec<(String, String)>,
+    missing: Creation,
+    notes: Notes<Places>,
 }
 
 impl Placement {
-    /// Compares `catalog` with `target`. Changes nothing.
-    pub(crate) async fn new(target: &Site, catalog: &Catalog, names: &Names) -> Result<Self> {
-        let (mut placement, masters) = (Self::default(), target.brokers());
-        let mut tables = BTreeMap::new();
+    /// Compares `catalog` with `target`, for the mirror `job`. Changes nothing.
+    pub(crate) async fn new(
+        target: &Site,
+        job: &str,
+        catalog: &Catalog,
+        names: &Names,
+    ) -> Result<Self> {
+        let mut placement = Self { notes: Notes::read(target, job).await?, ..Self::default() };
+        let (mut topics, masters) = (BTreeMap::<TopicName, Parts>::new(), target.brokers());
         for broker in &masters {
-            tables.insert(broker.clone(), target.topics(broker).await?);
+            for (name, topic) in target.topics(broker).await? {
+                topics.entry(name).or_default().insert(broker.clone(), topic);
+            }
             let there = target.groups(broker).await?;
             for (name, group) in &catalog.groups {
-                let group_name = names.group(name);
-                let factor = group.attributes.get(PRIORITY_FACTOR);
-                let attributes = factor.map(|value| (format!("+{PRIORITY_FACTOR}"), value.clone()));
-                let attributes = attributes.into_iter().collect_sorted();
-                if !there.contains_key(&group_name) {
-                    let config =
-                        SubscriptionGroupConfig { group_name, attributes, ..group.clone() };
-                    placement.groups.push((broker.clone(), config));
+                let config =
+                    SubscriptionGroupConfig { group_name: names.group(name), ..group.clone() };
+                if !there.contains_key(&config.group_name) {
+                    placement.missing.groups.push((broker.clone(), config));
                 }
             }
         }
-        for (name, parts) in &catalog.topics {
+        for name in catalog.topics.keys() {
             let new_name = TopicName::from(names.topic(name));
-            let there = tables
-                .iter()
-                .filter_map(|(broker, own)| Some((broker.clone(), own.get(&new_name)?.clone())));
-            let there: BTreeMap<_, _> = there.collect_sorted();
-            let (source, old) = (counts(parts), counts(&there));
-            let new = grown(&source, &old, &masters, catalog.owner(name).is_some());
-            for (broker, count) in
-                new.iter().filter(|(broker, count)| old.get(*broker) != Some(count))
-            {
-                let like = there.get(broker).or(parts.get(broker)).or(parts.values().next());
-                placement
-                    .topics
-                    .extend(like.map(|like| (broker.clone(), spec(&new_name, like, *count))));
-            }
-            let keeps_queues = contains(&new, &source);
-            let to = queues(&new_name, if keeps_queues { &source } else { &new });
-            let is_new = |queue: &MessageQueue| {
-                old.get(&queue.broker_name).is_none_or(|n| queue.queue_id.0 >= *n)
-            };
-            placement.new_queues.extend(queues(&new_name, &new).filter(is_new));
-            placement.queues.extend(queues(name, &source).zip(to));
-            let order = catalog.orders.get(&**name).filter(|_| keeps_queues && old.is_empty());
-            placement.orders.extend(order.map(|order| (new_name.to_string(), order.clone())));
+            let there = topics.remove(&new_name).unwrap_or_default();
+            placement.place(catalog, [name, &new_name], &there, &masters);
         }
         Ok(placement)
     }
 
-    /// Creates what is missing. Existing topics only get more queues, and existing groups stay.
-    pub(crate) async fn create(&self, target: &Site) -> Result<()> {
-        let check = |what: String, outcomes: Vec<Outcome>| {
-            let failure = outcomes.into_iter().find_map(|outcome| outcome.error);
-            failure.map_or(Ok(()), |failure| Err(CopyError::NotCreated { what, failure }))
+    fn place(
+        &mut self,
+        catalog: &Catalog,
+        [name, new_name]: [&TopicName; 2],
+        there: &Parts,
+        masters: &[BrokerName],
+    ) {
+        let parts = &catalog.topics[name];
+        let (source, old) = (counts(parts), counts(there));
+        let noted = self.notes.all.get(&**new_name);
+        let came_from = catalog.places.get(&**name).filter(|_| name == new_name);
+        let is_home = noted.zip(came_from).is_some_and(|(own, other)| own.id == other.id);
+        let known = if is_home { Vec::new() } else { known([noted, came_from], &source, masters) };
+        let (places, new) = match known.is_empty() && !is_home {
+            true => first_places(&source, &old, masters, catalog.owner(name).is_some()),
+            false => later_places(known, &source, &old, masters),
         };
-        for (topic, order) in &self.orders {
-            let outcomes = target.admin.kv_put(ORDER_TOPIC_CONFIG, topic, order).await;
-            check(format!("the order configuration of topic {topic}"), outcomes)?;
+        if !is_home {
+            let id = noted.map_or_else(rand::random, |noted| noted.id);
+            self.notes.set(new_name, Places::new(id, &places));
         }
-        for (broker, group) in &self.groups {
-            let outcomes =
-                target.admin.group_update(&Target::Broker(target.address(broker)?), group).await?;
-            check(format!("consumer group {} on {broker}", group.group_name), outcomes)?;
+        for (broker, count) in new.iter().filter(|(broker, count)| old.get(*broker) != Some(count))
+        {
+            let like = there.get(broker).or(parts.get(broker)).or(parts.values().next());
+            let Some(mut topic) = like.cloned() else { continue };
+            if self::count(&topic) != *count {
+                (topic.read_queue_nums, topic.write_queue_nums) = (*count, *count);
+            }
+            // A broker keeps the attributes that a request does not name.
+            topic.attributes.retain(|_, _| !there.contains_key(broker));
+            topic.topic_name = new_name.clone();
+            self.missing.topics.push((broker.clone(), topic));
         }
-        for (broker, spec) in &self.topics {
-            let created =
-                target.admin.topic_create(spec, &Target::Broker(target.address(broker)?)).await?;
-            check(format!("topic {} on {broker}", spec.topic), created.brokers)?;
+        let queue = |topic: &TopicName, (broker_name, id): Place| MessageQueue {
+            topic: topic.clone(),
+            broker_name,
+            queue_id: QueueId(id),
+        };
+        self.new_queues
+            .extend(queues(&new).filter(|to| !has(&old, to)).map(|to| queue(new_name, to)));
+        if let Some(order) = catalog.orders.get(&**name).filter(|_| old.is_empty()) {
+            let fits = places.iter().all(|(from, to)| from == to);
+            self.missing.orders.push((new_name.clone(), fits.then(|| order.clone())));
         }
-        Ok(())
+        let places = places.into_iter().filter(|(from, _)| has(&source, from));
+        self.queues.extend(places.map(|(from, to)| (queue(name, from), queue(new_name, to))));
+    }
+
+    /// Creates what is missing. Existing topics only get more queues, and existing groups stay.
+    pub(crate) async fn create(&mut self, target: &Site) -> Result<()> {
+        std::mem::take(&mut self.notes).save(target).await?;
+        std::mem::take(&mut self.missing).run(target).await
     }
 
     /// The queue for a delayed message to `queue`; `None` if its topic is not copied.
@@ -123,22 +133,71 @@ fn count(topic: &TopicConfig) -> i32 {
     topic.read_queue_nums.max(topic.write_queue_nums).clamp(0, MAX_QUEUES)
 }
 
-fn counts(parts: &BTreeMap<BrokerName, TopicConfig>) -> Counts {
+fn counts(parts: &Parts) -> Counts {
     parts.iter().map(|(broker, topic)| (broker.clone(), count(topic))).collect_sorted()
 }
 
-fn contains(target: &Counts, source: &Counts) -> bool {
-    source.iter().all(|(broker, count)| target.get(broker).is_some_and(|own| own >= count))
+fn has(counts: &Counts, (broker, id): &Place) -> bool {
+    counts.get(broker).is_some_and(|count| id < count)
 }
 
-fn queues<'q>(topic: &'q TopicName, counts: &'q Counts) -> impl Iterator<Item = MessageQueue> + 'q {
-    counts.iter().flat_map(move |(broker, count)| {
-        (0..*count).map(move |id| MessageQueue {
-            topic: topic.clone(),
-            broker_name: broker.clone(),
-            queue_id: QueueId(id),
-        })
-    })
+fn queues(counts: &Counts) -> impl Iterator<Item = Place> {
+    counts.iter().flat_map(|(broker, count)| (0..*count).map(|id| (broker.clone(), id)))
+}
+
+/// The places that the target has noted, and the ways back that the source has noted.
+fn known(
+    [noted, came_from]: [Option<&Places>; 2],
+    source: &Counts,
+    masters: &[BrokerName],
+) -> Vec<(Place, Place)> {
+    let mut known: Vec<_> = noted.into_iter().flat_map(Places::pairs).collect();
+    known.retain(|(_, to)| masters.contains(&to.0));
+    // Notes that name other brokers are about a third cluster.
+    if !known.iter().any(|(from, _)| source.contains_key(&from.0)) {
+        known.clear();
+    }
+    let came_from = came_from.filter(|own| own.pairs().all(|(from, _)| masters.contains(&from.0)));
+    known.extend(came_from.into_iter().flat_map(Places::pairs).map(|(from, to)| (to, from)));
+    known
+}
+
+/// Places a topic that was never copied. Also returns the queues that the target needs.
+fn first_places(
+    source: &Counts,
+    old: &Counts,
+    masters: &[BrokerName],
+    is_on_demand: bool,
+) -> (BTreeMap<Place, Place>, Counts) {
+    let new = grown(source, old, masters, is_on_demand);
+    let keeps_queues = queues(source).all(|queue| has(&new, &queue));
+    (queues(source).zip(queues(if keeps_queues { source } else { &new })).collect_sorted(), new)
+}
+
+/// Keeps the `known` places, and gives each other queue a free one: its namesake, if possible.
+fn later_places(
+    known: Vec<(Place, Place)>,
+    source: &Counts,
+    old: &Counts,
+    masters: &[BrokerName],
+) -> (BTreeMap<Place, Place>, Counts) {
+    let (mut places, mut taken, mut new) = (BTreeMap::new(), BTreeSet::new(), old.clone());
+    let namesakes =
+        queues(source).filter(|own| masters.contains(&own.0)).map(|own| (own.clone(), own));
+    for (from, to) in known.into_iter().chain(namesakes) {
+        if !places.contains_key(&from) && taken.insert(to.clone()) {
+            places.insert(from, to);
+        }
+    }
+    let any = (0..).flat_map(|id| masters.iter().map(move |broker| (broker.clone(), id)));
+    let mut free = queues(old).chain(any).filter(|to| taken.insert(to.clone()));
+    for from in queues(source) {
+        let (broker, id) =
+            places.entry(from).or_insert_with(|| free.next().expect("a site has a broker"));
+        let count = new.entry(broker.clone()).or_default();
+        *count = (*id + 1).max(*count);
+    }
+    (places, new)
 }
 
 /// Returns the queues that the target needs. Brokers create a topic that `is_on_demand` by themselves,
@@ -166,20 +225,6 @@ fn grown(source: &Counts, old: &Counts, masters: &[BrokerName], is_on_demand: bo
         }
     }
     new
-}
-
-/// The settings of `like` with `queues` queues.
-fn spec(name: &TopicName, like: &TopicConfig, queues: i32) -> TopicSpec {
-    let is_same = count(like) == queues;
-    TopicSpec {
-        read_queues: if is_same { like.read_queue_nums } else { queues },
-        write_queues: if is_same { like.write_queue_nums } else { queues },
-        perm: like.perm & (PERM_READ | PERM_WRITE),
-        order: like.order,
-        sys_flag: like.topic_sys_flag,
-        attributes: like.message_type().map(|kind| format!("+{MESSAGE_TYPE}={}", kind.name())),
-        ..TopicSpec::new(name.clone())
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Builds and sends the requests that store copies.
 
 use std::borrow::Cow;
-use std::fmt::{Display, Write};
 use std::time::Duration;
 
 use super::names::Names;
@@ -17,7 +16,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
-/// Shortest timeout of a send. A send that is stored after its timeout can be repeated.
+/// Timeout of a send, within the patience. A send that is stored after its timeout can be repeated.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether the property is an instruction to the first broker, or a note of that broker.
@@ -43,13 +42,9 @@ fn is_left_behind(name: &str) -> bool {
     )
 }
 
-/// Replaces `text` by the properties of a copy of `record`.
-pub(super) fn write_properties(
-    text: &mut String,
-    record: &Record<'_>,
-    names: &Names,
-    origin: impl Display,
-) {
+/// Replaces `text` by the properties of a copy of `record`. The caller appends the value of the last
+/// one, `RMQ_ORIGIN`.
+pub(super) fn write_properties(text: &mut String, record: &Record<'_>, names: &Names) {
     text.clear();
     let mut has_id = false;
     for (name, value) in properties(record.properties).filter(|(name, _)| !is_left_behind(name)) {
@@ -64,8 +59,6 @@ pub(super) fn write_properties(
         push_property(text, property::UNIQUE_KEY, &record.offset_message_id());
     }
     push_property(text, property::COPY_ORIGIN, "");
-    // Writing to a String cannot fail.
-    let _ = write!(text, "{origin}");
 }
 
 /// The flags that describe the body of `record`.
@@ -113,7 +106,7 @@ pub(super) async fn send(site: &Site, address: &str, request: &Request) -> Resul
     let session = site.admin.session();
     let answer = session
         .client
-        .call(address, request, session.config.call_timeout.max(SEND_TIMEOUT))
+        .call(address, request, session.config.call_timeout.max(SEND_TIMEOUT.min(site.patience)))
         .await?;
     match answer.response_code() {
         // With these codes, the broker has stored the messages.

@@ -1,21 +1,22 @@
 //! Copies delayed messages, so that the target delivers them when they are due.
 //!
-//! The origin of such a copy is a digest of its message. Messages whose digests the internal queues of
-//! the target already have are not sent again.
+//! A message is not sent if it waits in the target, or if the target has delivered it to its queue.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 
+use super::index::Index;
 use super::names::Names;
-use super::origin::digest;
+use super::origin::Identity;
 use super::placement::Placement;
 use super::send::{Content, request, send, write_properties};
-use crate::engine::admin::messages::transfer::reading::{Walk, records};
+use super::writer::Writer;
+use crate::engine::admin::messages::transfer::error::Result;
 use crate::engine::admin::messages::transfer::site::Site;
-use crate::engine::admin::messages::transfer::waiting::{Delaying, Waiting};
-use crate::engine::client::error::{ClientError, Result};
+use crate::engine::admin::messages::transfer::waiting::{Backlog, Delaying, Waiting};
+use crate::engine::client::error::ClientError;
 use crate::engine::protocol::message::properties::{property, property_value, push_property};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{BrokerName, MessageQueue};
@@ -27,6 +28,9 @@ const SHORTEST_MS: i64 = 1000;
 /// From this delay on, a copy gets the time of its delivery, whatever the clock of the broker says.
 const ABSOLUTE_FROM_MS: i64 = 10_000;
 
+/// A waiting message, and when it is due.
+type Due<'r> = (Record<'r>, TimestampMs);
+
 /// Sends delayed messages to a target, and counts them.
 pub(crate) struct Timers<'t> {
     target: &'t Site,
@@ -34,8 +38,8 @@ pub(crate) struct Timers<'t> {
     names: &'t Names,
     /// Empty until the first message.
     brokers: BTreeMap<BrokerName, Delaying>,
-    /// The digests that the target had before.
-    known: HashSet<u64>,
+    /// The messages that waited in the target before, by their internal queues.
+    known: Vec<(Backlog, BTreeMap<MessageQueue, Index>)>,
     pub(crate) sent: u64,
     /// Messages that are due later than the target can delay them.
     pub(crate) too_late: u64,
@@ -43,40 +47,64 @@ pub(crate) struct Timers<'t> {
 
 impl<'t> Timers<'t> {
     pub(crate) fn new(target: &'t Site, placement: &'t Placement, names: &'t Names) -> Self {
-        let (brokers, known) = (BTreeMap::new(), HashSet::new());
+        let (brokers, known) = (BTreeMap::new(), Vec::new());
         Self { target, placement, names, brokers, known, sent: 0, too_late: 0 }
     }
 
     async fn load(&mut self) -> Result<()> {
         for broker in self.target.brokers() {
-            for part in self.target.delay_queues(&broker).await? {
-                let mut walk = Walk::new(self.target, &part.queue, part.ends);
-                while let Some(chunk) = walk.next().await? {
-                    self.known.extend(records(&chunk).filter_map(|(record, _)| {
-                        u64::from_str_radix(
-                            property_value(record.properties, property::COPY_ORIGIN)?,
-                            16,
-                        )
-                        .ok()
-                    }));
+            let mut backlog = self.target.backlog(&broker).await?;
+            self.target.until_dispatched(&broker).await?;
+            let mut queues = BTreeMap::<_, Index>::new();
+            while let Some(messages) = backlog.next().await? {
+                for record in messages.iter().filter_map(|own| Record::decode(&own.record).ok()) {
+                    let (topic, broker_name) = (record.topic.into(), broker.clone());
+                    let queue = MessageQueue { topic, broker_name, queue_id: record.queue_id };
+                    let origin = Identity::of_waiting(&record).origin;
+                    queues.entry(queue).or_default().add(record.queue_offset.0, origin);
                 }
             }
+            self.known.push((backlog, queues));
             self.brokers.insert(broker.clone(), self.target.delaying(&broker).await?);
         }
         Ok(())
     }
 
     /// Sends those of `messages` whose topics are copied. Messages to one queue keep their order.
-    pub(crate) async fn send(&mut self, messages: &[Waiting]) -> Result<()> {
+    /// `writers` has the writer of each queue in the target.
+    pub(crate) async fn send(
+        &mut self,
+        messages: &[Waiting],
+        writers: &mut BTreeMap<MessageQueue, Writer>,
+    ) -> Result<()> {
         let placement = self.placement;
-        let mut queues: BTreeMap<&MessageQueue, Vec<&Waiting>> = BTreeMap::new();
-        for message in messages {
-            if let Some(queue) = placement.for_delayed(&message.queue) {
-                queues.entry(queue).or_default().push(message);
+        let placed = messages.iter().filter_map(|own| {
+            Some((placement.for_delayed(&own.queue)?, (Record::decode(&own.record).ok()?, own.due)))
+        });
+        let mut placed: Vec<_> = placed.collect();
+        if self.brokers.is_empty() && !placed.is_empty() {
+            self.load().await?;
+        }
+        for (backlog, queues) in &mut self.known {
+            let identify = |record: &Record<'_>| {
+                let topic = property_value(record.properties, property::REAL_TOPIC)?;
+                backlog.has(record).then(|| Identity::of_waiting(record).bound_for(topic))
+            };
+            for (queue, index) in queues {
+                let wanted = |(to, own): &(&MessageQueue, Due<'_>)| {
+                    Identity::of_waiting(&own.0).bound_for(&to.topic)
+                };
+                index
+                    .remove_found((self.target, queue), &mut placed, wanted, identify, |_, _| ())
+                    .await?;
             }
         }
-        if self.brokers.is_empty() && !queues.is_empty() {
-            self.load().await?;
+        let mut queues: BTreeMap<&MessageQueue, Vec<Due<'_>>> = BTreeMap::new();
+        placed.into_iter().for_each(|(queue, own)| queues.entry(queue).or_default().push(own));
+        for (queue, own) in &mut queues {
+            if let Some(writer) = writers.get_mut(*queue) {
+                writer.survey.remove_delivered(own).await?;
+            }
         }
         let sends: Vec<_> = queues.iter().map(|(queue, own)| self.send_to(queue, own)).collect();
         for (sent, too_late) in try_join_all(sends).await? {
@@ -87,30 +115,19 @@ impl<'t> Timers<'t> {
     }
 
     /// Returns how many messages were sent, and how many are due too late.
-    async fn send_to(&self, queue: &MessageQueue, messages: &[&Waiting]) -> Result<(u64, u64)> {
+    async fn send_to(&self, queue: &MessageQueue, messages: &[Due<'_>]) -> Result<(u64, u64)> {
         let no_broker = || ClientError::NoBroker { broker: queue.broker_name.clone() };
         let delaying = self.brokers.get(&queue.broker_name).ok_or_else(no_broker)?;
         let (mut text, mut sent, mut too_late) = (String::new(), 0, 0);
-        for message in messages {
-            let Ok(record) = Record::decode(&message.record) else { continue };
-            let key = digest(&format!(
-                "{}\n{}\n{}\n{}",
-                queue.topic,
-                message.id(),
-                message.due,
-                record.reconsume_times
-            ));
-            if self.known.contains(&key) {
-                continue;
-            }
-            let Some((name, value)) = delay_property(delaying, message.due, TimestampMs::now())
-            else {
+        for (record, due) in messages {
+            let Some((name, value)) = delay_property(delaying, *due, TimestampMs::now()) else {
                 too_late += 1;
                 continue;
             };
-            write_properties(&mut text, &record, self.names, format_args!("{key:016x}"));
+            write_properties(&mut text, record, self.names);
+            text.push_str("delayed");
             push_property(&mut text, name, &value.to_string());
-            let request = &request(queue, &record, Content::Single(&text));
+            let request = &request(queue, record, Content::Single(&text));
             let attempt = |at: String| async move { send(self.target, &at, request).await };
             match self.target.patiently(&queue.broker_name, attempt).await {
                 Ok(_) => sent += 1,
@@ -120,7 +137,7 @@ impl<'t> Timers<'t> {
                 {
                     too_late += 1;
                 }
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             }
         }
         Ok((sent, too_late))

@@ -4,18 +4,19 @@
 //! the writer reads the end of the target queue before it sends again.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::names::Names;
-use super::origin::LogId;
+use super::origin::{LogId, Stamp};
 use super::send::{Content, body_flags, request, send, write_properties};
+use super::survey::Survey;
 use crate::engine::admin::messages::transfer::error::{CopyError, Result};
-use crate::engine::admin::messages::transfer::reading::{Walk, id_of, records};
+use crate::engine::admin::messages::transfer::reading::id_of;
 use crate::engine::admin::messages::transfer::site::{Attempts, Site};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::message::batch::BatchMessage;
 use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX};
+use crate::engine::protocol::names::{MessageQueue, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Request;
 
@@ -25,35 +26,22 @@ const BATCH_COUNT: usize = 1024;
 const BATCH_LEN: usize = 512 << 10;
 /// A batch has one born time, which differs by less than this from that of its messages.
 const BORN_SPREAD_MS: u64 = 1000;
-/// Most records that one step of a backward search reads.
-const SEARCH_STEP: i64 = 4096;
+/// After a longer pause, the writer looks at the queue before it sends.
+const TRUSTED: Duration = Duration::from_millis(100);
 /// Time for a broker to store the last request of a connection that has ended.
 const SETTLING: Duration = Duration::from_millis(200);
 
-/// The newest copy in a queue.
-#[derive(Clone, Debug)]
-pub(crate) struct LastCopy {
-    /// Offset of the original.
-    pub(crate) offset: QueueOffset,
-    pub(crate) id: String,
-}
-
 pub(crate) struct Writer {
-    site: Site,
-    queue: MessageQueue,
-    log: LogId,
-    names: Arc<Names>,
-    last: Option<LastCopy>,
-    /// The end of the target queue after the last request or search.
-    end: QueueOffset,
-    /// The connection for which `last` and `end` are known to be right.
+    pub(crate) survey: Survey,
+    pub(crate) names: Arc<Names>,
+    /// The connection for which the survey is known to be right.
     connection: Option<u64>,
+    last_contact: Instant,
     uses_batches: bool,
 }
 
 impl Writer {
-    /// Starts after the last copy from `log` that `queue` has. `is_new` says that the queue does not
-    /// exist yet.
+    /// Surveys `queue` for the copies from `log`. `is_new` says that the queue does not exist yet.
     pub(crate) async fn open(
         site: Site,
         (log, queue): (LogId, MessageQueue),
@@ -61,131 +49,77 @@ impl Writer {
         is_new: bool,
     ) -> Result<Self> {
         let uses_batches = !queue.topic.starts_with(RETRY_TOPIC_PREFIX);
-        let (last, end, connection) = (None, QueueOffset(0), None);
-        let mut writer = Self { site, queue, log, names, last, end, connection, uses_batches };
-        let site = &writer.site;
         let connection =
-            site.patiently(&writer.queue.broker_name, |at| connection_to(site, at)).await?;
+            Some(site.patiently(&queue.broker_name, |at| connection_to(&site, at)).await?);
+        let mut survey = Survey::new(site, queue, log);
         if !is_new {
-            writer.search().await?;
+            survey.refresh().await?;
         }
-        writer.connection = Some(connection);
-        Ok(writer)
+        Ok(Self { survey, names, connection, last_contact: Instant::now(), uses_batches })
     }
 
-    pub(crate) fn last(&self) -> Option<&LastCopy> {
-        self.last.as_ref()
-    }
-
-    pub(crate) fn log(&self) -> &LogId {
-        &self.log
-    }
-
-    /// Finds the last copy, from the end of the queue backwards.
-    async fn search(&mut self) -> Result<()> {
-        let (min, max) = self.site.ends(&self.queue).await?;
-        if max < self.end {
-            return Err(CopyError::Lost(self.queue.clone()));
-        }
-        let (floor, mut end, mut step) = (min.max(self.end), max, 1);
-        while end > floor {
-            let start = end.plus(-step).max(floor);
-            if let Some(found) = self.last_between(start, end).await? {
-                self.last = Some(found);
-                break;
-            }
-            (end, step) = (start, (step * 16).min(SEARCH_STEP));
-        }
-        self.end = max;
-        Ok(())
-    }
-
-    async fn last_between(&self, start: QueueOffset, end: QueueOffset) -> Result<Option<LastCopy>> {
-        let (mut walk, mut last) = (Walk::new(&self.site, &self.queue, (start, end)), None);
-        while let Some(chunk) = walk.next().await? {
-            let copies = records(&chunk).filter_map(|(r, _)| Some((self.log.offset_of(&r)?, r)));
-            let newest = copies.last().map(|(offset, r)| LastCopy { offset, id: id_of(&r).into() });
-            last = newest.or(last);
-        }
-        Ok(last)
-    }
-
-    /// Appends the records in `bytes` that come after the last copy. Returns their number.
+    /// Appends the records in `bytes` that the target lacks. Returns their number.
     pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<u64> {
-        let all: Vec<Record<'_>> = records(bytes).map(|(record, _)| record).collect();
-        let (count, mut attempts) = (self.missing(&all).len(), Attempts::default());
-        while !self.missing(&all).is_empty() {
-            match self.attempt(&all).await {
+        if self.last_contact.elapsed() >= TRUSTED {
+            self.survey.refresh().await?;
+        }
+        let mut missing = self.survey.missing(bytes).await?;
+        let (count, mut attempts) = (missing.len(), Attempts::default());
+        while !missing.is_empty() {
+            let outcome = self.attempt(&mut missing).await;
+            let Survey { site, queue, .. } = &self.survey;
+            match outcome {
                 Ok(()) => {
-                    self.site.answered(&self.queue.broker_name);
+                    site.answered(&queue.broker_name);
                     attempts = Attempts::default();
                 }
                 Err(CopyError::Client(error)) => {
-                    self.connection = None;
-                    self.site.wait_after(&self.queue.broker_name, error, &mut attempts).await?;
+                    site.wait_after(&queue.broker_name, error, &mut attempts).await?;
                 }
                 Err(error) => return Err(error),
             }
         }
+        self.last_contact = Instant::now();
         Ok(count as u64)
     }
 
-    fn missing<'a, 'r>(&self, all: &'a [Record<'r>]) -> &'a [Record<'r>] {
-        let last = self.last.as_ref().map(|last| last.offset);
-        &all[all.partition_point(|record| Some(record.queue_offset) <= last)..]
-    }
-
-    /// Sends the next request.
-    async fn attempt(&mut self, all: &[Record<'_>]) -> Result<()> {
-        let address = self.site.address(&self.queue.broker_name)?;
-        let connection = connection_to(&self.site, address.clone()).await?;
-        if self.connection != Some(connection) {
+    /// Sends the next request, and removes the stored records from `missing`.
+    async fn attempt(&mut self, missing: &mut Vec<Record<'_>>) -> Result<()> {
+        let (site, broker) = (self.survey.site.clone(), self.survey.queue.broker_name.clone());
+        // Stays `None` if the attempt fails or is dropped.
+        let (known, address) = (self.connection.take(), site.address(&broker)?);
+        let connection = Some(connection_to(&site, address.clone()).await?);
+        if known != connection {
             tokio::time::sleep(SETTLING).await;
-            self.site.until_dispatched(&self.queue.broker_name).await?;
-            self.search().await?;
-            self.connection = Some(connection);
-            return Ok(());
+            site.until_dispatched(&broker).await?;
+            self.survey.refresh().await?;
+            missing.retain(|record| self.survey.lacks(record));
         }
-        let batch = self.batch(self.missing(all));
-        let Some(newest) = batch.last() else { return Ok(()) };
-        let first = match send(&self.site, &address, &self.request(batch)?).await {
-            Err(ClientError::Broker {
-                code: ResponseCode::MessageIllegal | ResponseCode::RequestCodeNotSupported,
-                ..
-            }) if self.uses_batches => {
-                self.uses_batches = false;
-                return Ok(());
+        let batch = self.batch(missing);
+        if !batch.is_empty() {
+            match send(&site, &address, &self.request(batch)?).await {
+                Err(ClientError::Broker {
+                    code: ResponseCode::MessageIllegal | ResponseCode::RequestCodeNotSupported,
+                    ..
+                }) if self.uses_batches => self.uses_batches = false,
+                sent => {
+                    self.survey.add_sent(batch, sent?.0).await?;
+                    missing.drain(..batch.len());
+                }
             }
-            sent => sent?,
-        };
-        if first < self.end {
-            return Err(CopyError::Lost(self.queue.clone()));
         }
-        if first > self.end {
-            self.check_others(first).await?;
-        }
-        self.last = Some(LastCopy { offset: newest.queue_offset, id: id_of(newest).into() });
-        self.end = first.plus(batch.len() as i64);
+        self.connection = connection;
         Ok(())
-    }
-
-    /// Fails if the messages that others have stored before `end` are copies from the same log.
-    async fn check_others(&self, end: QueueOffset) -> Result<()> {
-        // The newest messages may not be in the queue yet.
-        let end = end.min(self.site.ends(&self.queue).await?.1);
-        match self.last_between(self.end, end).await? {
-            Some(_) => Err(CopyError::Rival(self.queue.clone())),
-            None => Ok(()),
-        }
     }
 
     /// The first of `missing` that can share a request.
     fn batch<'a, 'r>(&self, missing: &'a [Record<'r>]) -> &'a [Record<'r>] {
         let Some(first) = missing.first() else { return missing };
-        let mut len = 0;
+        let (mut len, mut offsets) = (0, first.queue_offset.0..);
         let joins = |record: &&Record<'_>| {
             len += record.encoded_len();
             len <= BATCH_LEN
+                && offsets.next() == Some(record.queue_offset.0)
                 && body_flags(record) == body_flags(first)
                 && record.reconsume_times == first.reconsume_times
                 && record.born_timestamp.since(first.born_timestamp).unsigned_abs() < BORN_SPREAD_MS
@@ -196,24 +130,22 @@ impl Writer {
 
     fn request(&self, batch: &[Record<'_>]) -> Result<Request> {
         let (mut text, mut body) = (String::new(), Vec::new());
+        let (Survey { queue, log, .. }, since) = (&self.survey, self.survey.since(&batch[0]));
+        let sending = (&*queue.topic, queue.queue_id, batch[0].born_timestamp);
         for record in batch {
-            write_properties(
-                &mut text,
-                record,
-                &self.names,
-                format_args!("{}@{}", self.log, record.queue_offset),
-            );
+            write_properties(&mut text, record, &self.names);
+            Stamp::new(log, record, since).write(&mut text, record, sending);
             // Even one message is sent as a batch, for which brokers never choose another queue.
             if !self.uses_batches || record.encoded_len() > BATCH_LEN {
-                return Ok(request(&self.queue, record, Content::Single(&text)));
+                return Ok(request(queue, record, Content::Single(&text)));
             }
             let message = BatchMessage { flag: record.flag, body: record.body, properties: &text };
             message.encode(&mut body).map_err(|limit| ClientError::IllegalMessage {
-                topic: self.queue.topic.to_string(),
+                topic: queue.topic.to_string(),
                 problem: format!("message {}: {limit}", id_of(record)),
             })?;
         }
-        Ok(request(&self.queue, &batch[0], Content::Batch(body)))
+        Ok(request(queue, &batch[0], Content::Batch(body)))
     }
 }
 

@@ -1,16 +1,18 @@
 //! Copies one queue, as long as it gets messages or up to an end.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::engine::admin::messages::transfer::copy::Meter;
+use crate::engine::admin::messages::transfer::copy::alignment::{Alignment, Landmark};
 use crate::engine::admin::messages::transfer::copy::origin::LogId;
 use crate::engine::admin::messages::transfer::copy::writer::Writer;
 use crate::engine::admin::messages::transfer::error::{CopyError, Result};
-use crate::engine::admin::messages::transfer::reading::{id_of, records};
+use crate::engine::admin::messages::transfer::reading::{Walk, records};
 use crate::engine::admin::messages::transfer::site::Site;
 use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::message::record::Record;
@@ -35,79 +37,134 @@ pub(super) struct Shared {
 }
 
 /// How far a follower is in its queue of the source.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Position {
     /// All messages before this offset are copied.
     pub(super) next: QueueOffset,
     pub(super) max: QueueOffset,
     /// Store time of the newest message that this follower has read.
     pub(super) stored: Option<TimestampMs>,
+    pub(super) alignment: Arc<Mutex<Alignment>>,
 }
 
-#[derive(Clone)]
+/// What a follower knows of its two queues. It stays valid if the task is aborted.
+pub(super) struct State {
+    pub(super) writer: Writer,
+    pub(super) position: Position,
+    /// The last message that was read in the source.
+    last: Option<Landmark>,
+}
+
 pub(super) struct Follower {
     pub(super) shared: Arc<Shared>,
     pub(super) from: MessageQueue,
     pub(super) to: MessageQueue,
     pub(super) log: LogId,
-    /// `None` until the last copy in the target is found.
-    pub(super) position: Arc<Mutex<Option<Position>>>,
+    /// The lowest offset of a group in the source.
+    pub(super) slowest: AtomicI64,
+    /// `None` until the queues are compared, and after a failure.
+    pub(super) state: tokio::sync::Mutex<Option<State>>,
+    /// The position in `state`, for other tasks.
+    pub(super) position: Mutex<Option<Position>>,
 }
 
 impl Follower {
-    /// Copies the messages before `end`, starting after the last copy that the target has.
-    pub(super) async fn run(self, end: QueueOffset) -> Result<()> {
+    /// Copies the messages before `end` that the target lacks.
+    pub(super) async fn run(self: Arc<Self>, end: QueueOffset) -> Result<()> {
+        let mut state = self.state.lock().await;
+        let outcome = match &mut *state {
+            Some(state) => self.copy(state, end).await,
+            None => self.copy(state.insert(Box::pin(self.open(false)).await?), end).await,
+        };
+        outcome.inspect_err(|_| *state = None)
+    }
+
+    /// Waits for messages most of the time, so the large futures are boxed.
+    async fn copy(&self, state: &mut State, end: QueueOffset) -> Result<()> {
         let Shared { source, turns, .. } = &*self.shared;
-        let turn = turns.acquire().await;
-        let (mut writer, mut position) = self.open().await?;
-        drop(turn);
         loop {
-            *self.position.lock() = Some(position);
+            let position = &mut state.position;
+            position.next.0 = position.alignment.lock().forth.gap(position.next.0).start;
+            *self.position.lock() = Some(position.clone());
             if position.next >= end {
                 return Ok(());
             }
-            let turn =
-                if position.next < position.max { Some(turns.acquire().await) } else { None };
-            let wait = if turn.is_some() { Duration::ZERO } else { SUSPEND };
+            let is_behind = position.next < position.max;
+            let turn = if is_behind { Some(turns.acquire().await) } else { None };
+            let wait = if is_behind { Duration::ZERO } else { SUSPEND };
             let chunk = source.read(&self.from, (position.next, end), wait).await?;
-            if chunk.next < position.next || (chunk.next == position.next && turn.is_some()) {
-                return Err(CopyError::Shortened(self.from));
+            if chunk.next < position.next || (chunk.next == position.next && is_behind) {
+                return Err(CopyError::Shortened(self.from.clone()));
             }
             position.max = chunk.max;
-            *self.position.lock() = Some(position);
+            *self.position.lock() = Some(position.clone());
+            let _turn = if is_behind { turn } else { Some(turns.acquire().await) };
             if let Some((newest, _)) = records(&chunk.records).last() {
-                let _turn = if turn.is_none() { Some(turns.acquire().await) } else { turn };
-                self.shared.copied.add(writer.write(&chunk.records).await?);
-                position.stored = Some(newest.store_timestamp);
+                Box::pin(self.check_source(state.last)).await?;
+                self.shared.copied.add(Box::pin(state.writer.write(&chunk.records)).await?);
+                (position.stored, state.last) =
+                    (Some(newest.store_timestamp), Some(Landmark::of(&newest)));
                 if records(&chunk.records).any(|(record, _)| is_from_producer(&record)) {
                     *self.shared.last_activity.lock() = Instant::now();
                 }
-            } else {
+            } else if chunk.next > position.next {
                 self.warn_of_gap(position.next, chunk.next);
+            } else if state.last.is_some() {
+                Box::pin(state.writer.survey.refresh()).await?;
             }
             position.next = chunk.next;
         }
     }
 
-    async fn open(&self) -> Result<(Writer, Position)> {
-        let Shared { source, target, .. } = &*self.shared;
-        let place = (self.log.clone(), self.to.clone());
-        let writer = Writer::open(target.clone(), place, Arc::default(), false).await?;
-        let (min, max) = source.ends(&self.from).await?;
-        let mut next = min;
-        if let Some(last) = writer.last() {
-            next = last.offset.plus(1).max(min);
-            self.warn_of_gap(last.offset.plus(1), min);
-            let original = match (min..max).contains(&last.offset) {
-                true => source.record_at(&self.from, last.offset).await?,
-                false => Default::default(),
-            };
-            let is_same = records(&original).next().is_some_and(|(own, _)| id_of(&own) == last.id);
-            if last.offset >= min && !is_same {
-                return Err(CopyError::OtherSource(self.to.clone()));
+    /// Fails unless the source queue is still the one that had the message `last`.
+    async fn check_source(&self, last: Option<Landmark>) -> Result<()> {
+        let Some(last) = last else { return Ok(()) };
+        let end = last.confirm(&self.shared.source, &self.from).await?;
+        end.map(drop).ok_or_else(|| CopyError::Shortened(self.from.clone()))
+    }
+
+    /// Forgets the state if one of the queues has lost messages, or was created again.
+    pub(super) async fn verify(&self) {
+        let mut known = self.state.lock().await;
+        if let Some(State { writer, last, .. }) = &mut *known
+            && tokio::try_join!(self.check_source(*last), writer.survey.refresh()).is_err()
+        {
+            *known = None;
+        }
+    }
+
+    /// Finds the messages that both queues have. `is_new` says that the target has no queue yet.
+    pub(super) async fn open(&self, is_new: bool) -> Result<State> {
+        let Shared { source, target, turns, .. } = &*self.shared;
+        let (_turn, place) = (turns.acquire().await, (self.log.clone(), self.to.clone()));
+        let mut writer = Writer::open(target.clone(), place, Arc::default(), is_new).await?;
+        let (survey, (min, max)) = (&mut writer.survey, source.ends(&self.from).await?);
+        let (alignment, mut last, mut at) = (survey.alignment.clone(), survey.last, min.0);
+        if let Some(last) = last {
+            last.confirm(source, &self.from)
+                .await?
+                .ok_or_else(|| CopyError::OtherSource(self.to.clone()))?;
+            self.warn_of_gap(QueueOffset(last.offset + 1), min);
+        }
+        while survey.has_foreign() && at < max.0 {
+            let gap = alignment.lock().forth.gap(at);
+            at = gap.end.min(max.0);
+            let mut walk = Walk::new(source, &self.from, (QueueOffset(gap.start), QueueOffset(at)));
+            while survey.has_foreign()
+                && let Some(chunk) = walk.next().await?
+            {
+                survey.missing(&chunk).await?;
+                last = last.or_else(|| records(&chunk).last().map(|own| Landmark::of(&own.0)));
             }
         }
-        Ok((writer, Position { next, max, stored: None }))
+        // What precedes the oldest message of the target has expired there. It returns only for a group.
+        let oldest = alignment.lock().target.start;
+        if let Some(same) = alignment.lock().back.get(oldest).filter(|same| same - min.0 <= oldest)
+        {
+            survey.floor = survey.floor.max(same.min(self.slowest.load(Ordering::Relaxed)));
+        }
+        let next = min.max(QueueOffset(survey.floor));
+        Ok(State { writer, position: Position { next, max, stored: None, alignment }, last })
     }
 
     fn warn_of_gap(&self, from: QueueOffset, to: QueueOffset) {

@@ -1,35 +1,35 @@
 //! Copies a cluster into another one continuously, with the offsets of its groups (`docs/moving.md`).
 //!
 //! A task follows each queue. The owner of the [`Mirror`] calls [`Mirror::step`] regularly, which finds
-//! new topics, restarts failed tasks and translates offsets. A step waits for the target only to
-//! restart a failed task, so that the lag stays current while a broker of the target is down.
+//! new topics, restarts failed tasks and translates offsets. A step does not wait for the target,
+//! so that the lag stays current while a broker of the target is down.
 
+mod finish;
 mod follower;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
-use self::follower::{Follower, QUEUES_AT_ONCE, Shared, is_from_producer};
+use self::follower::{Follower, Position, QUEUES_AT_ONCE, Shared};
 use super::copy::Meter;
 use super::copy::catalog::Catalog;
 use super::copy::names::Names;
-use super::copy::offsets::Consumed;
+use super::copy::offsets::{Carried, Consumed};
 use super::copy::origin::LogId;
 use super::copy::placement::Placement;
-use super::copy::timers::Timers;
 use super::error::{CopyError, Result};
-use super::reading::{Walk, records};
 use super::site::{Site, is_temporary};
 use crate::engine::admin::for_all;
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::spawn;
+use crate::engine::util::generics::{CollectSorted, spawn};
 use crate::engine::util::text::INPUT_LOG;
 
 /// Interval at which topics and groups are compared.
@@ -52,16 +52,10 @@ pub(crate) struct Lag {
     pub(crate) groups: BTreeSet<GroupName>,
 }
 
-/// The delayed messages that [`Mirror::finish`] has copied, and those that are due too late.
-pub(crate) struct Finished {
-    pub(crate) delayed: u64,
-    pub(crate) too_late: u64,
-}
-
 /// A follower and its task.
 struct Lane {
-    follower: Follower,
-    task: JoinHandle<Result<()>>,
+    follower: Arc<Follower>,
+    task: Option<JoinHandle<Result<()>>>,
     /// How often the task has failed at this offset.
     failures: (Option<QueueOffset>, u32),
     /// The end of the source's queue when it was last asked for. A follower that cannot write does
@@ -69,9 +63,19 @@ struct Lane {
     end: QueueOffset,
 }
 
+impl Lane {
+    fn has_failed(&self) -> bool {
+        self.task.as_ref().is_some_and(JoinHandle::is_finished)
+    }
+
+    fn stop(&mut self) {
+        self.task.take().inspect(|task| task.abort());
+    }
+}
+
 impl Drop for Lane {
     fn drop(&mut self) {
-        self.task.abort();
+        self.stop();
     }
 }
 
@@ -85,19 +89,23 @@ pub(crate) struct Mirror {
     lanes: BTreeMap<MessageQueue, Lane>,
     discovered: Instant,
     ends_asked: Instant,
-    /// The offsets in the source that were translated last.
-    carried: HashMap<(GroupName, MessageQueue), QueueOffset>,
-    /// The ends of the source's queues for delayed messages.
-    delay_ends: Vec<QueueOffset>,
+    /// When a step has last reached the target.
+    reached: Instant,
+    /// The groups that were reported because they would repeat messages.
+    repeating: BTreeSet<GroupName>,
+    /// The ends of the source's queues for delayed messages; `None` until they are first read.
+    delay_ends: Option<BTreeMap<MessageQueue, QueueOffset>>,
 }
 
 impl Mirror {
-    /// Creates the missing topics and groups, and starts to copy.
+    /// Creates the missing topics and groups, and starts to copy. Unless the mirror `appends`, it
+    /// refuses a target whose other messages would make a group repeat copies.
     pub(crate) async fn start(
         source: Site,
         target: Site,
         name: &str,
         patterns: &[String],
+        appends: bool,
     ) -> Result<Self> {
         let addresses = |site: &Site| -> Vec<String> {
             site.brokers().iter().filter_map(|broker| site.address(broker).ok()).collect()
@@ -107,7 +115,6 @@ impl Mirror {
         {
             return Err(CopyError::SameBroker(both));
         }
-        source.catalog().await?.check_patterns(patterns)?;
         let (turns, last_activity) =
             (Semaphore::new(QUEUES_AT_ONCE as usize), Mutex::new(Instant::now()));
         let mut mirror = Self {
@@ -118,111 +125,190 @@ impl Mirror {
                 copied: Meter::default(),
                 last_activity,
             }),
-            name: format!("mirror {name}"),
+            name: name.to_owned(),
             patterns: patterns.to_vec(),
             catalog: Catalog::default(),
             placement: Placement::default(),
             lanes: BTreeMap::new(),
             discovered: Instant::now(),
             ends_asked: Instant::now(),
-            carried: HashMap::new(),
-            delay_ends: Vec::new(),
+            reached: Instant::now(),
+            repeating: BTreeSet::new(),
+            delay_ends: None,
         };
-        mirror.discover(&mirror.shared.target.clone()).await?;
-        mirror.shared.target.until_all_dispatched().await?;
+        let target = &mirror.shared.target.clone();
+        mirror.discover(target).await?;
+        mirror.catalog.check_patterns(patterns)?;
+        target.until_all_dispatched().await?;
+        let opened = for_all(mirror.lanes.values(), |Lane { follower, .. }| {
+            let (follower, is_new) =
+                (follower.clone(), mirror.placement.new_queues.contains(&follower.to));
+            async move {
+                let state = follower.open(is_new).await?;
+                *follower.state.lock().await = Some(state);
+                Ok(())
+            }
+        });
+        opened.await.into_iter().collect::<Result<()>>()?;
+        if !appends {
+            mirror.check_vacant().await?;
+        }
+        mirror.prepare(target).await?;
         mirror.start_lanes();
+        mirror.reached = Instant::now();
         Ok(mirror)
     }
 
-    /// Reads the catalog of the source, and creates what the target lacks.
+    /// Reads the catalog of the source, and gives each queue a lane. Changes nothing in the target.
     async fn discover(&mut self, target: &Site) -> Result<()> {
         let source = &self.shared.source;
         // Without a name server, the known brokers are still copied.
         drop(tokio::join!(source.refresh(), target.refresh()));
         let mut catalog = source.catalog().await?;
         catalog.select(&self.patterns);
-        let placement = Placement::new(target, &catalog, &Names::default()).await?;
-        placement.create(target).await?;
-        // The activity of consumers is found by comparing offsets.
-        catalog.offsets = std::mem::take(&mut self.catalog.offsets);
-        (self.catalog, self.placement, self.discovered) = (catalog, placement, Instant::now());
-        Ok(())
-    }
-
-    fn follower(&self, from: &MessageQueue, to: &MessageQueue) -> Follower {
-        let (log, position) = (LogId::new(&self.name, from), Arc::default());
-        Follower { shared: self.shared.clone(), from: from.clone(), to: to.clone(), log, position }
-    }
-
-    /// Makes the lanes match the placement.
-    fn start_lanes(&mut self) {
+        self.placement = Placement::new(target, &self.name, &catalog, &Names::default()).await?;
+        let before = std::mem::replace(&mut self.catalog, catalog);
+        self.note_activity(before.offsets != self.catalog.offsets);
         let Placement { queues, new_queues, .. } = &self.placement;
         self.lanes.retain(|from, lane| {
             let (old, new) = (&lane.follower.to, queues.get(from));
-            let is_moved = new.is_some_and(|new| new != old || new_queues.contains(new));
-            if is_moved {
+            let is_gone = new.is_some_and(|new| new != old || new_queues.contains(new));
+            if is_gone && lane.task.is_some() {
                 tracing::warn!(target: INPUT_LOG, topic = %from.topic, queue = %from.queue_id,
-                    "the queues of the topic have changed, so this queue is copied again");
+                    "the target no longer has the queue, so it is copied again");
             }
-            new.is_some() && !is_moved
+            new.is_some() && !is_gone
         });
-        self.carried.retain(|(_, queue), _| self.lanes.contains_key(queue));
         for (from, to) in queues {
-            if !self.lanes.contains_key(from) {
-                let follower = self.follower(from, to);
-                let task = spawn(follower.clone().run(QueueOffset(i64::MAX)));
-                let lane = Lane { follower, task, failures: (None, 0), end: QueueOffset(0) };
-                self.lanes.insert(from.clone(), lane);
+            let lane = self.lanes.entry(from.clone()).or_insert_with(|| {
+                let log = LogId::new(&format!("mirror {}", self.name), from);
+                let (shared, from, to) = (self.shared.clone(), from.clone(), to.clone());
+                let (slowest, state, position) = Default::default();
+                let follower =
+                    Arc::new(Follower { shared, from, to, log, slowest, state, position });
+                Lane { follower, task: None, failures: (None, 0), end: QueueOffset(0) }
+            });
+            lane.follower.slowest.store(i64::MAX, Ordering::Relaxed);
+        }
+        for own in &self.catalog.offsets {
+            if let Some(lane) = self.lanes.get(&own.queue) {
+                lane.follower.slowest.fetch_min(own.offset.0, Ordering::Relaxed);
             }
         }
+        Ok(())
+    }
+
+    /// The source and the target.
+    pub(crate) fn sites(&self) -> (&Site, &Site) {
+        (&self.shared.source, &self.shared.target)
+    }
+
+    fn note_activity(&self, is_active: bool) {
+        if is_active {
+            *self.shared.last_activity.lock() = Instant::now();
+        }
+    }
+
+    /// Fails if the first copies for a queue are consumed by a group, but would follow messages that
+    /// are not. One offset cannot describe that.
+    async fn check_vacant(&self) -> Result<()> {
+        let (target, offsets) = (&self.shared.target, self.shared.target.offsets().await?);
+        for own in
+            self.catalog.offsets.iter().filter(|own| self.catalog.owner(&own.queue.topic).is_none())
+        {
+            let Some(Lane { follower, .. }) = self.lanes.get(&own.queue) else { continue };
+            let reader = (own.group.clone(), follower.to.clone());
+            let is_in_the_way = follower.state.lock().await.as_ref().is_some_and(|state| {
+                let both = state.position.alignment.lock();
+                let current = offsets.get(&reader).filter(|at| **at <= both.target.end);
+                state.writer.survey.last.is_none()
+                    && both.foreign(current.map_or(0, |at| *at)) > 0
+                    && both.forth.unmapped(state.position.next.0..own.offset.0) > 0
+            });
+            if is_in_the_way && !target.has_members(&own.group).await? {
+                return Err(CopyError::InTheWay(reader.1, reader.0));
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the target ready for the lanes that do not run.
+    async fn prepare(&mut self, target: &Site) -> Result<()> {
+        self.placement.create(target).await?;
+        let waiting = self.lanes.values().filter(|lane| lane.task.is_none());
+        target.reset_stale_offsets(waiting.map(|lane| &lane.follower.to).collect_sorted()).await?;
+        Ok(target.until_all_dispatched().await?)
+    }
+
+    fn start_lanes(&mut self) {
+        for Lane { follower, task, .. } in self.lanes.values_mut() {
+            task.get_or_insert_with(|| spawn(follower.clone().run(QueueOffset(i64::MAX))));
+        }
+        self.discovered = Instant::now();
     }
 
     /// Does the periodic work, and returns the lag.
     pub(crate) async fn step(&mut self) -> Result<Lag> {
-        let target = &self.shared.target.without_waiting();
-        let has_failed = self.lanes.values().any(|lane| lane.task.is_finished());
-        if has_failed || self.discovered.elapsed() >= DISCOVER_EVERY {
-            // A follower also fails because its topic was deleted, which removes its lane here.
-            match self.discover(target).await {
-                Ok(()) => {
-                    self.start_lanes();
-                    self.restart_failed().await?;
-                }
-                Err(CopyError::NotCreated { failure, .. }) if failure.unreachable => {}
-                Err(CopyError::Client(error)) if is_temporary(&error) => {}
-                Err(error) => return Err(error),
-            }
-        }
         if self.ends_asked.elapsed() >= DISCOVER_EVERY {
             self.update_ends().await?;
         }
-        let before = self.catalog.offsets.clone();
-        self.shared.source.update_offsets(&mut self.catalog).await?;
-        if before != self.catalog.offsets {
-            *self.shared.last_activity.lock() = Instant::now();
-        }
-        let next = |queue: &MessageQueue| {
-            Some(self.lanes.get(queue)?.follower.position.lock().as_ref()?.next)
-        };
-        let copied =
-            self.lanes.keys().filter_map(|queue| Some((queue.clone(), next(queue)?))).collect();
-        let groups = match self.carry_offsets(target, &copied).await {
-            // A topic can be deleted at any time. The next step finds out.
-            Err(CopyError::Client(error)) if !error.is_refused() => {
-                if !is_temporary(&error) {
-                    tracing::warn!(target: INPUT_LOG, %error, "offsets are not copied yet");
-                }
-                self.catalog.groups.keys().cloned().collect()
+        let groups = match self.update_target(&self.shared.target.without_waiting()).await {
+            Ok(groups) => {
+                self.reached = Instant::now();
+                return Ok(Lag { groups, ..self.lag() });
             }
-            groups => groups?,
+            Err(error)
+                if !is_passing(&error) || self.reached.elapsed() >= self.shared.target.patience =>
+            {
+                return Err(error);
+            }
+            Err(_) => self.catalog.groups.keys().cloned().collect(),
         };
         Ok(Lag { groups, ..self.lag() })
     }
 
+    /// Follows the topics, groups and offsets of the source. Returns the groups that are behind.
+    async fn update_target(&mut self, target: &Site) -> Result<BTreeSet<GroupName>> {
+        let is_stopped = |lane: &Lane| lane.task.is_none() || lane.has_failed();
+        if self.lanes.values().any(is_stopped) || self.discovered.elapsed() >= DISCOVER_EVERY {
+            // A follower also fails because its topic was deleted, which removes its lane here.
+            self.discover(target).await?;
+            self.collect_failures().await?;
+            self.prepare(target).await?;
+            self.start_lanes();
+        }
+        let before = self.catalog.offsets.clone();
+        self.shared.source.update_offsets(&mut self.catalog).await?;
+        self.note_activity(before != self.catalog.offsets);
+        let (mut behind, carried) = match self.carry_offsets(target).await {
+            // A topic can be deleted at any time. Its follower or a later step finds out.
+            Err(error @ (CopyError::Lost(_) | CopyError::Client(_)))
+                if !is_passing(&error) && !is_refused(&error) =>
+            {
+                tracing::warn!(target: INPUT_LOG, %error, "offsets are not copied yet");
+                return Ok(self.catalog.groups.keys().cloned().collect());
+            }
+            outcome => outcome?,
+        };
+        for ((group, topic), messages) in carried.repeats {
+            if self.repeating.insert(group.clone()) {
+                tracing::warn!(target: INPUT_LOG, %group, %topic, messages,
+                    "the group would repeat messages: in the target, they follow one that it has not consumed");
+            }
+            behind.insert(group);
+        }
+        behind.retain(|group| {
+            self.catalog.groups.contains_key(group) && !carried.online.contains(group)
+        });
+        Ok(behind)
+    }
+
     /// Asks the source for the ends of the queues whose followers are behind.
     async fn update_ends(&mut self) -> Result<()> {
-        let is_behind =
-            |lane: &&mut Lane| lane.follower.position.lock().is_some_and(|own| own.next < own.max);
+        let is_behind = |lane: &&mut Lane| {
+            lane.has_failed()
+                || lane.follower.position.lock().as_ref().is_some_and(|own| own.next < own.max)
+        };
         let behind: Vec<&mut Lane> = self.lanes.values_mut().filter(is_behind).collect();
         let queues = behind.iter().map(|lane| lane.follower.from.clone()).collect();
         for (lane, (_, end)) in behind.into_iter().zip(self.shared.source.all_ends(queues).await?) {
@@ -232,62 +318,53 @@ impl Mirror {
         Ok(())
     }
 
-    async fn restart_failed(&mut self) -> Result<()> {
-        for lane in self.lanes.values_mut().filter(|lane| lane.task.is_finished()) {
-            let Err(error) = (&mut lane.task).await.map_err(io::Error::other)? else { continue };
+    /// Takes the failed tasks from their lanes. Fails if another attempt is useless.
+    async fn collect_failures(&mut self) -> Result<()> {
+        for lane in self.lanes.values_mut() {
+            let Some(task) = lane.task.take_if(|task| task.is_finished()) else { continue };
+            let Err(error) = task.await.map_err(io::Error::other)? else { continue };
             let at = lane.follower.position.lock().take().map(|position| position.next);
             lane.failures = (at, if at == lane.failures.0 { lane.failures.1 + 1 } else { 1 });
+            lane.end = QueueOffset(0);
             let is_final = matches!(error, CopyError::Rival(_) | CopyError::OtherSource(_));
-            if is_final || lane.failures.1 >= MAX_FAILURES {
-                return Err(error);
+            match error {
+                CopyError::Client(error) if is_temporary(&error) => {
+                    return Err(CopyError::GaveUp(error));
+                }
+                _ if is_final || lane.failures.1 >= MAX_FAILURES => return Err(error),
+                _ => {
+                    tracing::warn!(target: INPUT_LOG, %error, "the queue is compared and continued")
+                }
             }
-            tracing::warn!(target: INPUT_LOG, %error, "the queue is compared and continued");
-            self.shared.target.until_dispatched(&lane.follower.to.broker_name).await?;
-            self.carried.retain(|(_, queue), _| *queue != lane.follower.from);
-            lane.task = spawn(lane.follower.clone().run(QueueOffset(i64::MAX)));
         }
         Ok(())
     }
 
-    /// Translates the offsets that have changed, as far as their queues are `copied`. Returns the
-    /// groups that are further in the source.
-    async fn carry_offsets(
-        &mut self,
-        target: &Site,
-        copied: &HashMap<MessageQueue, QueueOffset>,
-    ) -> Result<BTreeSet<GroupName>> {
-        let (mut behind, mut changed, mut keys) = (BTreeSet::new(), Vec::new(), Vec::new());
+    /// Translates the offsets, as far as their queues are copied. Also returns the groups that are
+    /// further in the source.
+    async fn carry_offsets(&self, target: &Site) -> Result<(BTreeSet<GroupName>, Carried)> {
+        let (mut behind, mut all) = (BTreeSet::new(), BTreeMap::new());
         for own in &self.catalog.offsets {
-            let Some(to) = self.placement.queues.get(&own.queue) else { continue };
-            let offset = copied.get(&own.queue).map(|next| own.offset.min(*next));
-            behind.extend((offset != Some(own.offset)).then(|| own.group.clone()));
-            let key = (own.group.clone(), own.queue.clone());
-            let last = self.carried.get(&key).copied();
-            if let Some(offset) = offset.filter(|offset| Some(*offset) != last) {
-                let (log, rewinds) = (LogId::new(&self.name, &own.queue), Some(own.offset) < last);
-                changed.push(Consumed {
-                    group: own.group.clone(),
-                    queue: to.clone(),
-                    log,
-                    offset,
-                    rewinds,
-                });
-                keys.push((key, offset));
+            let Some(lane) = self.lanes.get(&own.queue) else { continue };
+            let position = lane.follower.position.lock().clone().filter(|_| !lane.has_failed());
+            behind.extend(
+                position.as_ref().is_none_or(|at| at.next < own.offset).then(|| own.group.clone()),
+            );
+            if let Some(Position { alignment, .. }) = position {
+                let consumed = Consumed { offset: own.offset.0, alignment, is_outdated: false };
+                all.insert((own.group.clone(), lane.follower.to.clone()), consumed);
             }
         }
-        // A group with members in the target has moved, and keeps its own offsets there.
-        let online = target.carry_offsets(changed).await?;
-        self.carried.extend(keys);
-        behind.retain(|group| self.catalog.groups.contains_key(group) && !online.contains(group));
-        Ok(behind)
+        Ok((behind, target.carry_offsets(Some(&self.name), &all).await?))
     }
 
     fn lag(&self) -> Lag {
         let mut lag =
             Lag { copied: self.shared.copied.read().0, messages: Some(0), ..Lag::default() };
         for lane in self.lanes.values() {
-            let position = *lane.follower.position.lock();
-            let behind = position.map(|own| own.max.max(lane.end).since(own.next).max(0) as u64);
+            let position = lane.follower.position.lock().clone();
+            let behind =
+                position.as_ref().map(|own| own.max.max(lane.end).since(own.next).max(0) as u64);
             lag.messages = lag.messages.zip(behind).map(|(sum, own)| sum.saturating_add(own));
             let stored = position.and_then(|own| own.stored).filter(|_| behind > Some(0));
             lag.age_ms =
@@ -296,78 +373,25 @@ impl Mirror {
         lag
     }
 
-    /// Returns what the mirror has to wait for before it can finish; `None` if the source has been
-    /// quiet for the time `idle` and everything is copied.
-    pub(crate) async fn obstacle(
-        &mut self,
-        lag: &Lag,
-        idle: Duration,
-    ) -> Result<Option<&'static str>> {
-        let (source, mut ends, mut open) = (&self.shared.source, Vec::new(), 0);
-        for broker in source.brokers() {
-            open += source.open_transactions(&broker).await?.len();
-            // With --topic, the delays and transactions of other topics count too.
-            ends.extend(source.delay_queues(&broker).await?.iter().map(|part| part.ends.1));
-        }
-        if std::mem::replace(&mut self.delay_ends, ends) != self.delay_ends {
-            *self.shared.last_activity.lock() = Instant::now();
-        }
-        let is_quiet = self.shared.last_activity.lock().elapsed() >= idle;
-        Ok(match (lag.messages, is_quiet) {
-            (None, _) | (Some(1..), false) => Some("the remaining messages"),
-            (_, false) => Some("the clients of the source to stop"),
-            _ if open > 0 => Some("open transactions"),
-            _ => None,
-        })
-    }
-
     /// Stops the followers after their sends in flight.
     pub(crate) async fn stop(&mut self) {
         let all_turns =
             tokio::time::timeout(STOP_PATIENCE, self.shared.turns.acquire_many(QUEUES_AT_ONCE))
                 .await;
-        self.lanes.clear();
+        self.lanes.values_mut().for_each(Lane::stop);
         drop(all_turns);
     }
+}
 
-    /// Compares each queue again, and copies its rest, the delayed messages and the offsets.
-    pub(crate) async fn finish(&mut self) -> Result<(Lag, Finished)> {
-        self.stop().await;
-        let Shared { source, target, .. } = &*self.shared.clone();
-        self.discover(target).await?;
-        tokio::try_join!(source.until_all_dispatched(), target.until_all_dispatched())?;
-        // This order repeats a message that is delivered meanwhile, as in a backup.
-        source.update_offsets(&mut self.catalog).await?;
-        let mut backlogs = Vec::new();
-        for broker in source.brokers() {
-            backlogs.push(source.backlog(&broker).await?);
-        }
-        let queues: Vec<MessageQueue> = self.placement.queues.keys().cloned().collect();
-        let ends: Vec<QueueOffset> =
-            source.all_ends(queues.clone()).await?.iter().map(|own| own.1).collect();
-        let rests = self.placement.queues.iter().zip(&ends).collect::<Vec<_>>();
-        let rests = for_all(rests, |((from, to), end)| self.follower(from, to).run(*end));
-        rests.await.into_iter().collect::<Result<()>>()?;
-        self.carried.clear();
-        self.carry_offsets(target, &queues.iter().cloned().zip(ends.iter().copied()).collect())
-            .await?;
-        let names = Names::default();
-        let mut timers = Timers::new(target, &self.placement, &names);
-        for mut backlog in backlogs {
-            while let Some(messages) = backlog.next().await? {
-                timers.send(&messages).await?;
-            }
-        }
-        for ((queue, end), (_, max)) in
-            queues.iter().zip(ends).zip(source.all_ends(queues.clone()).await?)
-        {
-            let mut walk = Walk::new(source, queue, (end, max));
-            while let Some(chunk) = walk.next().await? {
-                if records(&chunk).any(|(record, _)| is_from_producer(&record)) {
-                    return Err(CopyError::NotQuiet(queue.clone()));
-                }
-            }
-        }
-        Ok((self.lag(), Finished { delayed: timers.sent, too_late: timers.too_late }))
+/// Whether a restart, a failover or less load can end `error`.
+fn is_passing(error: &CopyError) -> bool {
+    match error {
+        CopyError::NotCreated { failure, .. } => failure.unreachable,
+        CopyError::Client(error) => is_temporary(error),
+        _ => false,
     }
+}
+
+fn is_refused(error: &CopyError) -> bool {
+    matches!(error, CopyError::Client(error) if error.is_refused())
 }

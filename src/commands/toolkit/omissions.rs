@@ -1,0 +1,94 @@
+//! Collects what a backup, a restore or a mirror could not do, for the exit code "partly done".
+
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::engine::admin::messages::transfer::copy::catalog::Unsettled;
+use crate::engine::admin::messages::transfer::copy::offsets::Carried;
+use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
+
+/// Each omission with its cause and a way out.
+#[derive(Default)]
+pub(super) struct Omissions(Vec<(String, &'static str, &'static str)>);
+
+impl Omissions {
+    pub(super) fn add(&mut self, what: String, cause: &'static str, hint: &'static str) {
+        if !self.0.iter().any(|known| known.0 == what) {
+            self.0.push((what, cause, hint));
+        }
+    }
+
+    fn count(&mut self, what: &str, count: u64, cause: &'static str, hint: &'static str) {
+        if count > 0 {
+            self.add(format!("{what}: {count}"), cause, hint);
+        }
+    }
+
+    pub(super) fn too_late(&mut self, count: u64) {
+        self.count(
+            "delayed messages that were not copied",
+            count,
+            "they are due later than the longest delay of the target",
+            "run the command again nearer to their time, or allow longer delays in the target",
+        );
+    }
+
+    pub(super) fn expired(&mut self, count: u64) {
+        self.count(
+            "messages that expired before they were read",
+            count,
+            "the source has deleted them; all other messages were copied",
+            "copy more often, or raise fileReservedTime in the source",
+        );
+    }
+
+    /// A message in an open transaction is not sent yet, so it causes only a warning.
+    pub(super) fn unsettled(&mut self, cli: &Cli, unsettled: &Unsettled) {
+        if unsettled.transactions > 0 {
+            cli.out
+                .warn(&format!("open transactions that are left out: {}", unsettled.transactions));
+        }
+        self.count(
+            "unacknowledged messages that count as consumed",
+            unsettled.unacknowledged.unsigned_abs(),
+            "Apache 5 moves the offset of a group when it delivers a message",
+            "stop the consumers, wait for the invisible time, and run the command again",
+        );
+        for what in &unsettled.hidden {
+            self.add(
+                format!("the {what} are left out"),
+                "the broker keeps them in RocksDB, where no request can read them",
+                "keep the source until it has none",
+            );
+        }
+    }
+
+    /// Repeats cause only a warning if the command `appends`, and among retries and dead letters.
+    pub(super) fn repeats(&mut self, cli: &Cli, carried: &Carried, appends: bool) {
+        for ((group, topic), count) in &carried.repeats {
+            let what =
+                format!("messages of {topic} that group {group} will receive again: {count}");
+            if appends
+                || [RETRY_TOPIC_PREFIX, DEAD_LETTER_TOPIC_PREFIX]
+                    .iter()
+                    .any(|own| topic.starts_with(own))
+            {
+                cli.out.warn(&what);
+            } else {
+                self.add(
+                    what,
+                    "in the target, they follow a message that the group has not consumed",
+                    "move the group past that message and run the command again; --append accepts the repeats",
+                );
+            }
+        }
+    }
+
+    /// Fails with the error of `check`, or else with the last omission. Warns of all others.
+    pub(super) fn end(mut self, cli: &Cli, check: CommandResult) -> CommandResult {
+        let last = self.0.pop_if(|_| check.is_ok());
+        self.0.iter().for_each(|(what, cause, _)| cli.out.warn(&format!("{what} ({cause})")));
+        last.map_or(check, |(what, cause, hint)| {
+            Err(CommandError::new(Kind::Partial, what).because(cause).hint(hint))
+        })
+    }
+}
