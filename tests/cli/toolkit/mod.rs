@@ -4,6 +4,7 @@ mod apply;
 mod backup;
 mod compare;
 mod content;
+mod disturbed;
 mod jobs;
 mod mirror;
 mod run;
