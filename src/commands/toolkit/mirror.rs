@@ -215,7 +215,7 @@ impl Mirror {
             ..MirrorRow::new(lag)
         })?;
         let mut omissions = Omissions::default();
-        omissions.repeats(cli, &done.carried, self.appends());
+        omissions.repeats(&done.carried, self.appends());
         omissions.unsettled(cli, &done.unsettled);
         omissions.expired(done.expired);
         omissions.too_late(done.too_late);

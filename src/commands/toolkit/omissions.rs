@@ -62,20 +62,15 @@ impl Omissions {
         }
     }
 
-    /// Repeats cause only a warning if the command `appends`, and among retries and dead letters.
-    pub(super) fn repeats(&mut self, cli: &Cli, carried: &Carried, appends: bool) {
-        for ((group, topic), count) in &carried.repeats {
-            let what =
-                format!("messages of {topic} that group {group} will receive again: {count}");
-            if appends
-                || [RETRY_TOPIC_PREFIX, DEAD_LETTER_TOPIC_PREFIX]
-                    .iter()
-                    .any(|own| topic.starts_with(own))
+    /// Repeats are accepted if the command `appends`, and among retries and dead letters. The
+    /// comparison warns of them.
+    pub(super) fn repeats(&mut self, carried: &Carried, appends: bool) {
+        for ((group, topic), count) in carried.repeats.iter().filter(|_| !appends) {
+            if !topic.starts_with(RETRY_TOPIC_PREFIX)
+                && !topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
             {
-                cli.out.warn(&what);
-            } else {
                 self.add(
-                    what,
+                    format!("messages of {topic} that group {group} will receive again: {count}"),
                     "in the target, they follow a message that the group has not consumed",
                     "move the group past that message and run the command again; --append accepts the repeats",
                 );

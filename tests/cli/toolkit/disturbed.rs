@@ -1,6 +1,8 @@
 //! Restores and mirrors between clusters that others change too. `processes/copies/` mixes these cases.
 
+use std::io::Write;
 use std::process::Output;
+use std::time::Duration;
 
 use rmq::engine::protocol::request::table::RequestCode;
 
@@ -120,7 +122,7 @@ fn a_message_in_the_way_of_a_group_is_refused_or_named() {
     assert!(
         queues(&target, "Orders")[0].len() == 1 && !target.ok("group list").contains("billing")
     );
-    assert_ends(&finish(&source, &target, " --append"), 0, "billing will receive again: 90");
+    assert_ends(&finish(&source, &target, " --append"), 0, "90 would be consumed again");
     assert_ends(&finish(&source, &target, ""), 4, "billing will receive again: 90");
     assert_eq!(left(&target), 101);
     move_to(&target, 1);
@@ -190,7 +192,13 @@ fn a_deleted_topic_returns_into_its_cluster() {
 fn a_mirror_waits_only_for_its_own_topics_and_within_its_patience() {
     let (source, target) = clusters();
     source.ok("topic create Reminders --queues 1");
-    let _busy = Running::start(&source, "produce Reminders %i --count 100000 --rate 20 --at 2h");
+    let mut busy = Running::start(&source, "produce Reminders --at 2h");
+    let mut pipe = busy.0.stdin.take().unwrap();
+    std::thread::spawn(move || {
+        while pipe.write_all(b"call back\n").is_ok() {
+            std::thread::park_timeout(Duration::from_millis(50));
+        }
+    });
     until("the producer works", || !rows(&source, "message waiting --list").is_empty());
     let line = format!("{} --finish --idle 3s", mirror(&source, &target));
     source.ok(&format!("{line} --topic Orders --patience 60s"));

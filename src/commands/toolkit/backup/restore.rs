@@ -116,7 +116,7 @@ impl BackupRestore {
             cli.out
                 .note(&format!("Group {group} keeps its offsets, which are newer than the backup"));
         }
-        omissions.repeats(cli, &carried, self.append);
+        omissions.repeats(&carried, self.append);
         omissions.too_late(too_late);
         let scope = Scope {
             patterns: self.patterns.clone(),

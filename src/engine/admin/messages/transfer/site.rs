@@ -125,6 +125,25 @@ impl Site {
         }
     }
 
+    /// Like [`Site::patiently`], for a request to the name servers.
+    pub(super) async fn of_name_server<T, F: Future<Output = Result<T>>>(
+        &self,
+        operation: impl Fn() -> F,
+    ) -> Result<T> {
+        let began = Instant::now();
+        loop {
+            match operation().await {
+                Err(error) if is_temporary(&error) && began.elapsed() < self.patience => {
+                    if began.elapsed() < RETRY_PAUSE {
+                        tracing::warn!(target: INPUT_LOG, %error, "waiting for a name server");
+                    }
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
     /// Notes that `broker` works.
     pub(super) fn answered(&self, broker: &BrokerName) {
         if self.masters.lock().failing.remove(broker) {

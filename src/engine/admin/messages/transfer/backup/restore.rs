@@ -1,6 +1,6 @@
 //! Restores a backup into a running cluster. A restore that is repeated sends only what is missing.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Read};
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::engine::admin::messages::transfer::copy::Meter;
 use crate::engine::admin::messages::transfer::copy::catalog::Catalog;
 use crate::engine::admin::messages::transfer::copy::names::Names;
 use crate::engine::admin::messages::transfer::copy::notes::DEFAULT_NAME;
-use crate::engine::admin::messages::transfer::copy::offsets::{Carried, Consumed, Reader};
+use crate::engine::admin::messages::transfer::copy::offsets::{Carried, Consumed, Copied};
 use crate::engine::admin::messages::transfer::copy::origin::LogId;
 use crate::engine::admin::messages::transfer::copy::placement::Placement;
 use crate::engine::admin::messages::transfer::copy::timers::Timers;
@@ -54,7 +54,7 @@ pub(crate) struct Restored {
 pub(crate) struct Chain {
     /// By the queues of the target.
     writers: BTreeMap<MessageQueue, Writer>,
-    offsets: BTreeMap<Reader, Consumed>,
+    consumed: Consumed,
 }
 
 /// A restore that has changed nothing yet.
@@ -195,21 +195,30 @@ impl Restore {
             block = blocks.recv().await;
         }
         let watcher = reading.await.map_err(io::Error::other)??;
-        chain.offsets.extend(self.catalog.offsets.iter().filter_map(|own| {
-            let queue = self.placement.queues.get(&own.queue)?;
-            let survey = &chain.writers.get(queue)?.survey;
-            let (alignment, is_outdated) =
-                (survey.alignment.clone(), survey.is_source && survey.last.is_none());
-            let consumed = Consumed { offset: own.offset.0, alignment, is_outdated };
-            Some(((self.names.group(&own.group), queue.clone()), consumed))
-        }));
+        self.note_offsets(chain);
         let carried = match is_last {
-            true => self.target.carry_offsets(None, &chain.offsets).await?,
+            true => self.target.carry_offsets(None, &chain.consumed).await?,
             false => Carried::default(),
         };
         let Timers { sent: delayed, too_late, .. } = timers;
         let (messages, present) = (writes.sent, writes.read - writes.sent);
         Ok((Restored { messages, present, delayed, too_late, carried }, watcher))
+    }
+
+    /// Replaces what earlier files have said about the offsets in the restored queues.
+    fn note_offsets(&self, Chain { writers, consumed }: &mut Chain) {
+        let queues: BTreeSet<_> = self.placement.queues.values().collect_sorted();
+        consumed.offsets.retain(|(_, queue), _| !queues.contains(queue));
+        consumed.offsets.extend(self.catalog.offsets.iter().filter_map(|own| {
+            let queue = self.placement.queues.get(&own.queue)?.clone();
+            Some(((self.names.group(&own.group), queue), own.offset.0))
+        }));
+        consumed.groups =
+            self.catalog.groups.keys().map(|own| self.names.group(own)).collect_sorted();
+        consumed.queues.extend(writers.iter().map(|(queue, Writer { survey, .. })| {
+            let is_outdated = survey.is_source && survey.last.is_none();
+            (queue.clone(), Copied { alignment: survey.alignment.clone(), is_outdated })
+        }));
     }
 }
 

@@ -79,9 +79,8 @@ impl Site {
             for (name, group) in self.groups(&broker).await? {
                 catalog.groups.entry(name).or_insert(group);
             }
-            let orders = |_| self.admin.kv_list(ORDER_TOPIC_CONFIG);
-            catalog.orders = self.patiently(&broker, orders).await?;
         }
+        catalog.orders = self.of_name_server(|| self.admin.kv_list(ORDER_TOPIC_CONFIG)).await?;
         catalog.places = Notes::read(self, DEFAULT_NAME).await?.all;
         self.update_offsets(&mut catalog).await?;
         Ok(catalog)

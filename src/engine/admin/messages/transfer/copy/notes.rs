@@ -87,8 +87,8 @@ pub(super) struct Notes<N> {
 impl<N: Note> Notes<N> {
     pub(super) async fn read(site: &Site, job: &str) -> Result<Self, ClientError> {
         let mut notes = Self { namespace: format!("{}_{job}", N::KIND), ..Self::default() };
-        let list = |_| site.admin.kv_list(&notes.namespace);
-        for value in site.patiently(&site.brokers()[0], list).await?.values() {
+        let list = || site.admin.kv_list(&notes.namespace);
+        for value in site.of_name_server(list).await?.values() {
             notes.all.append(&mut notes.decode(value)?);
         }
         Ok(notes)
@@ -114,8 +114,8 @@ impl<N: Note> Notes<N> {
         for (key, mut changed) in std::mem::take(&mut self.changed) {
             // Another process may copy other topics.
             let key = key.to_string();
-            let get = |_| site.admin.kv_get(&self.namespace, &key);
-            let old = site.patiently(&site.brokers()[0], get).await?;
+            let get = || site.admin.kv_get(&self.namespace, &key);
+            let old = site.of_name_server(get).await?;
             let mut notes = self.decode(old.as_deref().unwrap_or("{}"))?;
             notes.append(&mut changed);
             let value = serde_json::to_string(&notes).map_err(std::io::Error::other)?;

@@ -21,17 +21,25 @@ use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::CollectSorted;
 use crate::engine::util::text::INPUT_LOG;
 
 /// A group and a queue of the target.
 pub(crate) type Reader = (GroupName, MessageQueue);
 
-/// How far a group is in a queue of the source.
-#[derive(Clone, Default)]
+/// How far the groups are in the source. Groups and queues have the names of the target.
+#[derive(Default)]
 pub(crate) struct Consumed {
-    pub(crate) offset: i64,
+    pub(crate) groups: BTreeSet<GroupName>,
+    pub(crate) offsets: BTreeMap<Reader, i64>,
+    pub(crate) queues: BTreeMap<MessageQueue, Copied>,
+}
+
+/// A queue that was copied.
+#[derive(Default)]
+pub(crate) struct Copied {
     pub(crate) alignment: Arc<Mutex<Alignment>>,
-    /// Whether `offset` is an earlier state of the target itself.
+    /// Whether the source is an earlier state of this very queue.
     pub(crate) is_outdated: bool,
 }
 
@@ -54,19 +62,20 @@ struct Decision {
     note: Progress,
 }
 
-impl Consumed {
-    /// `current` is the offset in the target, whose broker has started at the time `boot`.
-    fn decide(&self, current: i64, note: Option<Progress>, boot: i64) -> Decision {
+impl Copied {
+    /// The group is `at` an offset in the source, and at `current` in the target, whose broker has
+    /// started at the time `boot`.
+    fn decide(&self, (at, current): (i64, i64), note: Option<Progress>, boot: i64) -> Decision {
         let (alignment, undone) = (self.alignment.lock(), note.and_then(|note| note.undone));
-        let limit = alignment.limit(self.offset);
+        let limit = alignment.limit(at);
         let has_returned = undone.is_some_and(|(from, then)| then != boot && current <= from);
-        let is_idle = note.is_some_and(|note| note.at == self.offset) && !has_returned;
+        let is_idle = note.is_some_and(|note| note.at == at) && !has_returned;
         let has_moved = current > limit && (is_idle || self.is_outdated);
         let start = if has_moved { current } else { current.min(limit) };
-        let (offset, repeats) = alignment.advance(start, self.offset);
+        let (offset, repeats) = alignment.advance(start, at);
         let undone = undone.filter(|(from, then)| *then == boot && offset <= *from);
         let undone = undone.max((offset < current).then_some((current, boot)));
-        Decision { offset, has_moved, repeats, note: Progress { at: self.offset, undone } }
+        Decision { offset, has_moved, repeats, note: Progress { at, undone } }
     }
 }
 
@@ -116,7 +125,7 @@ impl Site {
     pub(crate) async fn carry_offsets(
         &self,
         mirror: Option<&str>,
-        all: &BTreeMap<Reader, Consumed>,
+        source: &Consumed,
     ) -> Result<Carried> {
         let (mut notes, offsets) =
             (Notes::read(self, mirror.unwrap_or(DEFAULT_NAME)).await?, self.offsets().await?);
@@ -125,12 +134,19 @@ impl Site {
             boots.insert(broker.clone(), self.boot_time(&broker).await?);
         }
         let (mut back, mut forth, mut rewound) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for (reader @ (group, MessageQueue { topic, broker_name, queue_id }), consumed) in all {
+        let only_here = offsets.keys().filter(|own| source.groups.contains(&own.0));
+        let readers: BTreeSet<&Reader> = source.offsets.keys().chain(only_here).collect_sorted();
+        for reader @ (group, queue) in readers {
+            let Some(copied) = source.queues.get(queue) else { continue };
+            let MessageQueue { topic, broker_name, queue_id } = queue;
             let name =
                 format!("{:x}", digest(&format!("{group}\n{topic}\n{broker_name}\n{queue_id}")));
             let (current, note) = (offsets.get(reader).copied(), notes.all.get(&name).copied());
+            // A group that has never had an offset in the source is unchanged there.
+            let at = source.offsets.get(reader).copied();
+            let note = note.or(at.is_none().then(Progress::default));
             let Decision { offset, has_moved, repeats, note } =
-                consumed.decide(current.unwrap_or(0), note, boots[broker_name]);
+                copied.decide((at.unwrap_or(0), current.unwrap_or(0)), note, boots[broker_name]);
             let differs = current != Some(offset) || has_moved || repeats > 0;
             if differs && asked.replace(group) != Some(group) && self.has_members(group).await? {
                 carried.online.insert(group.clone());
@@ -147,7 +163,7 @@ impl Site {
             if repeats > 0 {
                 *carried.repeats.entry((group.clone(), topic.clone())).or_default() += repeats;
             }
-            let change = (reader, offset, consumed.alignment.lock().tail);
+            let change = (reader, offset, copied.alignment.lock().tail);
             if current > Some(offset) {
                 back.push(change);
                 rewound.insert((group, topic));
@@ -215,18 +231,18 @@ impl Site {
 
 #[cfg(test)]
 mod tests {
-    use super::{Consumed, Progress};
+    use super::{Copied, Progress};
 
     #[test]
     fn a_group_is_moved_back_unless_it_has_consumed_in_the_target() {
-        let consumed = Consumed { offset: 400, ..Consumed::default() };
-        consumed.alignment.lock().add(100, 0, 900);
+        let copied = Copied::default();
+        copied.alignment.lock().add(100, 0, 900);
         let note = |at| Some(Progress { at, undone: None });
-        let offset = |current, note, boot| consumed.decide(current, note, boot).offset;
+        let offset = |current, note, boot| copied.decide((400, current), note, boot).offset;
         assert_eq!([None, note(990), note(400)].map(|note| offset(890, note, 1)), [300, 300, 890]);
         assert_eq!(offset(0, note(400), 1), 300);
         // Only a restart can bring back the offset from before.
-        let rewound = Some(consumed.decide(890, note(990), 1).note);
+        let rewound = Some(copied.decide((400, 890), note(990), 1).note);
         let later = [(890, 1), (890, 2), (891, 2)].map(|(at, boot)| offset(at, rewound, boot));
         assert_eq!(later, [890, 300, 891]);
     }

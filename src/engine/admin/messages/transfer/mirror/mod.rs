@@ -17,11 +17,11 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
-use self::follower::{Follower, Position, QUEUES_AT_ONCE, Shared};
+use self::follower::{Follower, QUEUES_AT_ONCE, Shared};
 use super::copy::Meter;
 use super::copy::catalog::Catalog;
 use super::copy::names::Names;
-use super::copy::offsets::{Carried, Consumed};
+use super::copy::offsets::{Carried, Consumed, Copied};
 use super::copy::origin::LogId;
 use super::copy::placement::Placement;
 use super::error::{CopyError, Result};
@@ -343,17 +343,20 @@ impl Mirror {
     /// Translates the offsets, as far as their queues are copied. Also returns the groups that are
     /// further in the source.
     async fn carry_offsets(&self, target: &Site) -> Result<(BTreeSet<GroupName>, Carried)> {
-        let (mut behind, mut all) = (BTreeSet::new(), BTreeMap::new());
+        let (mut behind, mut all) = (BTreeSet::new(), Consumed::default());
+        all.groups.extend(self.catalog.groups.keys().cloned());
+        let position =
+            |lane: &Lane| lane.follower.position.lock().clone().filter(|_| !lane.has_failed());
+        all.queues.extend(self.lanes.values().filter_map(|lane| {
+            let copied = Copied { alignment: position(lane)?.alignment, is_outdated: false };
+            Some((lane.follower.to.clone(), copied))
+        }));
         for own in &self.catalog.offsets {
             let Some(lane) = self.lanes.get(&own.queue) else { continue };
-            let position = lane.follower.position.lock().clone().filter(|_| !lane.has_failed());
-            behind.extend(
-                position.as_ref().is_none_or(|at| at.next < own.offset).then(|| own.group.clone()),
-            );
-            if let Some(Position { alignment, .. }) = position {
-                let consumed = Consumed { offset: own.offset.0, alignment, is_outdated: false };
-                all.insert((own.group.clone(), lane.follower.to.clone()), consumed);
+            if position(lane).is_none_or(|at| at.next < own.offset) {
+                behind.insert(own.group.clone());
             }
+            all.offsets.insert((own.group.clone(), lane.follower.to.clone()), own.offset.0);
         }
         Ok((behind, target.carry_offsets(Some(&self.name), &all).await?))
     }
