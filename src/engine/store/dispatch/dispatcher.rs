@@ -3,6 +3,7 @@
 //! The records come from the append thread or from a scan of the log. In both cases,
 //! [`Dispatcher::add`] processes them and writes the same bytes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -138,6 +139,8 @@ pub struct Dispatcher {
     keys: Vec<IndexedKey>,
     gathered: usize,
     arrivals: Vec<Arrivals>,
+    /// For each queue that starts later than its records in a replay: their first offset, by `Queue::uid`.
+    earlier_starts: BTreeMap<u64, QueueOffset>,
 }
 
 struct Pending {
@@ -172,6 +175,7 @@ impl Dispatcher {
             keys: Vec::new(),
             gathered: 0,
             arrivals: Vec::new(),
+            earlier_starts: BTreeMap::new(),
         }
     }
 
@@ -253,6 +257,13 @@ impl Dispatcher {
         };
         let (mut expected, mut known) = self.place_of(item.queue);
         if unit.end() <= known {
+            let missing = item.queue.min().since(item.queue_offset);
+            if item.queue_offset.0 >= 0
+                && missing > 0
+                && could_be_missing(missing, item.physical_offset, known)
+            {
+                self.earlier_starts.entry(item.queue.uid()).or_insert(item.queue_offset);
+            }
             if item.physical_offset < replaying.rewrite_from
                 || item.queue_offset >= expected
                 || !self.queues.files.rewind(item.queue, item.queue_offset, item.physical_offset)
@@ -369,6 +380,11 @@ impl Dispatcher {
         if self.queues.are_incomplete.swap(false, Ordering::AcqRel) {
             self.queues.resume();
         }
+    }
+
+    /// The offset of the first replayed record that is before the start of `queue`.
+    pub fn earlier_start(&self, queue: &Queue) -> Option<QueueOffset> {
+        self.earlier_starts.get(&queue.uid()).copied()
     }
 
     /// Number of messages in the current round.

@@ -126,19 +126,15 @@ impl Recovery<'_> {
         Ok((report, self.waits_at.filter(|at| *at < tail.end)))
     }
 
-    /// Finds the queues that begin with a later file than in the saved list, and restores the units whose
-    /// records the log still has.
+    /// Finds the queues that begin with a later file than the saved list or the replayed log says, and
+    /// restores the units whose records the log still has.
     fn restore_first_files(&self) -> Result<(), StoreError> {
-        let Self {
-            config, log, queues, ends: Some(ends @ QueueEnds { is_binding: true, .. }), ..
-        } = self
-        else {
-            return Ok(());
-        };
+        let Self { config, log, queues, dispatcher, .. } = self;
+        let ends = self.ends.as_ref().filter(|ends| ends.is_binding);
         for queue in &queues.all() {
+            let listed = || Some(ends?.of(queue)?.min).filter(|min| *min < queue.min());
             if queue.min() == queues.files.first_in_files(queue)
-                && let Some(min) =
-                    ends.of(queue).map(|end| end.min).filter(|min| *min < queue.min())
+                && let Some(min) = listed().or_else(|| dispatcher.earlier_start(queue))
             {
                 queues.files.lower_min(queue, min)?;
                 Rebuild { config, log, queues, queue, goes_on: &|_| true }.around(min)?;
