@@ -8,6 +8,8 @@
 //! A key is added by writing its entry and then its slot. If either write fails, the file is as valid as
 //! before. The header is written last, and again after a failure.
 
+pub mod links;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -166,6 +168,13 @@ impl IndexFile {
         &self.path
     }
 
+    /// The name of the file as a number. Later files have greater ones.
+    pub fn number(&self) -> i64 {
+        layout::index_file_number(
+            self.path.file_name().and_then(|name| name.to_str()).unwrap_or_default(),
+        )
+    }
+
     /// The current header.
     pub fn header(&self) -> IndexHeader {
         self.inner.read().header
@@ -317,7 +326,7 @@ impl IndexFile {
         self.select(key_hash, usize::MAX, ever, &mut found).is_ok() && found.contains(&offset)
     }
 
-    /// Whether a search finds the entry for `key`. Gives a very long chain the benefit of the doubt.
+    /// Whether a search finds the entry for `key`. A very long chain is left to [`links`].
     pub fn finds(&self, key: &IndexedKey) -> io::Result<bool> {
         let Inner { header, content, .. } = &*self.inner.read();
         let mut end = header.entry_count;

@@ -283,8 +283,8 @@ impl Index {
         let entries = last.header().entry_count.unsigned_abs();
         last.sync()?;
         self.disk.sync_dir(&self.dir).or_io("flush", &self.dir)?;
-        let name = last.path().file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        Ok(IndexedPart { to, file: layout::index_file_number(name), entries })
+
+        Ok(IndexedPart { to, file: last.number(), entries })
     }
 
     /// Flushes the last file, which is not full yet. Needed at a clean shutdown, after which the
@@ -302,6 +302,11 @@ impl Index {
         let Some(last) = self.files.read().last().cloned() else { return Ok(None) };
         last.sync()?;
         Ok(Some(last.header().end_timestamp))
+    }
+
+    /// The first file whose [number](IndexFile::number) is at least `number`.
+    pub fn file_from(&self, number: i64) -> Option<Arc<IndexFile>> {
+        self.files.read().iter().find(|file| file.number() >= number).cloned()
     }
 
     /// Whether searches find all these `keys`.

@@ -244,6 +244,7 @@ impl Mender {
                 at: at.max(self.repair.log.min()),
                 end: self.dispatch.progress.to(),
                 lacks_sums: false,
+                links: Some(Default::default()),
             });
         }
         let Some(before) = schedule.pass.filter(|_| rate > 0) else { return Ok(TICK) };
@@ -256,16 +257,16 @@ impl Mender {
             dispatch: &self.dispatch,
             goes_on,
         };
-        let pass = scrub.step(before, STEP.min(rate) as i64)?;
+        let (pass, bytes) = scrub.step(before, STEP.min(rate) as i64)?;
         let mut schedule = self.schedule.lock();
-        schedule.pass = Some(pass).filter(|pass| pass.at < pass.end);
+        schedule.pass = Some(pass).filter(|pass| pass.links.is_some());
         if schedule.pass.is_none() {
             (schedule.passes, schedule.last_end) = (schedule.passes + 1, Some(Instant::now()));
             notes.get().scrubbed_to = PhysicalOffset(0);
         } else if pass.at.0 / SAVED_STEP != before.at.0 / SAVED_STEP {
             notes.get().scrubbed_to = pass.at;
         }
-        let seconds = pass.at.since(before.at).max(0) as f64 / rate as f64;
+        let seconds = bytes as f64 / rate as f64;
         Ok(Duration::from_secs_f64(seconds.min(TICK.as_secs_f64())).saturating_sub(began.elapsed()))
     }
 }

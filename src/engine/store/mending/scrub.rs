@@ -2,7 +2,7 @@
 //!
 //! Damage that nobody reads stays hidden until the other copies are damaged or cleaned too. The scrubber
 //! therefore reads every record with `pread`, compares it with its checksum, its queue unit and its index
-//! entries, and computes the checksums that are missing.
+//! entries, and computes the checksums that are missing. Then it checks the hash chains of the index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,9 +12,10 @@ use super::units::{Rebuild, unit_of};
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 use crate::engine::store::config::StoreConfig;
 use crate::engine::store::dispatch::dispatch_thread::DispatchThread;
-use crate::engine::store::error::StoreError;
+use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::index::Index;
 use crate::engine::store::index::catch_up::keys_of;
+use crate::engine::store::index::file::links::{self, LinkCheck};
 use crate::engine::store::layout::Unit;
 use crate::engine::store::log::checksums::Sum;
 use crate::engine::store::log::records::Records;
@@ -30,6 +31,8 @@ pub struct Pass {
     pub end: PhysicalOffset,
     /// Whether the current file has records without a checksum.
     pub lacks_sums: bool,
+    /// The number of the next index file to check, and how far it is checked. `None` ends the pass.
+    pub links: Option<(i64, LinkCheck)>,
 }
 
 /// What a step of a pass needs.
@@ -45,8 +48,45 @@ pub struct Scrub<'a> {
 type Expected = BTreeMap<u64, (Arc<Queue>, Vec<(QueueOffset, Unit)>)>;
 
 impl Scrub<'_> {
-    /// Checks about `len` bytes in one file, and returns the rest of the pass.
-    pub fn step(&self, mut pass: Pass, len: i64) -> Result<Pass, StoreError> {
+    /// Checks about `len` bytes. Returns the rest of the pass, and the number of bytes.
+    pub fn step(&self, mut pass: Pass, len: i64) -> Result<(Pass, i64), StoreError> {
+        if pass.at < pass.end {
+            return self.check_log(pass, len).map(|rest| (rest, rest.at.since(pass.at).max(0)));
+        }
+        let mut done = 0;
+        while done < len
+            && let Some((number, check)) = pass.links
+        {
+            pass.links = self.check_links(number, check, pass.end)?;
+            done += links::STEP as i64;
+        }
+        Ok((pass, done))
+    }
+
+    /// Continues with the index file `number`, or with the next one that has records before `end`.
+    fn check_links(
+        &self,
+        number: i64,
+        check: LinkCheck,
+        end: PhysicalOffset,
+    ) -> Result<Option<(i64, LinkCheck)>, StoreError> {
+        let file = self.index.and_then(|index| index.file_from(number));
+        let Some((index, file)) =
+            self.index.zip(file.filter(|file| file.header().begin_offset < end))
+        else {
+            return Ok(None);
+        };
+        let mut check = if file.number() == number { check } else { LinkCheck::default() };
+        match check.step(&file).or_io("read", file.path()) {
+            Ok(None) => Ok(Some((file.number(), check))),
+            Ok(Some(true)) => Ok(Some((file.number() + 1, LinkCheck::default()))),
+            Err(error) if !error.is_damaged_file() => Err(error),
+            _ => self.rebuild_index(index, file.header().end_offset).map(|()| None),
+        }
+    }
+
+    /// Checks about `len` bytes in one file of the log.
+    fn check_log(&self, mut pass: Pass, len: i64) -> Result<Pass, StoreError> {
         let Repair { log, queues, .. } = self.repair;
         (pass.at, pass.end) = (pass.at.max(log.min()), pass.end.min(self.dispatch.progress.to()));
         let Some(file) = log.segments.find(pass.at) else {

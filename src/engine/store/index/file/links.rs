@@ -1,0 +1,82 @@
+//! Checks the hash chains of an index file, step by step and in constant memory.
+//!
+//! In an intact file, exactly one link leads to each entry: from its slot, or from the next entry with the
+//! same slot. The check adds a hash of slot and number for each entry, and subtracts it for each link.
+
+use std::io;
+
+use super::IndexFile;
+use crate::engine::store::layout::{self, INDEX_ENTRY_LEN, IndexEntry};
+
+/// Most bytes that a step reads. Dispatch may have to wait for it.
+pub const STEP: usize = 64 << 10;
+
+/// An unfinished check of one file.
+#[derive(Clone, Copy, Default)]
+pub struct LinkCheck {
+    /// The entries from this number on were added after the first step.
+    end: Option<u32>,
+    checked_entries: u32,
+    checked_slots: u32,
+    balance: u64,
+}
+
+impl LinkCheck {
+    /// Runs a step. After the last one, returns whether the chains are intact.
+    pub fn step(&mut self, file: &IndexFile) -> io::Result<Option<bool>> {
+        let end = *self.end.get_or_insert(file.header().entry_count.unsigned_abs());
+        if end > file.shape.entries {
+            return Ok(Some(false));
+        }
+        if self.checked_entries + 1 < end {
+            self.add_entries(file, end)?;
+        } else if end > 1 && self.checked_slots < file.shape.slots {
+            self.add_slots(file, end)?;
+        } else {
+            return Ok(Some(self.balance == 0));
+        }
+        Ok(None)
+    }
+
+    fn add_entries(&mut self, file: &IndexFile, end: u32) -> io::Result<()> {
+        let (first, slots) = (self.checked_entries + 1, file.shape.slots);
+        let mut entries =
+            vec![[0; INDEX_ENTRY_LEN]; (STEP / INDEX_ENTRY_LEN).min((end - first) as usize)];
+        file.file
+            .read_at(entries.as_flattened_mut(), layout::index_entry_at(slots, first) as u64)?;
+        for (number, entry) in (first..).zip(entries.iter().map(IndexEntry::decode)) {
+            let slot = entry.key_hash.unsigned_abs() % slots;
+            self.balance = self
+                .balance
+                .wrapping_add(hash(slot, number))
+                .wrapping_sub(hash(slot, entry.previous as u32));
+        }
+        self.checked_entries += entries.len() as u32;
+        Ok(())
+    }
+
+    fn add_slots(&mut self, file: &IndexFile, end: u32) -> io::Result<()> {
+        let first = self.checked_slots;
+        let mut slots = vec![[0; 4]; (STEP / 4).min((file.shape.slots - first) as usize)];
+        let inner = file.inner.read();
+        // Not through the mapping, which would keep all slots in the memory of the process.
+        file.file.read_at(slots.as_flattened_mut(), layout::index_slot_at(first) as u64)?;
+        let count = inner.header.entry_count;
+        drop(inner);
+        for (slot, link) in (first..).zip(&slots).filter(|(_, link)| **link != [0; 4]) {
+            let (mut link, mut later) = (i32::from_be_bytes(*link), count);
+            while (end as i32..later).contains(&link) {
+                (link, later) = (file.entry(&file.inner.read().content, link)?.previous, link);
+            }
+            self.balance = self.balance.wrapping_sub(hash(slot, link as u32));
+        }
+        self.checked_slots += slots.len() as u32;
+        Ok(())
+    }
+}
+
+/// Is 0 only for the end of a chain, and different for all other links.
+fn hash(slot: u32, number: u32) -> u64 {
+    let mixed = (u64::from(slot) << 32 | u64::from(number)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    if number == 0 { 0 } else { mixed ^ (mixed >> 29) }
+}
