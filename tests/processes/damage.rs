@@ -29,10 +29,11 @@ const QUEUE: (&str, i32) = ("T", 0);
 const HALF: usize = 50;
 /// The cells of a short run.
 const SAMPLE: &str = "Single Zeros commitlog older,Master Deletion commitlog newest,\
-    Slave Flip consumequeue/ older,Leader Flip commitlog older,Follower Truncation group/entries";
+    Slave Flip consumequeue/ older,Single Flip index,Master OldCopy deletedTopics.copy,\
+    Leader Flip commitlog older,Follower Truncation group/entries";
 /// Cells that need no report: files that rmq does not rely on, and old copies that a crash leaves too.
 const SILENT: &str = "lock,.bak,rescued/reserve,rmq.format,timercheck,timerlog,consumequeue_ext,\
-    OldCopy checkpoint,OldCopy queueEnds,OldCopy .sealed";
+    OldCopy checkpoint,OldCopy queueEnds,OldCopy .sealed,OldCopy group/applied";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
@@ -173,7 +174,8 @@ impl Brokers {
                 "{role} namesrvAddr=127.0.0.1:{} brokerName=b brokerIP2=127.0.0.1 slaveReadEnable=true \
                  mappedFileSizeCommitLog=16384 mappedFileSizeConsumeQueue=800 \
                  enableConsumeQueueExt={} mappedFileSizeConsumeQueueExt=65536 \
-                 autoCreateTopicEnable=false autoCreateSubscriptionGroup=false",
+                 autoCreateTopicEnable=false autoCreateSubscriptionGroup=false \
+                 authenticationMetadataProvider=org.apache.rocketmq.Local",
                 self.namesrv.0, self.extends
             );
             let settings: Vec<_> = settings.split_whitespace().collect();
@@ -268,7 +270,9 @@ impl Brokers {
         let mut timer = requests::send(("T", 1), 998, "tomorrow".to_owned());
         timer.fields.set("properties", "TIMER_DELAY_SEC\u{1}80000\u{2}");
         let deletion = request(RequestCode::DeleteTopicInBroker, "topic=Deleted");
-        for change in [timer, deletion, requests::commit("G", QUEUE, first as i64 + 7)] {
+        let user = request(RequestCode::CreateUser, &format!("username={name}"))
+            .with_body(r#"{"password":"secret"}"#);
+        for change in [user, timer, deletion, requests::commit("G", QUEUE, first as i64 + 7)] {
             self.soon(|brokers| brokers.confirmed(0, &change))?;
         }
         if self.ports.len() == 2 {
@@ -292,6 +296,7 @@ impl Brokers {
         (0..self.ports.len()).try_for_each(|node| {
             self.lists(node, RequestCode::GetAllTopicConfig, &format!("After{first}"))?;
             self.lists(node, RequestCode::GetAllSubscriptionGroupConfig, &format!("After{first}"))?;
+            self.lists(node, RequestCode::ListUsers, &format!("After{first}"))?;
             let offset = field(&self.confirmed(node, &requests::committed("G", QUEUE))?, "offset");
             require(offset == Some(first as i64 + 7), format!("n{node} has the offset {offset:?}"))
         })

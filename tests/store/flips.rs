@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+
 use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::QueueId;
+use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::store::{Appended, ReadLimits, Store, StoreConfig};
 
 use crate::store::disk::{Crash, Image, MemDisk};
@@ -138,13 +139,7 @@ impl Stored {
             let before = !self.properly && damage.hits(0, end);
             return before || damage.hits(start, end);
         }
-        // A limit (`damage.md`): before its first checkpoint, the store does not know where a queue starts.
-        let (message, _) = &self.messages[at];
-        let first = format!("consumequeue/{}/{}/{:020}", message.topic, message.queue, 0);
-        !self.properly
-            && damage.is_in(&first)
-            && (damage.from, damage.to) == (0, LOG_FILE as usize)
-            && placed.queue_offset.0 < QUEUE_FILE as i64 / 20
+        false
     }
 
     fn check(&self, random: &mut StdRng) {
@@ -211,6 +206,41 @@ fn a_wrong_offset_in_a_record_does_not_mislead_the_reader_of_old_messages() {
     store.check_cold(&mut read);
     // The next message of this queue.
     assert_eq!(Record::decode(&read.records[0]).unwrap().body, stored.messages[16].0.body);
+}
+
+#[test]
+fn a_queue_that_no_checkpoint_knows_gets_its_first_file_back() {
+    let stored = stored(false);
+    let disk = MemDisk::from_image(&stored.image);
+    for name in ["queueEnds", "consumequeue/A/0/00000000000000000000"] {
+        disk.lose(&Path::new(ROOT).join(name));
+    }
+    let store = Store::open_on(Arc::new(disk), config(), Arc::new(Deaf)).unwrap();
+    let read = store.read("A", QueueId(0), QueueOffset(0), &ReadLimits::default(), &|_| true);
+    assert_eq!(Record::decode(&read.records[0]).unwrap().body, stored.messages[0].0.body);
+}
+
+#[test]
+fn a_deleted_topic_stays_deleted_whatever_happens_to_one_copy_of_the_list() {
+    let disk = MemDisk::from_image(&stored(true).image);
+    let random = &mut StdRng::seed_from_u64(0);
+    let open =
+        |disk: &MemDisk| Store::open_on(Arc::new(disk.clone()), config(), Arc::new(Deaf)).unwrap();
+    let (old, store) = (disk.image(Crash::Kill, random), open(&disk));
+    store.delete_topic("A").unwrap();
+    store.close().unwrap();
+    drop(store);
+    // Each round relies on the copy that the start before has mended.
+    for damage in crate::support::damage::Damage::ALL {
+        for name in ["deletedTopics", "deletedTopics.copy"] {
+            disk.damage(&Path::new(ROOT).join(name), damage, &old, random);
+            disk.lose(&Path::new(ROOT).join("consumequeue"));
+            let store = open(&disk);
+            let ends = ["A", "B"].map(|topic| store.max_offset(topic, QueueId(0)).0);
+            assert_eq!(ends, [0, 17], "{damage:?} {name}");
+            store.close().unwrap();
+        }
+    }
 }
 
 #[test]

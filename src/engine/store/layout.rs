@@ -46,6 +46,8 @@ pub const CHECKSUMS_DIR: &str = "checksums";
 pub const DAMAGED_DIR: &str = "damaged";
 /// File with the lost messages and the progress of the check for damage (rmq only).
 pub const HEALTH_FILE: &str = "health";
+/// Suffix of the second copy of [`HEALTH_FILE`] and [`DELETED_TOPICS_FILE`].
+pub const SECOND_COPY: &str = ".copy";
 /// Content of the lock file, as Java writes it.
 pub const LOCK_CONTENT: &[u8] = b"lock";
 /// Suffix of files that are still being created.

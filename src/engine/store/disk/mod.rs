@@ -7,6 +7,7 @@ mod mapped_ranges;
 pub mod mmap;
 pub mod open_files;
 pub mod sealed;
+pub mod two_copies;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};

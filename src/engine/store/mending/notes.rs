@@ -2,7 +2,7 @@
 //! messages"). If the file is lost, the scrubber finds the lost messages again.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::protocol::message::lost::Place;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use crate::engine::store::disk::Disk;
-use crate::engine::store::disk::sealed::{self, Content};
+use crate::engine::store::disk::two_copies::TwoCopies;
 use crate::engine::store::error::StoreError;
 use crate::engine::store::layout::HEALTH_FILE;
 
@@ -91,8 +91,7 @@ impl fmt::Display for LostRun {
 
 /// The notes and their file.
 pub struct NotesFile {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
+    file: TwoCopies,
     /// Whether the role of the broker implies another copy.
     expects_copies: bool,
     notes: Mutex<Notes>,
@@ -106,15 +105,13 @@ impl NotesFile {
         root: &Path,
         expects_copies: bool,
     ) -> Result<Self, StoreError> {
-        let path = root.join(HEALTH_FILE);
-        let saved = match sealed::read(&*disk, &path)? {
-            Content::Intact(text) => {
-                serde_json::from_str::<Notes>(&text).ok().filter(|notes| notes.format == FORMAT)
-            }
-            Content::Unsealed(_) | Content::Lost => None,
-        };
+        let (file, text) = TwoCopies::load(disk, root.join(HEALTH_FILE))?;
+        let saved = text
+            .inspect(|text| file.mend(text))
+            .and_then(|text| serde_json::from_str::<Notes>(&text).ok())
+            .filter(|notes| notes.format == FORMAT);
         let notes = saved.clone().unwrap_or(Notes { format: FORMAT, ..Notes::default() });
-        Ok(Self { disk, path, expects_copies, notes: notes.into(), saved: saved.into() })
+        Ok(Self { file, expects_copies, notes: notes.into(), saved: saved.into() })
     }
 
     /// Whether no other broker can have a copy of the log.
@@ -136,7 +133,7 @@ impl NotesFile {
         let notes = self.get().clone();
         if saved.as_ref() != Some(&notes) {
             let text = serde_json::to_string(&notes).expect("the notes have no map") + "\n";
-            sealed::write(&*self.disk, &self.path, &text)?;
+            self.file.write(&text)?;
             *saved = Some(notes);
         }
         Ok(())

@@ -6,40 +6,41 @@
 //! below this offset are not added to consume queues.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
 
 use crate::engine::protocol::names::{PhysicalOffset, TopicName};
 use crate::engine::store::disk::Disk;
-use crate::engine::store::disk::sealed::{self, Content};
+use crate::engine::store::disk::two_copies::TwoCopies;
 use crate::engine::store::error::StoreError;
 use crate::engine::store::layout;
 
 /// The deleted topics of one store.
 pub struct DeletedTopics {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
+    file: TwoCopies,
 
     table: RwLock<BTreeMap<TopicName, PhysicalOffset>>,
 }
 
 impl DeletedTopics {
-    /// Reads the list in `root`. A missing or damaged file counts as empty: deleted messages may then
+    /// Reads the list in `root`. Without an intact copy, it counts as empty: deleted messages may then
     /// return, whereas a wrong line would delete others.
     pub fn load(disk: Arc<dyn Disk>, root: &Path) -> Result<Self, StoreError> {
-        let path = root.join(layout::DELETED_TOPICS_FILE);
-        let text = match sealed::read(&*disk, &path)? {
-            Content::Intact(text) | Content::Unsealed(text) => text,
-            Content::Lost => String::new(),
-        };
+        let (file, text) = TwoCopies::load(disk, root.join(layout::DELETED_TOPICS_FILE))?;
+        let text = text.unwrap_or_default();
         let lines = text.lines().filter_map(|line| {
             let (offset, topic) = line.split_once(' ')?;
             Some((TopicName::from(topic), PhysicalOffset(offset.parse().ok()?)))
         });
         let table = RwLock::new(lines.collect());
-        Ok(Self { disk, path, table })
+        Ok(Self { file, table })
+    }
+
+    /// Restores a damaged copy of the list.
+    pub fn mend(&self) {
+        self.file.mend(&text(&self.table.read()));
     }
 
     /// Whether the record of `topic` at `offset` was written before the topic was deleted.
@@ -64,7 +65,7 @@ impl DeletedTopics {
         let mut changed = table.clone();
         changed.retain(|_, end| *end > log_min);
         changed.insert(TopicName::from(topic), end);
-        self.save(&changed)?;
+        self.file.write(&text(&changed))?;
         *table = changed;
         Ok(())
     }
@@ -77,11 +78,10 @@ impl DeletedTopics {
             return Ok(());
         }
         table.values_mut().for_each(|end| *end = log_end.min(*end));
-        self.save(&table)
+        self.file.write(&text(&table))
     }
+}
 
-    fn save(&self, table: &BTreeMap<TopicName, PhysicalOffset>) -> Result<(), StoreError> {
-        let lines: String = table.iter().map(|(topic, end)| format!("{end} {topic}\n")).collect();
-        sealed::write(&*self.disk, &self.path, &lines)
-    }
+fn text(table: &BTreeMap<TopicName, PhysicalOffset>) -> String {
+    table.iter().map(|(topic, end)| format!("{end} {topic}\n")).collect()
 }

@@ -76,6 +76,7 @@ pub fn load(
             queues.files.ext.check(&queue)?;
         }
     }
+    queues.deleted_topics.mend();
     queues.clear_deleted()?;
     last_units.retain(|last| last.queue.max() > QueueOffset(0));
     let (index, index_from) = if config.index_enabled {

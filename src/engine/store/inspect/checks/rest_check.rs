@@ -76,6 +76,13 @@ pub fn check_root(
             }
             layout::QUEUE_ENDS_FILE | layout::GROUP_DIR | layout::RESCUED_DIR => continue,
             layout::CHECKSUMS_DIR | layout::HEALTH_FILE => continue,
+            name if matches!(
+                name.strip_suffix(layout::SECOND_COPY),
+                Some(DELETED_TOPICS_FILE | layout::HEALTH_FILE)
+            ) =>
+            {
+                continue;
+            }
             layout::DAMAGED_DIR => "has the damaged bytes of lost messages, for you to look at",
             // Files of Apache 5.
             "timerlog" | "timerwheel" | "abort.bak" | "compaction" | "rocksdbstore" => continue,
