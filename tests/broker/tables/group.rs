@@ -50,11 +50,7 @@ async fn let_lead(nodes: &[Node], id: usize) {
         (TransferLeaderHeader { transferee_id: Some(format!("n{id}")) }, Wait::begin());
     while !leads(&nodes[id]) {
         let answer = nodes[id].call(Request::new(RequestCode::TransferLeader, &header)).await;
-        if answer.code == 0 {
-            // A member that lacks tables hands the leadership on, and needs time to fetch them.
-            let serves = until("the member serves", || leads(&nodes[id]));
-            let _ = tokio::time::timeout(std::time::Duration::from_secs(10), serves).await;
-        }
+
         wait.sleep(format!("n{id} leads: {:?}", answer.remark)).await;
     }
 }

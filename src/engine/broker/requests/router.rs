@@ -18,6 +18,7 @@ use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::caller::Refusal;
 use crate::engine::broker::operations::presence;
 use crate::engine::broker::parts::membership::GroupPlace;
+use crate::engine::broker::parts::membership::fitness::ASK_FIT;
 use crate::engine::broker::peers::group::master::{BEGIN_RELAY, END_RELAY, MOVE_RELAY};
 use crate::engine::broker::peers::group::preference;
 use crate::engine::broker::peers::group::{master, requests as members, wake_consumers};
@@ -172,7 +173,7 @@ impl BrokerRouter {
             (Port::Group, wake_consumers::WAKE) => {
                 Some(wake_consumers::answer(&broker.consumers, request))
             }
-            (Port::Group, preference::ASK_FIT) => Some(preference::answer(group, &broker.store)),
+            (Port::Group, ASK_FIT) => Some(preference::answer(group, &broker.store)),
             (Port::Group, _) => master::answer(group, &broker.config(), request),
             (Port::Main, BEGIN_RELAY) => {
                 Some(master::begin_relay(group, connection, request).into())

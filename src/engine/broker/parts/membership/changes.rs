@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::engine::consensus::local::{Scope, Work};
+use crate::engine::consensus::member::Timing;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::names::{GroupName, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -60,6 +61,7 @@ pub struct Changes {
     changed: Mutex<Changed>,
     progress: Mutex<ChangedProgress>,
     to_do: UnboundedSender<Work>,
+    timing: Timing,
     /// The online consumers that the leader knows.
     pub consumers: Mutex<BTreeMap<GroupName, ConsumerConnection>>,
     /// Number of entries with offsets that this member has adopted. Locked while it adopts offsets.
@@ -70,11 +72,12 @@ pub struct Changes {
 }
 
 impl Changes {
-    pub fn new(to_do: UnboundedSender<Work>) -> Self {
+    pub fn new(to_do: UnboundedSender<Work>, timing: Timing) -> Self {
         Self {
             changed: Mutex::default(),
             progress: Mutex::default(),
             to_do,
+            timing,
             consumers: Mutex::default(),
             adopted_moves: Mutex::default(),
             standing: Mutex::default(),
@@ -86,7 +89,7 @@ impl Changes {
     pub fn asks_for_all(&self) -> bool {
         let mut asked = self.asked.lock();
         let asks = *self.standing.lock() != Standing::Verified
-            && asked.is_none_or(|at| at.elapsed() > ASKING);
+            && asked.is_none_or(|at| at.elapsed() > self.timing.scaled(ASKING));
         if asks {
             *asked = Some(Instant::now());
         }
@@ -127,7 +130,7 @@ impl Changes {
         // After the timeout, nobody receives the confirmation.
         let report = Box::new(move || _ = sender.try_send(()));
         drop(self.to_do.send(Work::Confirm(report)));
-        confirmed.recv_timeout(CONFIRMATION).map_err(|_| {
+        confirmed.recv_timeout(self.timing.scaled(CONFIRMATION)).map_err(|_| {
             let remark = "the group has not confirmed the change: whether it is made is unknown";
             Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
         })

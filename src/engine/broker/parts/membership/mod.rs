@@ -3,6 +3,7 @@
 pub mod addresses;
 pub mod changes;
 pub mod cut_off;
+pub mod fitness;
 pub mod keys;
 
 use std::collections::HashSet;
@@ -17,8 +18,9 @@ use self::addresses::MemberAddresses;
 use self::changes::Changes;
 use self::cut_off::CutOff;
 use self::keys::MemberKeys;
+use crate::engine::broker::config::BrokerConfig;
 use crate::engine::consensus::leader::Leadership;
-use crate::engine::consensus::member::Member;
+use crate::engine::consensus::member::{Member, Timing};
 use crate::engine::util::generics::boxed;
 
 /// The member that serves clients as the master.
@@ -118,21 +120,20 @@ impl GroupPlace {
     /// happened.
     pub async fn hand_over(&self) -> bool {
         // The Raft library must be used on the thread of the group. A panic is already reported.
-        let (member, turn) = (self.member.clone(), self.handing_over.clone());
-        let leaving = async move {
-            let _turn = turn.lock().await;
-            leave(member).await
-        };
-        self.runtime.spawn(boxed(leaving)).await.unwrap_or(false)
+
+        self.runtime.spawn(boxed(leave(self.clone()))).await.unwrap_or(false)
     }
 }
 
 /// See [`GroupPlace::hand_over`].
-async fn leave(member: Arc<Member>) -> bool {
+async fn leave(place: GroupPlace) -> bool {
+    let (member, _turn) = (&place.member, place.handing_over.lock().await);
     if !member.raft.is_leader() || member.members().len() < 2 {
         return false;
     }
-    let result = member.hand_over(None).await;
+    // This member stops anyway, so any follower is better than none.
+    let (fit, _) = place.fit_followers(|_| true).await;
+    let result = member.hand_over((!fit.is_empty()).then_some(&fit)).await;
     if let Err(error) = &result {
         tracing::warn!(%error, "no other member has taken over");
     }
@@ -152,4 +153,10 @@ impl HeldRequests {
     pub fn new(runtime: Handle) -> Self {
         Self { waiting: Mutex::default(), runtime }
     }
+}
+
+/// The time limits of a group, which all derive from one setting.
+pub fn group_timing(config: &BrokerConfig) -> Timing {
+    let ms = config.group_heartbeat_millis.clamp(10, 5000).unsigned_abs();
+    Timing::of_heartbeat(Duration::from_millis(ms.into()))
 }

@@ -98,7 +98,7 @@ impl GroupPlace {
         let code = RequestCode::Unknown(CLIENT_REQUEST);
         let mut passed_on = Request::bare(code).with_body(request.detached().into_bytes());
         passed_on.fields.set(CLIENT_ADDRESS, connection.peer().to_string());
-        let patience = PATIENCE + polling_time(request);
+        let patience = self.member.timing.scaled(PATIENCE) + polling_time(request);
         let passing = self.keys.client().in_order(
             leader.to_owned(),
             (passed_on, request.is_oneway()),

@@ -31,11 +31,12 @@ use crate::engine::broker::config::rules::GroupMember;
 use crate::engine::broker::config::start_error::{StartError, listen_address, not_bound};
 use crate::engine::broker::parts::membership::HeldRequests;
 use crate::engine::broker::parts::membership::addresses::MemberAddresses;
+use crate::engine::broker::parts::membership::group_timing;
 use crate::engine::broker::parts::membership::keys::{MemberKeys, SigningDial};
 use crate::engine::consensus::journal::Journal;
 use crate::engine::consensus::leader::Leadership;
 use crate::engine::consensus::local::Work;
-use crate::engine::consensus::member::{Member, Timing};
+use crate::engine::consensus::member::Member;
 use crate::engine::consensus::storage::Storage;
 use crate::engine::consensus::transport::MemberRouter;
 use crate::engine::consensus::{catch_up, leader};
@@ -160,7 +161,7 @@ impl Joining {
             Arc::new(MemberKeys::open(acl, broker.registration.tls(), &dir).map_err(failed)?);
         settings.keys.get_or_init(|| keys.clone()).refresh();
         let dial = SigningDial(keys.clone());
-        let member = Member::start(storage, dial.clone(), timing(&config));
+        let member = Member::start(storage, dial.clone(), group_timing(&config));
         let member = Arc::new(member.await.map_err(failed)?);
         let address = &group.members[&group.id];
         let port = address.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or(0);
@@ -197,11 +198,6 @@ impl Joining {
         tasks.spawn(boxed(preference::run(broker, place.clone())));
         Ok((place, server, tasks))
     }
-}
-
-fn timing(config: &BrokerConfig) -> Timing {
-    let ms = config.group_heartbeat_millis.clamp(10, 5000).unsigned_abs();
-    Timing::of_heartbeat(Duration::from_millis(ms.into()))
 }
 
 /// Opens the journal in the folder of the store. Only the owner can read it, since it contains the

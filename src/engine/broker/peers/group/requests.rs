@@ -26,7 +26,15 @@ pub fn transfer(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Fra
         let to = header.transferee_id.map(|name| member(&name)).transpose()?;
         Ok(async move {
             let _turn = group.handing_over.lock().await;
-            let leader = group.member.hand_over(to.as_ref().map(std::slice::from_ref)).await;
+            let among = match group.fit_followers(|id| to.is_none_or(|to| to == id)).await {
+                (fit, _) if !fit.is_empty() => Some(fit),
+                (_, Some(reason)) => {
+                    return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, reason));
+                }
+                // The leader itself is named, or the attempt says what is wrong.
+                (_, None) => to.map(|to| vec![to]),
+            };
+            let leader = group.member.hand_over(among.as_deref()).await;
             let leader = format!("n{}", leader.map_err(failed)?);
             Ok(Reply::with_header(&TransferLeaderReply { leader }))
         })

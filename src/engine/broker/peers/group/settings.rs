@@ -28,6 +28,7 @@ use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::broker::parts::catalog::table_file::TableFile;
 use crate::engine::broker::parts::catalog::versioned_table::VersionedTable;
 use crate::engine::broker::parts::membership::changes::{Changes, Standing};
+use crate::engine::broker::parts::membership::group_timing;
 use crate::engine::broker::parts::membership::keys::MemberKeys;
 use crate::engine::consensus::local::{LocalSettings, Scope, Work};
 use crate::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
@@ -101,7 +102,7 @@ impl BrokerSettings {
     pub fn watch(broker: &Arc<Broker>, to_do: UnboundedSender<Work>) -> Arc<Self> {
         let this = Arc::new(Self {
             broker: Arc::downgrade(broker),
-            changes: Arc::new(Changes::new(to_do)),
+            changes: Arc::new(Changes::new(to_do, group_timing(&broker.config()))),
             keys: OnceLock::new(),
         });
         let listener = |names: fn(&mut Changed) -> &mut BTreeSet<String>| {

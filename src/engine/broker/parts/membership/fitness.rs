@@ -1,0 +1,48 @@
+//! Asks other members whether they could serve as the leader.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::GroupPlace;
+use crate::engine::consensus::transport::for_broker;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+/// Request code, sent with [`for_broker`].
+pub const ASK_FIT: i32 = 51_140;
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+impl GroupPlace {
+    /// If this member leads: the followers that are `wanted`, in sync and able to serve. Also returns why one
+    /// that is in sync is not able to.
+    pub(in crate::engine::broker) async fn fit_followers(
+        &self,
+        wanted: impl Fn(u64) -> bool,
+    ) -> (Vec<u64>, Option<String>) {
+        let mut members = self.member.members();
+        members.retain(|id, _| {
+            wanted(*id) && self.member.most_complete_follower(Some(&[*id])).is_some()
+        });
+        let obstacles = join_all(members.values().map(|address| self.obstacle_of(address))).await;
+        let (mut fit, mut reason) = (Vec::new(), None);
+        for (id, obstacle) in members.into_keys().zip(obstacles) {
+            match obstacle {
+                None => fit.push(id),
+                Some(obstacle) => reason = Some(format!("n{id} cannot lead now: {obstacle}")),
+            }
+        }
+        (fit, reason)
+    }
+
+    /// A member of an earlier release does not know the question, and counts as fit.
+    async fn obstacle_of(&self, address: &str) -> Option<String> {
+        let request = for_broker(&Request::bare(RequestCode::Unknown(ASK_FIT)));
+        match self.keys.client().call(address, &request, self.member.timing.scaled(TIMEOUT)).await {
+            Ok(answer) if answer.response_code() != ResponseCode::ServiceNotAvailable => None,
+            Ok(answer) => Some(answer.remark.as_deref().unwrap_or_default().to_owned()),
+            Err(error) => Some(error.to_string()),
+        }
+    }
+}
