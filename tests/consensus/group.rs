@@ -21,9 +21,10 @@ use rmq::engine::store::FlushMode;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::local::{Files, Model, SimLog, SimSettings, SlowFlush};
+use super::local::{Files, Model, SimLog, SlowFlush};
 use super::logs::{FileLog, StoreLog, records};
 use super::network::{Net, SimDial};
+use super::settings::SimSettings;
 use crate::store::disk::faults::Failing;
 use crate::store::disk::{Crash, MemDisk};
 
@@ -276,12 +277,11 @@ impl Group {
             let (Some(leader), len) = (group.leader(), group.model.lock().log.len()) else {
                 return false;
             };
-            let (settings, last) =
-                (leader.log.settings.all.lock().clone(), leader.member.progress().last);
+            let (settings, last) = (leader.log.settings.all(), leader.member.progress().last);
             group.nodes.values().all(|Node { log, member, .. }| {
                 (log.state.lock().committed, log.end().0) == (len as u64, len as i64)
                     && member.raft.metrics().borrow_watched().last_applied == last
-                    && *log.settings.all.lock() == settings
+                    && log.settings.all() == settings
                     && log.settings.is_complete()
                     && member.doubt() == Doubt::None
             })

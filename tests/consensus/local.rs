@@ -1,29 +1,24 @@
-//! The commit log and the settings of a simulated member, and the model that checks all commit logs.
+//! The commit log of a simulated member, and the model that checks all commit logs.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, FutureExt};
+
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use rmq::engine::consensus::local::{LocalLog, LocalSettings, Scope, Work};
+use rmq::engine::consensus::local::{LocalLog, Work};
 use rmq::engine::consensus::storage::FlushWork;
 use rmq::engine::protocol::names::PhysicalOffset;
 use tokio::sync::mpsc;
 
 use super::logs::{FileLog, StoreLog, content, offset, record, records};
+use super::settings::{QueueEnds, SimSettings};
 use crate::support::waiting::until;
-
-/// Time in which settings are encoded or saved.
-const SETTINGS_TIME: Duration = Duration::from_millis(3);
-
-/// The end of the last record of each queue.
-pub type QueueEnds = BTreeMap<u64, u64>;
 
 /// Most messages are in queue 0. The others are quiet, so that cleaning leaves them empty.
 fn queue_ends(bytes: &[u8], at: u64) -> QueueEnds {
@@ -202,80 +197,6 @@ impl LocalLog for SimLog {
         state.leads = false;
         state.waiting.clear();
         self.inner().follow(term);
-    }
-}
-
-/// The settings are a set of numbers, to which each change adds one, and the ends of the queues.
-#[derive(Default)]
-pub struct SimSettings {
-    pub all: Mutex<BTreeSet<u64>>,
-    changed: Mutex<BTreeSet<u64>>,
-    ends: Mutex<QueueEnds>,
-    /// While saves fail: the numbers that are on disk.
-    stale: Mutex<Option<BTreeSet<u64>>>,
-    /// Whether the file was lost, and no entry with all settings has followed.
-    is_lost: Mutex<bool>,
-}
-
-impl SimSettings {
-    /// What is left after a crash.
-    pub fn saved(&self) -> Self {
-        let all = self.stale.lock().clone().unwrap_or_else(|| self.all.lock().clone()).into();
-        let (ends, is_lost) = (self.ends.lock().clone().into(), (*self.is_lost.lock()).into());
-        Self { all, ends, is_lost, ..Self::default() }
-    }
-
-    pub fn fail_saves(&self, fails: bool) {
-        let saved = self.saved().all.into_inner();
-        *self.stale.lock() = fails.then_some(saved);
-    }
-
-    pub fn lose(&self) {
-        self.all.lock().clear();
-        *self.is_lost.lock() = true;
-    }
-
-    fn continue_queues(&self, later: QueueEnds) {
-        let mut ends = self.ends.lock();
-        for (queue, end) in later {
-            let known = ends.entry(queue).or_default();
-            *known = end.max(*known);
-        }
-    }
-
-    pub fn add(&self, change: u64) {
-        self.all.lock().insert(change);
-        self.changed.lock().insert(change);
-    }
-}
-
-impl LocalSettings for SimSettings {
-    fn encode(&self, scope: Scope) -> BoxFuture<'_, Vec<u8>> {
-        let changed = std::mem::take(&mut *self.changed.lock());
-        let is_all = scope == Scope::All;
-        let numbers = if is_all { self.all.lock().clone() } else { changed };
-        let ends = if is_all { self.ends.lock().clone() } else { QueueEnds::new() };
-        let content = postcard::to_allocvec(&(is_all, numbers, ends)).unwrap();
-        Box::pin(tokio::time::sleep(SETTINGS_TIME).map(|()| content))
-    }
-    fn adopt(&self, content: Vec<u8>) -> BoxFuture<'_, ()> {
-        let (is_all, numbers, ends): (bool, BTreeSet<u64>, _) =
-            postcard::from_bytes(&content).unwrap();
-        self.continue_queues(ends);
-        let mut all = self.all.lock();
-        all.retain(|_| !is_all);
-        all.extend(numbers);
-        *self.is_lost.lock() &= !is_all || self.stale.lock().is_some();
-        Box::pin(tokio::time::sleep(SETTINGS_TIME))
-    }
-    fn is_all(&self, content: &[u8]) -> bool {
-        postcard::from_bytes(content).unwrap()
-    }
-    fn is_saved(&self) -> bool {
-        self.stale.lock().as_ref().is_none_or(|saved| *saved == *self.all.lock())
-    }
-    fn is_complete(&self) -> bool {
-        !*self.is_lost.lock()
     }
 }
 

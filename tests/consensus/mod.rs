@@ -5,6 +5,7 @@ mod group;
 mod local;
 mod logs;
 mod network;
+mod settings;
 mod simulation;
 mod storage;
 

@@ -42,6 +42,7 @@ enum Fault {
     LostFolder,
     DamagedLog,
     LostSettings,
+    DamagedTable,
     FailingCalls,
     FailingSaves,
     UnreadableLog,
@@ -55,7 +56,7 @@ enum Fault {
 }
 use Fault::*;
 
-const FAULTS: [Fault; 20] = [
+const FAULTS: [Fault; 21] = [
     PowerCut,
     PowerCut,
     NewDisk,
@@ -65,6 +66,7 @@ const FAULTS: [Fault; 20] = [
     LostFolder,
     DamagedLog,
     LostSettings,
+    DamagedTable,
     FailingCalls,
     FailingSaves,
     UnreadableLog,
@@ -204,7 +206,7 @@ impl History {
             }
             (
                 PowerCut | NewDisk | OldDisk | DamagedJournal | LostFolder | DamagedLog
-                | LostSettings,
+                | LostSettings | DamagedTable,
                 _,
             ) => {
                 self.destroy(fault, id).await;
@@ -274,7 +276,10 @@ impl History {
                 }
             }
             (NewDisk, _) => *machine = Machine::new(),
-            (LostSettings, _) => machine.settings.lose(),
+            (LostSettings, _) => machine.settings = Arc::new(machine.settings.lost()),
+            (DamagedTable, _) => {
+                machine.settings = Arc::new(machine.settings.damaged(damage, random.random()))
+            }
             (DamagedJournal, _) => _ = machine.disk.damage(file, damage, &old, random),
             (LostFolder, Damage::OldCopy | Damage::Zeros) => {
                 for inside in machine.disk.files(file.parent().unwrap()) {
@@ -344,7 +349,7 @@ impl History {
         sleep(group.heartbeat * 5).await;
         group.settle().await?;
         let leader = group.leader().unwrap();
-        if !leader.log.settings.all.lock().is_superset(&self.confirmed_settings.lock()) {
+        if !leader.log.settings.all().is_superset(&self.confirmed_settings.lock()) {
             return Err("confirmed settings are lost".to_owned());
         }
         let mut leadership = leader.leadership.clone();

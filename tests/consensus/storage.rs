@@ -17,8 +17,9 @@ use rmq::engine::consensus::storage::{LogStore, Storage};
 use rmq::engine::consensus::types::{Entry, LogId, Types};
 use rmq::engine::store::FlushMode;
 
-use crate::consensus::local::{SimSettings, SlowFlush};
+use crate::consensus::local::SlowFlush;
 use crate::consensus::logs::FileLog;
+use crate::consensus::settings::SimSettings;
 use crate::store::disk::MemDisk;
 
 struct Empty;

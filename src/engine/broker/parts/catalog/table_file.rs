@@ -172,7 +172,10 @@ impl TableFile {
 
     /// Like [`TableFile::load`] for a JSON object. Also returns its keys that are not `known`. Without a
     /// file, the table is empty.
-    pub fn load_json<T: Body + Default>(&mut self, known: &[&str]) -> io::Result<(T, OtherKeys)> {
+    pub(crate) fn load_json<T: Body + Default>(
+        &mut self,
+        known: &[&str],
+    ) -> io::Result<(T, OtherKeys)> {
         let path = self.path.clone();
         Ok(self.load(|text| OtherKeys::decode(text, known, &path))?.unwrap_or_default())
     }

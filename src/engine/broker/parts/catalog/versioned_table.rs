@@ -119,6 +119,11 @@ impl<V: Settings> VersionedTable<V> {
         })
     }
 
+    #[doc(hidden)]
+    pub fn file(&self) -> &TableFile {
+        &self.file
+    }
+
     /// Calls `listener` after each change. Only the first call of this method has an effect.
     pub fn on_change(&self, listener: ChangeListener) {
         drop(self.changed.set(listener));
