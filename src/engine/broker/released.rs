@@ -51,7 +51,7 @@ pub fn own_record<'r>(
 
 #[doc(hidden)]
 pub fn find_by_id(broker: &Broker, topic: &str, id: &str) -> Vec<Bytes> {
-    records_with_id(&broker.store, topic, id)
+    records_with_id(&broker.store, topic, id).unwrap_or_default()
 }
 
 #[doc(hidden)]

@@ -201,6 +201,9 @@ impl Store {
             })
         };
         match query::by_key(record_at, index, key, max, begin, end) {
+            Ok(found) if max > 0 && found.records.is_empty() && index.is_behind() => {
+                (found, Some(Fault::IndexBehind.reading(&self.config().root_dir)))
+            }
             Ok(found) => (found, failure.into_inner()),
             Err(error) => (IndexQuery::default(), Some(error)),
         }

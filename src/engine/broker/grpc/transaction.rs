@@ -26,7 +26,7 @@ use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::HALF_TOPIC;
 use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset};
 use crate::engine::remoting::frame::Frame;
-use crate::engine::store::Store;
+use crate::engine::store::{Store, StoreError};
 
 /// EndTransaction.
 pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusResponse, Status> {
@@ -50,7 +50,7 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
         let (caller, topic, id) = (call.caller.clone(), topic.clone(), id.to_owned());
         // The blocking thread also waits for the result, because the client may cancel its call.
         let deciding = blocking(&call.broker, move |broker| {
-            let Some(header) = find_half(&broker.store, &topic, &id) else { return Ok(None) };
+            let Some(header) = find_half(&broker.store, &topic, &id)? else { return Ok(None) };
             let submitted = decide(broker, &caller, &header, decision)?;
             let stored = submitted.map(|submitted| Handle::current().block_on(submitted.stored()));
             stored.unwrap_or(Ok(())).map(Some)
@@ -74,35 +74,31 @@ pub fn transaction_id(
 
 /// Finds the half message of the transaction `id` in `topic`. An id without offsets is looked up in
 /// the index. Blocks.
-fn find_half(store: &Store, topic: &str, id: &str) -> Option<EndTransactionHeader> {
+fn find_half(
+    store: &Store,
+    topic: &str,
+    id: &str,
+) -> Result<Option<EndTransactionHeader>, StoreError> {
     let mut parts = id.rsplitn(3, '@');
-    let (physical, offset) =
-        (parts.next()?.parse().ok(), parts.next().and_then(|n| n.parse().ok()));
-    let (message_id, bytes) = match (parts.next(), offset, physical) {
-        (Some(message_id), Some(offset), Some(physical)) => {
-            let Some(bytes) = store.record_at(PhysicalOffset(physical), None).ok()? else {
-                // Cleaning has deleted this copy. Producers have the group that is named like the topic.
-                return Some(header(
-                    topic,
-                    message_id,
-                    QueueOffset(offset),
-                    PhysicalOffset(physical),
-                ));
-            };
-            (message_id, bytes)
-        }
-        _ => (id, records_with_id(store, HALF_TOPIC, id).pop()?),
-    };
-    let half = Record::decode(&bytes).ok()?;
+    let [physical, offset] = [(); 2].map(|()| parts.next()?.parse().ok());
+    let (message_id, bytes) =
+        match (parts.next(), offset.map(QueueOffset), physical.map(PhysicalOffset)) {
+            (Some(message_id), Some(offset), Some(physical)) => {
+                match store.record_at(physical, None) {
+                    // Cleaning has deleted this copy. Producers have the group that is named like the topic.
+                    Ok(None) => return Ok(Some(header(topic, message_id, offset, physical))),
+                    Err(StoreError::Record { .. }) => return Ok(None),
+                    read => (message_id, read?),
+                }
+            }
+            _ => (id, records_with_id(store, HALF_TOPIC, id)?.pop()),
+        };
+    let Some(Ok(half)) = bytes.as_deref().map(Record::decode) else { return Ok(None) };
     let [group, own_id] =
         property_values(half.properties, [property::PRODUCER_GROUP, property::UNIQUE_KEY]);
     // After a failover, another message can be at the same offset.
-    (own_id == Some(message_id)).then_some(header(
-        group?,
-        message_id,
-        half.queue_offset,
-        half.physical_offset,
-    ))
+    let group = group.filter(|_| own_id == Some(message_id));
+    Ok(group.map(|group| header(group, message_id, half.queue_offset, half.physical_offset)))
 }
 
 fn header(

@@ -29,7 +29,7 @@ use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
 use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
 use crate::engine::remoting::frame::Reply;
-use crate::engine::store::AppendStatus;
+use crate::engine::store::{AppendStatus, StoreError};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::spawn_blocking;
 
@@ -105,11 +105,17 @@ pub fn decide(
     }
     let missing = || wrong("Find prepared transaction message failed");
     let mut ledger = broker.ledger()?;
-    let read = |offset| broker.store.record_at(offset, None).ok().flatten();
-    let named = read(header.commit_log_offset);
-    let is_named = named.is_some();
+    let read = |offset| match broker.store.record_at(offset, None) {
+        // No record begins there.
+        Err(StoreError::Record { .. }) => Ok(None),
+        read => read,
+    };
+    let mut bytes = read(header.commit_log_offset)?;
+    let is_named = bytes.is_some();
     // Cleaning may have deleted the first copy.
-    let bytes = named.or_else(|| read(ledger.newest(header.commit_log_offset)?.physical));
+    if !is_named && let Some(newest) = ledger.newest(header.commit_log_offset) {
+        bytes = read(newest.physical)?;
+    }
     let bytes = bytes.ok_or_else(missing)?;
     caller.check_record(&bytes, Actions::PUB)?;
     let record = Record::decode(&bytes).map_err(|_| missing())?;

@@ -51,12 +51,7 @@ pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
     let (mut found, failure) =
         broker.store.search_index((&header.topic, &header.key), of_index, (begin, end));
     failure.map_or(Ok(()), Err)?;
-    if !is_tag && found.records.is_empty() && broker.store.index_failed() {
-        return Err(Reply::refuse(
-            ResponseCode::SystemError,
-            "the message index is incomplete, and is being rebuilt",
-        ));
-    }
+
     if is_tag {
         let queues = broker.topics.get(&header.topic).map_or(0, |topic| topic.read_queue_nums);
         await_dispatch(&broker.store);

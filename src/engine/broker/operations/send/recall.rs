@@ -31,7 +31,9 @@ pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refu
     }
     // Without the index, a note for an unknown message is stored and has no effect.
     let due = match broker.config().message_index_enable {
-        true => due_of(&broker.store, &handle).ok_or_else(|| refuse("there is no such message"))?,
+        true => {
+            due_of(&broker.store, &handle)?.ok_or_else(|| refuse("there is no such message"))?
+        }
         false => handle.due,
     };
     let mut properties = String::new();
@@ -54,11 +56,11 @@ pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refu
 }
 
 /// When the message of `handle` is due. Apache rounds this time down, so its handles name a later one.
-fn due_of(store: &Store, handle: &RecallHandle) -> Option<TimestampMs> {
-    let found = records_with_id(store, TIMER_TOPIC, &handle.message_id);
+fn due_of(store: &Store, handle: &RecallHandle) -> Result<Option<TimestampMs>, Refusal> {
+    let found = records_with_id(store, TIMER_TOPIC, &handle.message_id)?;
     let found = found.iter().filter_map(|bytes| Record::decode(bytes).ok());
     let of_topic = found
         .filter(|r| property_value(r.properties, property::REAL_TOPIC) == Some(&*handle.topic));
     let times = of_topic.map(|record| entry_of_record(&record).due);
-    times.filter(|due| *due <= handle.due).max()
+    Ok(times.filter(|due| *due <= handle.due).max())
 }

@@ -10,7 +10,7 @@ use crate::engine::protocol::message::properties::{property, property_value, wit
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::hides_messages;
 use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::store::{Store, StoreError, Unit};
+use crate::engine::store::{IndexQuery, Store, StoreError, Unit};
 use crate::engine::util::clock::TimestampMs;
 
 /// Time for queues and index to contain a message that was just stored.
@@ -27,15 +27,16 @@ pub fn real_topic<'r>(record: &Record<'r>) -> &'r str {
 }
 
 /// Finds the records of a hidden message in `topic` by its unique id, oldest first. Blocks.
-pub fn records_with_id(store: &Store, topic: &str, id: &str) -> Vec<Bytes> {
+pub fn records_with_id(store: &Store, topic: &str, id: &str) -> Result<Vec<Bytes>, StoreError> {
     store.wait_for_dispatch(INDEXING);
     let (begin, end) = (TimestampMs(0), TimestampMs(i64::MAX));
-    let mut records = store.query_index(topic, id, COPIES, begin, end).records;
+    let (IndexQuery { mut records, .. }, failure) =
+        store.search_index((topic, id), COPIES, (begin, end));
     records.retain(|bytes| {
         let record = Record::decode(bytes);
         record.is_ok_and(|r| property_value(r.properties, property::UNIQUE_KEY) == Some(id))
     });
-    records
+    failure.map_or(Ok(records), Err)
 }
 
 /// The units of a queue from `from` on, or from its first one. Ends after an error. Blocks.
