@@ -80,7 +80,7 @@ fn begin(cli: &Cli, is_node: bool) -> CommandResult {
         launch::wait_until_recorded()
             .map_err(|error| CommandError::failed("this node does not start").because(error))?;
     }
-    cli::stopping::MAY_EXIT.set(!is_node);
+    cli::watchdog::MAY_EXIT.set(!is_node);
     cli::logging::start(cli, is_node)
 }
 

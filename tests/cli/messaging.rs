@@ -77,7 +77,7 @@ fn a_transaction_shows_what_it_commits() {
 fn a_request_gets_its_reply() {
     let world = World::with_cluster();
     assert_code(&world.rmq(&["topic", "create", "Ask", "--queues", "1"]), 0);
-    let nobody = world.rmq(&["produce", "Ask", "first", "--request", "--timeout", "200ms"]);
+    let nobody = world.rmq(&["produce", "Ask", "first", "--request", "--timeout", "2s"]);
     assert_code(&nobody, 1);
     assert!(text(&nobody.stderr).contains("reply"), "{}", text(&nobody.stderr));
     let group = ["consume", "Ask", "--group", "G", "--from", "first", "--reply", "got %v (%g)"];

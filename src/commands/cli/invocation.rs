@@ -202,7 +202,7 @@ fn result_of<T>(
 }
 
 async fn until_ctrl_c(task: Task<'_>) {
-    super::stopping::guard(tokio::signal::unix::SignalKind::interrupt());
+    super::watchdog::guard(tokio::signal::unix::SignalKind::interrupt());
     tokio::select! {
         // Ctrl-C has priority: if it arrives when the task ends, it would otherwise be ignored, and
         // `--watch` would continue.

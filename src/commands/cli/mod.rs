@@ -12,3 +12,4 @@ pub mod stopping;
 pub mod target;
 pub(crate) mod times;
 pub mod values;
+pub(super) mod watchdog;

@@ -1,0 +1,57 @@
+//! Ends a command that is too busy to notice Ctrl-C or SIGTERM.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::runtime::{Builder, Handle};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::error::Kind;
+
+/// Time in which a command must notice a signal.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// The signals that a thread guards, and the runtime of the command.
+static GUARDED: Mutex<(Vec<SignalKind>, Option<Handle>)> = Mutex::new((Vec::new(), None));
+
+thread_local! {
+    /// Whether this thread runs the only command of a process that has no store open.
+    pub(crate) static MAY_EXIT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Ends the process if the command cannot react to the signal `kind`, because it computes or waits for
+/// a pipe. A handler replaces the default action of its signal for good, so each listener calls this.
+pub(super) fn guard(kind: SignalKind) {
+    if !MAY_EXIT.get() {
+        return;
+    }
+    let (kinds, runtime) = &mut *GUARDED.lock();
+    *runtime = Some(Handle::current());
+    if !kinds.contains(&kind) {
+        kinds.push(kind);
+        let watch =
+            move || Builder::new_current_thread().enable_all().build()?.block_on(watch(kind));
+        // Without the thread, a command that is not stuck still gets the signal.
+        drop(std::thread::Builder::new().spawn(watch));
+    }
+}
+
+async fn watch(kind: SignalKind) -> std::io::Result<()> {
+    let mut signals = signal(kind)?;
+    let probe = || GUARDED.lock().1.as_ref().map(|runtime| runtime.spawn(async {}));
+    while signals.recv().await.is_some() {
+        let reaction = async {
+            // A command can have several runtimes, one after the other.
+            while let Some(probe) = probe()
+                && probe.await.is_err()
+            {
+                tokio::time::sleep(GRACE / 20).await;
+            }
+        };
+        if tokio::time::timeout(GRACE, reaction).await.is_err() {
+            std::process::exit(Kind::Interrupted.exit_code().into());
+        }
+    }
+    Ok(())
+}
