@@ -65,6 +65,7 @@ record ToolkitCluster(String name, String namesrv, String endpoints) {
     DefaultMQPullConsumer puller(String group) throws Exception {
         var consumer = new DefaultMQPullConsumer(group, SECURE ? new AclClientRPCHook(new SessionCredentials(USER, SECRET)) : null);
         consumer.setNamesrvAddr(namesrv);
+        consumer.getRegisterTopics().add("%RETRY%" + group);
         consumer.start();
         return consumer;
     }

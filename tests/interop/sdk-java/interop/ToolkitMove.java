@@ -158,6 +158,7 @@ final class ToolkitMove implements Runnable {
         }
     }
 
+    /** Reads and commits the topic and the retry topic, as a push consumer does. */
     private void pullRest(String group) throws Exception {
         DefaultMQPullConsumer puller = to.puller(group);
         try {
@@ -169,6 +170,7 @@ final class ToolkitMove implements Runnable {
                         var result = puller.pull(queue, "*", Math.max(0, puller.fetchConsumeOffset(queue, false)), 32);
                         if (result.getMsgFoundList() != null) result.getMsgFoundList().forEach(own -> got.add(new String(own.getBody())));
                         puller.updateConsumeOffset(queue, result.getNextBeginOffset());
+                        puller.getDefaultMQPullConsumerImpl().updateConsumeOffsetToBroker(queue, result.getNextBeginOffset(), false);
                     }
                 }
                 return got;
