@@ -14,7 +14,7 @@ use crate::commands::output::fitting::wrapped;
 use crate::commands::output::progress::Bar;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
-use crate::engine::admin::compare::{
+use crate::engine::admin::messages::compare::{
     Depth, Identity, Part, Recording, Row, Scope, Source, Verdict, compare,
 };
 use crate::engine::admin::messages::transfer::copy::Meter;

@@ -18,7 +18,7 @@ use crate::commands::output::progress::Status;
 use crate::commands::output::stream::Stream;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
-use crate::engine::admin::compare::{Scope, Source};
+use crate::engine::admin::messages::compare::{Scope, Source};
 use crate::engine::admin::messages::transfer::copy::notes::DEFAULT_NAME;
 use crate::engine::admin::messages::transfer::copy::origin::digest;
 use crate::engine::admin::messages::transfer::mirror::{self, Lag};

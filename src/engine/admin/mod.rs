@@ -8,7 +8,6 @@
 pub(crate) mod acl;
 pub mod broker;
 pub mod cluster;
-pub(crate) mod compare;
 pub mod export;
 pub mod groups;
 pub mod health;

@@ -15,7 +15,7 @@ use crate::commands::output::progress::Bar;
 use crate::commands::output::view::{Column, View};
 use crate::commands::toolkit::compare::check;
 use crate::commands::toolkit::omissions::Omissions;
-use crate::engine::admin::compare::{Recording, Scope, Source};
+use crate::engine::admin::messages::compare::{Recording, Scope, Source};
 use crate::engine::admin::messages::transfer::backup::restore::{
     Chain, Options, Restore, Restored,
 };

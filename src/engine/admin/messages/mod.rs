@@ -1,6 +1,7 @@
 //! Finds and copies messages, and reads their traces.
 
 pub(crate) mod by_id;
+pub(crate) mod compare;
 pub(crate) mod cursor;
 pub(crate) mod dead_letters;
 pub mod find;
