@@ -7,6 +7,7 @@
 
 use std::io::IoSlice;
 use std::sync::Arc;
+use std::time::Instant;
 
 use super::group::AppendStatus;
 use super::next_file::NextFile;
@@ -83,6 +84,7 @@ impl LogWriter {
                 }
                 Err(error) => {
                     tracing::error!(%error, "no next commit log file");
+                    *self.log.failed_append.lock() = Some(Instant::now());
                     return Err(match error.is_no_space() {
                         true => AppendStatus::DiskFull,
                         false => AppendStatus::FileFailed,
@@ -137,6 +139,7 @@ impl LogWriter {
         let written = self
             .reserve(segment, end)
             .and_then(|()| segment.file.write_at(parts, segment.position(from)));
+        *self.log.failed_append.lock() = written.is_err().then(Instant::now);
         written.map_err(|error| self.write_failed(segment, end, &error))?;
         segment.sums.write().unsaved.extend_from_slice(&self.sums);
         Ok(())

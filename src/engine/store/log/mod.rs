@@ -17,8 +17,10 @@ pub mod segments;
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use self::damaged::DamagedRanges;
 use self::segments::{Segment, Segments};
@@ -37,6 +39,8 @@ pub struct CommitLog {
     pub segments: Segments,
     /// The ranges that wait for a repair.
     pub damaged: DamagedRanges,
+    /// When the last attempt to append has failed; `None` if it has succeeded.
+    pub failed_append: Mutex<Option<Instant>>,
     written: AtomicI64,
     flushed: AtomicI64,
     last_store_timestamp: AtomicI64,
@@ -54,6 +58,7 @@ impl CommitLog {
         Self {
             damaged: DamagedRanges::new(segments.file_size()),
             segments,
+            failed_append: Mutex::default(),
             written: AtomicI64::new(0),
             flushed: AtomicI64::new(0),
             last_store_timestamp: AtomicI64::new(0),

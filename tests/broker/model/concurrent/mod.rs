@@ -30,6 +30,7 @@ use self::clients::Clients;
 use self::cluster::{Cluster, HOST, soon};
 use self::plan::Episode;
 use super::{Finding, number, runtime, show_logs};
+use crate::store::disk::faults::Calls;
 use crate::support::ports::free_ports;
 use crate::support::waiting::PATIENCE;
 
@@ -51,7 +52,7 @@ fn no_fault_of_one_copy_loses_a_message() {
         let mut ports = free_ports();
         loop {
             let seed = next.fetch_add(1, Ordering::SeqCst);
-            if let Err(finding) = runtime().block_on(run(seed, episodes, ports)) {
+            if let Err(finding) = runtime().block_on(run(seed, plan::draw(seed, episodes), ports)) {
                 println!("RMQ_MODEL_SEED={seed}: {finding}");
                 failed.lock().push(seed);
                 // A finding can interrupt the stop of a broker.
@@ -67,8 +68,19 @@ fn no_fault_of_one_copy_loses_a_message() {
     assert_eq!(failed.into_inner(), [0u64; 0], "these seeds have findings");
 }
 
-async fn run(seed: u64, episodes: usize, ports: [u16; 3]) -> Result<(), Finding> {
-    let (settings, episodes) = plan::draw(seed, episodes);
+#[test]
+fn a_leader_that_cannot_write_its_log_hands_over() {
+    let (group, _) = plan::draw(2, 0);
+    let fault = plan::Fault::Failing(Calls::Writes, 1.0, None);
+    let episode = Episode { victim: 0, fault, sequel: plan::Sequel::Nothing, seed: 0 };
+    assert_eq!(runtime().block_on(run(0, (group, vec![episode]), free_ports())), Ok(()));
+}
+
+async fn run(
+    seed: u64,
+    (settings, episodes): (plan::Settings, Vec<Episode>),
+    ports: [u16; 3],
+) -> Result<(), Finding> {
     let ports = &ports[..settings.shape as usize];
     let addresses = ports.iter().map(|port| format!("{HOST}:{port}")).collect();
     let (running, ledger, pause) = Default::default();

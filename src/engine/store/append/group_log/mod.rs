@@ -12,6 +12,7 @@ pub mod uncommitted;
 use std::io::IoSlice;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -99,7 +100,10 @@ impl GroupLog {
 
     /// Why this broker would refuse messages as the leader.
     pub(crate) fn obstacle(&self) -> Option<RefusedReason> {
-        self.refusals.obstacle()
+        /// How long a failure counts if no other append shows whether the disk has recovered.
+        const REMEMBERED: Duration = Duration::from_secs(30);
+        let has_failed = self.log.failed_append.lock().is_some_and(|at| at.elapsed() < REMEMBERED);
+        self.refusals.obstacle().or(has_failed.then_some(RefusedReason::Stuck))
     }
 
     /// The bytes of the first piece of `range`: complete records in one file, at most [`MAX_PIECE`]
