@@ -221,6 +221,9 @@ impl Side {
     pub fn waiting(&self) -> Vec<[String; 2]> {
         let mut waiting = Vec::new();
         until("the short timers have ended", || {
+            if !waiting.is_empty() {
+                std::thread::park_timeout(std::time::Duration::from_millis(300));
+            }
             let mut list = node_process::command(self.home.path());
             list.args(["message", "waiting", "--list", "-o", "json", "-n", &self.address]);
             let rows: Vec<Value> = serde_json::from_slice(&list.output().unwrap().stdout).unwrap();

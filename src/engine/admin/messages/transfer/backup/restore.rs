@@ -279,7 +279,10 @@ impl Opening {
         let lacks = |at| at >= survey.floor && survey.alignment.lock().forth.get(at).is_none();
         let has_gap = span.len() > 0 && lacks(after);
         // Only the earlier files can tell whether a group needs one of the other messages.
-        let is_unclear = survey.has_foreign() && slowest.is_some_and(|at| at <= after && lacks(at));
+        let is_unclear = slowest.filter(|at| *at <= after && lacks(*at)).is_some_and(|at| {
+            let both = survey.alignment.lock();
+            both.foreign(0) > both.foreign(both.limit(at))
+        });
         match self.appends {
             false if has_gap || is_unclear => Err(CopyError::Gap(queue.topic)),
             // Under the shared id, the earlier messages could later count as expired.

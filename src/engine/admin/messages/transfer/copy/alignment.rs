@@ -101,7 +101,7 @@ impl Alignment {
     }
 
     /// The highest offset in the target at which a group that is at `source` skips nothing.
-    pub(super) fn limit(&self, source: i64) -> i64 {
+    pub(crate) fn limit(&self, source: i64) -> i64 {
         self.forth.since(source).map(|run| run.to).min().unwrap_or(i64::MAX)
     }
 

@@ -157,12 +157,15 @@ impl Catalog {
     /// Drops the offsets of deleted groups and topics, and of the groups of the system.
     pub(super) fn drop_loose_offsets(&mut self) {
         self.offsets.retain(|GroupOffset { group, queue, .. }| {
-            // This offset says which dead letters are handled.
-            let is_mark =
-                **group == *TOOLS_GROUP && queue.topic.starts_with(DEAD_LETTER_TOPIC_PREFIX);
-            self.topics.contains_key(&queue.topic) && (is_mark || self.groups.contains_key(group))
+            self.topics.contains_key(&queue.topic)
+                && (is_mark(group, queue) || self.groups.contains_key(group))
         });
     }
+}
+
+/// Whether the offset of `group` in `queue` says which dead letters are handled.
+pub(super) fn is_mark(group: &str, queue: &MessageQueue) -> bool {
+    group == TOOLS_GROUP && queue.topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
 }
 
 /// Whether `name` matches `pattern`, in which `*` stands for any text.

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::alignment::{Alignment, Landmark};
+use super::catalog::is_mark;
 use super::notes::{DEFAULT_NAME, Notes, Progress};
 use super::origin::digest;
 use crate::engine::admin::for_all;
 use crate::engine::admin::messages::transfer::error::{CopyError, Result};
 use crate::engine::admin::messages::transfer::site::Site;
 use crate::engine::protocol::headers::offsets::UpdateConsumerOffsetHeader;
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
@@ -79,6 +79,10 @@ impl Copied {
     }
 }
 
+fn note_name(MessageQueue { topic, broker_name, queue_id }: &MessageQueue) -> String {
+    format!("{:x}", digest(&format!("{topic}\n{broker_name}\n{queue_id}")))
+}
+
 impl Site {
     /// Returns the offsets of all groups on all brokers.
     pub(crate) async fn offsets(&self) -> Result<BTreeMap<Reader, i64>> {
@@ -109,7 +113,7 @@ impl Site {
             groups.append(&mut self.groups(&broker).await?);
         }
         offsets.retain(|(group, queue), offset| {
-            let exists = groups.contains_key(group) || **group == *TOOLS_GROUP;
+            let exists = groups.contains_key(group) || is_mark(group, queue);
             exists && *offset > 0 && queues.contains(queue)
         });
         let ends = self.all_ends(offsets.keys().map(|(_, queue)| queue.clone()).collect()).await?;
@@ -134,13 +138,16 @@ impl Site {
             boots.insert(broker.clone(), self.boot_time(&broker).await?);
         }
         let (mut back, mut forth, mut rewound) = (Vec::new(), Vec::new(), BTreeSet::new());
-        let only_here = offsets.keys().filter(|own| source.groups.contains(&own.0));
+        let only_here = offsets
+            .keys()
+            .filter(|(group, queue)| source.groups.contains(group) || is_mark(group, queue));
         let readers: BTreeSet<&Reader> = source.offsets.keys().chain(only_here).collect_sorted();
+        let mut unused: BTreeSet<String> = notes.all.keys().cloned().collect_sorted();
         for reader @ (group, queue) in readers {
             let Some(copied) = source.queues.get(queue) else { continue };
-            let MessageQueue { topic, broker_name, queue_id } = queue;
-            let name =
-                format!("{:x}", digest(&format!("{group}\n{topic}\n{broker_name}\n{queue_id}")));
+            let MessageQueue { topic, broker_name, .. } = queue;
+            let name = format!("{}@{group}", note_name(queue));
+            unused.remove(&name);
             let (current, note) = (offsets.get(reader).copied(), notes.all.get(&name).copied());
             // A group that has never had an offset in the source is unchanged there.
             let at = source.offsets.get(reader).copied();
@@ -171,6 +178,11 @@ impl Site {
                 forth.push(change);
             }
         }
+        // The other notes about these queues are from a deleted topic or group.
+        let queues: BTreeSet<_> =
+            source.queues.keys().filter(|_| !unused.is_empty()).map(note_name).collect_sorted();
+        unused.retain(|name| name.split_once('@').is_some_and(|own| queues.contains(own.0)));
+        unused.iter().for_each(|name| notes.set(name, Progress::default()));
         // In this order, an interruption leaves no offset ahead of its note.
         self.commit_all(back).await?;
         for (group, topic) in rewound {

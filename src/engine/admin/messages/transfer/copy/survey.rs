@@ -25,6 +25,11 @@ impl Landmark {
         Self { offset: record.queue_offset.0, content: content(record) }
     }
 
+    /// The last expired message of a queue that begins at `min`. It matches no record.
+    pub(crate) fn before(min: i64) -> Option<Self> {
+        (min > 0).then(|| Self { offset: min - 1, content: 0 })
+    }
+
     /// Returns the end of `queue`, if it has this message or the message has expired.
     pub(crate) async fn confirm(self, site: &Site, queue: &MessageQueue) -> Result<Option<i64>> {
         let at = QueueOffset(self.offset);

@@ -163,7 +163,7 @@ impl Follower {
         {
             survey.floor = survey.floor.max(same.min(self.slowest.load(Ordering::Relaxed)));
         }
-        let next = min.max(QueueOffset(survey.floor));
+        let (next, last) = (min.max(QueueOffset(survey.floor)), last.or(Landmark::before(min.0)));
         Ok(State { writer, position: Position { next, max, stored: None, alignment }, last })
     }
 
