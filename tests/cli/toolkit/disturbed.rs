@@ -213,3 +213,15 @@ fn a_mirror_waits_only_for_its_own_topics_and_within_its_patience() {
         running.0.try_wait().unwrap().is_some_and(|end| end.code() == Some(5))
     });
 }
+
+#[test]
+fn a_delivered_timer_stays_out_of_backups_after_a_kill() {
+    let (world, _) = clusters();
+    world.ok("produce Orders reminder --at 2s");
+    until_stored(&world, "Orders", 101);
+    let has_none = || rows(&world, "backup create all.rmq --yes")[0]["delayed"] == 0;
+    until("the delivery is noted", has_none);
+    world.ok("kill broker-a");
+    world.ok("start broker-a");
+    until("the delivery is still noted", has_none);
+}

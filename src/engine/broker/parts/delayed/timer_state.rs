@@ -69,6 +69,8 @@ pub struct State {
     pub progress: TimerProgress,
     /// What `delayOffset.json` can say about the progress after the last complete round.
     summary: Option<TimerProgress>,
+    /// Whether the summary was published since the last note. After a kill, the file has an older one.
+    is_published: bool,
     /// What the newest note says.
     saved: Delivered,
     saved_at: Option<Instant>,
@@ -83,6 +85,7 @@ impl State {
             order_file,
             progress: TimerProgress::default(),
             summary: None,
+            is_published: false,
             saved: newest_note(store).unwrap_or_default(),
             saved_at: None,
         }
@@ -118,6 +121,7 @@ impl State {
         &mut self,
         appender: &Appender,
     ) -> Result<Option<TimestampMs>, NotDelivered> {
+        self.summary = None;
         // Read first: a recall that was dispatched before this time is then in the timetable.
         let now = appender.store.now();
         let delivered =
@@ -199,15 +203,17 @@ impl State {
         appender: &Appender,
         delay: &Delay,
     ) -> Result<(), NotPut> {
-        if !self.is_unsaved() {
-            return Ok(());
+        if self.is_unsaved() {
+            let note = Note { format: FORMAT, delivered: self.delivered().clone() };
+            let body = serde_json::to_vec(&note).map_err(|_| NotPut::Unknown)?;
+            self.saved_at = Some(Instant::now());
+            appender.store_note(TIMER_PROGRESS_TOPIC, &body)?;
+            (self.saved, self.is_published) = (note.delivered, false);
         }
-        let note = Note { format: FORMAT, delivered: self.delivered().clone() };
-        let body = serde_json::to_vec(&note).map_err(|_| NotPut::Unknown)?;
-        self.saved_at = Some(Instant::now());
-        appender.store_note(TIMER_PROGRESS_TOPIC, &body)?;
-        self.saved = note.delivered;
-        self.summary.inspect(|summary| delay.timers_delivered(*summary));
+        if let Some(summary) = self.summary.filter(|own| !self.is_published && own.next.0 > 0) {
+            delay.timers_delivered(summary);
+            self.is_published = true;
+        }
         Ok(())
     }
 }
