@@ -151,6 +151,9 @@ fn store(broker: &Broker, table: &mut Table) {
     if timers > 0 {
         table.put("timerMessages", timers);
     }
+    if !store.rescued().is_empty() {
+        table.put("rescuedFiles", store.rescued().names().len());
+    }
     let unflushed = store.max_physical_offset().since(store.flushed_to());
     table.put("remainHowManyDataToFlush", readable_bytes(unflushed.max(0).unsigned_abs()));
     for (path, space) in store.commit_log_spaces() {

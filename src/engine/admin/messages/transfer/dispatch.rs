@@ -16,6 +16,7 @@ use crate::engine::util::text::INPUT_LOG;
 const PAUSE: Duration = Duration::from_millis(20);
 /// Time without progress after which the broker counts as failing.
 const STALLED: Duration = Duration::from_secs(2);
+const NOT_DISPATCHED: &str = "its newest messages are not added to their queues";
 
 impl Site {
     /// Waits until the queues of all brokers have the messages that are stored by now.
@@ -40,13 +41,30 @@ impl Site {
             if now > reached {
                 (reached, progressed) = (now, Instant::now());
             } else if progressed.elapsed() >= STALLED.max(self.patience) {
-                return Err(self.stalled(broker)?);
+                return Err(self.stalled(broker, NOT_DISPATCHED)?);
             } else if progressed.elapsed() >= STALLED && !std::mem::replace(&mut has_warned, true) {
-                let error = self.stalled(broker)?;
+                let error = self.stalled(broker, NOT_DISPATCHED)?;
                 tracing::warn!(target: INPUT_LOG, %broker, %error, "waiting for the broker");
             }
         }
         Ok(())
+    }
+
+    /// Waits until `broker` has appended the waiting messages of its deleted log files again. Until
+    /// then, no queue shows them.
+    pub(super) async fn until_rescued(&self, broker: &BrokerName) -> Result<()> {
+        let began = Instant::now();
+        loop {
+            match self.figures(broker).await {
+                Ok(figures) if figures.contains_key("rescuedFiles") => {}
+                Err(error) if !error.is_refused() => return Err(error),
+                _ => return self.until_dispatched(broker).await,
+            }
+            if began.elapsed() >= STALLED.max(self.patience) {
+                return Err(self.stalled(broker, "it cannot store its rescued messages again")?);
+            }
+            tokio::time::sleep(PAUSE * 5).await;
+        }
     }
 
     /// The end of the commit log, and the offset up to which its messages are in their queues. `None`
@@ -61,11 +79,11 @@ impl Site {
         Ok(both.map(|(end, behind)| (end, end.saturating_sub(behind))))
     }
 
-    fn stalled(&self, broker: &BrokerName) -> Result<ClientError> {
+    fn stalled(&self, broker: &BrokerName, remark: &str) -> Result<ClientError> {
         Ok(ClientError::Broker {
             request: RequestCode::GetMaxOffset,
             code: ResponseCode::ServiceNotAvailable,
-            remark: "its newest messages are not added to their queues".to_owned(),
+            remark: remark.to_owned(),
             broker: Some(broker.clone()),
             address: self.address(broker)?,
         })

@@ -131,6 +131,7 @@ impl Site {
 
     /// Notes which messages wait on `broker` now.
     pub(crate) async fn backlog(&self, broker: &BrokerName) -> Result<Backlog> {
+        self.until_rescued(broker).await?;
         let request = Request::bare(RequestCode::GetAllDelayOffset);
         let progress: DelayOffsetTable = self.body(broker, &request).await?;
         let delivered = match progress.timer {
@@ -224,9 +225,15 @@ impl Backlog {
                 Waiting::new(&part.queue.broker_name, chunk.slice_ref(bytes), due)
             });
             let waiting: Vec<Waiting> = waiting.collect();
+            let mut end = part.ends.1;
+            if self.site.ends(&part.queue).await?.0 > part.ends.0 {
+                // Cleaning has overtaken the reading, and moves waiting messages to the end.
+                self.site.until_rescued(&part.queue.broker_name).await?;
+                end = self.site.ends(&part.queue).await?.1;
+            }
             self.parts.pop_front();
-            if part.ends.0 < next && next < part.ends.1 {
-                self.parts.push_front(Part { ends: (next, part.ends.1), ..part });
+            if part.ends.0 < next && next < end {
+                self.parts.push_front(Part { ends: (next, end), ..part });
             }
             if !waiting.is_empty() {
                 return Ok(Some(waiting));

@@ -66,7 +66,6 @@ impl Snapshot {
             _ => scope.patterns,
         };
         catalog.select(&patterns);
-        site.until_all_dispatched().await?;
         let unsettled = site.unsettled(&catalog).await?;
         let (brokers, mut backlogs) = (site.brokers(), Vec::new());
         for broker in &brokers {

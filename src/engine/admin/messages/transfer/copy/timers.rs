@@ -54,7 +54,6 @@ impl<'t> Timers<'t> {
     async fn load(&mut self) -> Result<()> {
         for broker in self.target.brokers() {
             let mut backlog = self.target.backlog(&broker).await?;
-            self.target.until_dispatched(&broker).await?;
             let mut queues = BTreeMap::<_, Index>::new();
             while let Some(messages) = backlog.next().await? {
                 for record in messages.iter().filter_map(|own| Record::decode(&own.record).ok()) {

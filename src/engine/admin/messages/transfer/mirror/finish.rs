@@ -87,7 +87,6 @@ impl Mirror {
         // Offsets, delayed messages, ends: this order repeats a message that moves meanwhile.
         self.discover(target).await?;
         self.prepare(target).await?;
-        source.until_all_dispatched().await?;
         let (unsettled, mut backlogs) = (source.unsettled(&self.catalog).await?, Vec::new());
         for broker in source.brokers() {
             backlogs.push(source.backlog(&broker).await?);
