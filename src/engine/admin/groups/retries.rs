@@ -81,7 +81,11 @@ impl Retries {
             pop_retry_topics(group, topic).iter().any(|own| reads(own)),
         ) {
             (true, true) => Err(self.refusal("has both pulled and popped; start a consumer first")),
-            (pulls, pops) => Ok(!pulls && (pops || reads(topic))),
+            (false, false) if reads(topic) => {
+                tracing::warn!(target: INPUT_LOG, %group, "the group has no members, and counts as a gRPC group; if it pulls, start it and resend with --handled");
+                Ok(true)
+            }
+            (_, pops) => Ok(pops),
         }
     }
 

@@ -170,17 +170,6 @@ impl Comparison<'_> {
 
     /// Whether `group` consumes in the target. Offsets alone cannot tell consuming from skipping.
     async fn has_moved(&self, group: &GroupName) -> Result<bool> {
-        if self.scope.moved.contains(group) {
-            return Ok(true);
-        }
-        let site = self.target;
-        for broker in site.brokers() {
-            let ask = |at: String| async move { site.admin.group_connections_at(group, &at).await };
-            let members = site.patiently(&broker, ask).await?;
-            if members.is_some_and(|own| !own.connection_set.is_empty()) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        Ok(self.scope.moved.contains(group) || self.target.has_members(group).await?)
     }
 }
