@@ -185,7 +185,7 @@ async fn record(files: &[PathBuf], identity: Identity) -> CommandResult<Box<Reco
         recording.begin(file.header());
         let read = move || {
             while let Some(block) = file.next()? {
-                recording.add(&block)?;
+                recording.add(&block);
             }
             Ok(recording)
         };

@@ -220,3 +220,16 @@ fn a_side_that_cannot_be_seen_never_agrees() {
         String::from_utf8_lossy(&output.stdout).contains("brokers: broker-b has messages")
     });
 }
+
+#[test]
+fn a_large_restore_needs_no_temporary_folder() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders --queues 2");
+    world.ok("produce Orders m --count 132000 --batch 1000 --quiet");
+    until_stored(&world, "Orders", 132_000);
+    world.ok("backup create all.rmq");
+    let mut restore = world.command(&words("backup restore all.rmq --rename Orders=Copy"));
+    let restored = restore.env("TMPDIR", world.path().join("absent")).output().expect("rmq runs");
+    assert_ends(&restored, 0, "TMPDIR cannot be written");
+    assert_finds(&world, "compare all.rmq --topic Orders --rename Orders=Copy", 0, &[]);
+}

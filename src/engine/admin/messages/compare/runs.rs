@@ -18,7 +18,6 @@ async fn message_at(side: &Side, queue: &Queue, offset: i64) -> Result<Option<Me
     if queue.offsets.contains(&offset) {
         side.read(queue, offset..offset + 1, &|own| {
             found.get_or_init(|| (own.id, own.content));
-            Ok(())
         })
         .await?;
     }

@@ -61,18 +61,18 @@ impl Recording {
         self.delayed.clear();
     }
 
-    /// Adds a block of the current backup. Fails if the temporary file cannot be written.
-    pub(crate) fn add(&mut self, block: &Block) -> io::Result<()> {
+    /// Adds a block of the current backup.
+    pub(crate) fn add(&mut self, block: &Block) {
         match block {
-            Block::Messages(span, bytes) => records(bytes).try_for_each(|(record, _)| {
+            Block::Messages(span, bytes) => records(bytes).for_each(|(record, _)| {
                 let message = Fingerprint::of(&record, self.queues[*span].track, self.identity);
-                self.fingerprints.push(message.by_place())
+                self.fingerprints.push(message.by_place());
             }),
             Block::Delayed(_, messages) => self.add_delayed(messages),
         }
     }
 
-    fn add_delayed(&mut self, messages: &[Waiting]) -> io::Result<()> {
+    fn add_delayed(&mut self, messages: &[Waiting]) {
         for Waiting { record, queue, due, .. } in messages {
             let track = *self.delayed.entry(queue.topic.clone()).or_insert_with(|| {
                 self.tracks += 1;
@@ -80,10 +80,9 @@ impl Recording {
             });
             for (record, _) in records(record) {
                 let message = Fingerprint::of(&record, track, self.identity);
-                self.fingerprints.push(Fingerprint { offset: due.0, ..message }.by_place())?;
+                self.fingerprints.push(Fingerprint { offset: due.0, ..message }.by_place());
             }
         }
-        Ok(())
     }
 }
 
@@ -108,7 +107,7 @@ pub(super) struct Side {
 }
 
 /// Receives the messages of a side.
-pub(super) type Sink<'s> = &'s (dyn Fn(Fingerprint) -> io::Result<()> + Sync);
+pub(super) type Sink<'s> = &'s (dyn Fn(Fingerprint) + Sync);
 
 impl Side {
     /// Notes the delayed messages and then the ends of the queues, so that a message which is
@@ -120,7 +119,7 @@ impl Side {
             let mut backlog = site.backlog(&broker).await?;
             while let Some(mut messages) = backlog.next().await? {
                 messages.retain(|message| catalog.topics.contains_key(&message.queue.topic));
-                noted.add_delayed(&messages)?;
+                noted.add_delayed(&messages);
             }
             site.until_dispatched(&broker).await?;
         }
@@ -161,7 +160,7 @@ impl Side {
             Walk::new(site, &queue.name, (QueueOffset(part.start), QueueOffset(part.end)));
         while let Some(chunk) = walk.next().await? {
             for (record, _) in records(&chunk).filter(|(r, _)| part.contains(&r.queue_offset.0)) {
-                sink(Fingerprint::of(&record, 0, self.identity))?;
+                sink(Fingerprint::of(&record, 0, self.identity));
             }
         }
         Ok(())
@@ -183,7 +182,7 @@ impl Side {
         let mut rest = rank(part.start)?..rank(part.end)?;
         while !rest.is_empty() {
             let page = self.recorded.take(&mut rest, PAGE_LEN)?;
-            page.into_iter().map(Fingerprint::from_place).try_for_each(sink)?;
+            page.into_iter().map(Fingerprint::from_place).for_each(sink);
             // For Ctrl-C.
             tokio::task::yield_now().await;
         }

@@ -6,6 +6,9 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::sync::Once;
+
+use crate::engine::util::text::INPUT_LOG;
 
 pub(super) type Entry = [u64; 4];
 
@@ -80,19 +83,20 @@ fn nameless_file() -> io::Result<File> {
 pub(super) struct Sorter(Tape);
 
 impl Sorter {
-    pub(super) fn push(&mut self, entry: Entry) -> io::Result<()> {
+    /// If the file cannot be written, all further entries stay in memory: a restore must also work
+    /// where nothing is writable.
+    pub(super) fn push(&mut self, entry: Entry) {
+        static WARNING: Once = Once::new();
         if self.0.newest.len() == RUN_LEN {
             self.0.newest.sort_unstable();
-            self.0.spill().map_err(|error| {
-                let folder = std::env::temp_dir();
-                io::Error::other(format!(
-                    "writing to {} (TMPDIR) failed: {error}",
-                    folder.display()
-                ))
-            })?;
+            if let Err(error) = self.0.spill() {
+                WARNING.call_once(|| {
+                    tracing::warn!(target: INPUT_LOG, %error,
+                        "TMPDIR cannot be written, so the comparison needs memory for each message");
+                });
+            }
         }
         self.0.newest.push(entry);
-        Ok(())
     }
 
     pub(super) fn sorted(self) -> io::Result<Sorted> {
@@ -144,7 +148,7 @@ impl Sorted {
     pub(super) fn into_tape(mut self) -> io::Result<Tape> {
         let mut all = Sorter::default();
         while let Some(entry) = self.next_with(&[])? {
-            all.push(entry)?;
+            all.push(entry);
         }
         Ok(all.0)
     }
@@ -158,7 +162,7 @@ mod tests {
         #[test]
         fn the_order_is_that_of_a_sort_in_memory(mut entries: Vec<Entry>, sought: Entry) {
             let mut sorter = Sorter::default();
-            entries.iter().try_for_each(|entry| sorter.push(*entry))?;
+            entries.iter().for_each(|entry| sorter.push(*entry));
             assert!(sorter.0.newest.capacity() <= RUN_LEN);
             let tape = sorter.sorted()?.into_tape()?;
             let (mut rest, mut read) = (0..tape.len(), Vec::new());

@@ -176,8 +176,8 @@ impl Tally {
                 ([None, Some(_)], Some((original, _))) => {
                     self.found(original.queue).counts.add([0, 1]);
                 }
-                ([Some(own), None], _) => unmatched[SOURCE].push(own.by_message())?,
-                ([None, Some(own)], None) => unmatched[TARGET].push(own.by_message())?,
+                ([Some(own), None], _) => unmatched[SOURCE].push(own.by_message()),
+                ([None, Some(own)], None) => unmatched[TARGET].push(own.by_message()),
             }
         }
         let is_merged = first.is_some() && self.has_ids;
@@ -191,12 +191,12 @@ impl Tally {
             *surplus += target.saturating_sub(source + waiting[SOURCE]);
         }
         // Equal messages have no order among each other.
-        match first.filter(|(a, b)| queued[SOURCE] == 1 && !a.was_held && !b.was_held) {
-            Some((a, b)) => {
-                pairs.push([a.queue as u64, a.offset as u64, b.queue as u64, b.offset as u64])
-            }
-            None => Ok(()),
+        if let Some((a, b)) =
+            first.filter(|(a, b)| queued[SOURCE] == 1 && !a.was_held && !b.was_held)
+        {
+            pairs.push([a.queue as u64, a.offset as u64, b.queue as u64, b.offset as u64]);
         }
+        Ok(())
     }
 
     fn add_pair(&mut self, original: Fingerprint, copy: Fingerprint) {
@@ -268,7 +268,7 @@ mod tests {
                 let was_held = text[..at].contains('|');
                 let queue = if was_held { WAITING } else { 0 };
                 let message = Fingerprint { id, content, queue, offset: at as i64, was_held };
-                sorter.push(message.by_message()).expect("a temporary file");
+                sorter.push(message.by_message());
             }
             sorter
         });

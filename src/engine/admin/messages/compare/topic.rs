@@ -88,7 +88,11 @@ impl Pair<'_> {
         side.read_delayed(self.names[at], &|own| push(WAITING, own)).await?;
         let (queues, meter) = (&self.topics[at].queues, self.all.meter);
         let reads = stream::iter(parts).map(|(queue, part)| async move {
-            side.read(&queues[queue], part, &|own| push(queue, own).map(|()| meter.add(1))).await
+            let sink = |own| {
+                push(queue, own);
+                meter.add(1);
+            };
+            side.read(&queues[queue], part, &sink).await
         });
         reads.buffer_unordered(QUEUES_AT_ONCE).try_collect::<()>().await?;
         Ok(sorter.into_inner())

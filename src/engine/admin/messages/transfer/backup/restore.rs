@@ -133,7 +133,7 @@ impl Restore {
         if !self.writers.iter().any(can_find) {
             return Ok(());
         }
-        let (mut blocks, reading) = read(file, (), |(), _| Ok(()));
+        let (mut blocks, reading) = read(file, (), |(), _| ());
         while let Some(block) = blocks.recv().await {
             if let Block::Messages(span, bytes) = block
                 && let Some(writer) = self.writers.get_mut(&span)
@@ -227,7 +227,7 @@ fn missing(span: &Span, Writer { survey, .. }: &Writer) -> u64 {
     survey.alignment.lock().forth.unmapped(span.from.0.max(survey.floor)..span.to.0)
 }
 
-type Watch<W> = fn(&mut W, &Block) -> io::Result<()>;
+type Watch<W> = fn(&mut W, &Block);
 
 /// Decodes `file` on a thread, which returns `watcher` at the end.
 fn read<W: Send + 'static>(
@@ -238,7 +238,7 @@ fn read<W: Send + 'static>(
     let (sender, blocks) = mpsc::channel(BLOCKS_AHEAD);
     let reading = spawn_blocking(move || {
         while let Some(block) = file.next()? {
-            watch(&mut watcher, &block)?;
+            watch(&mut watcher, &block);
             sender.blocking_send(block).map_err(|_| io::Error::from(io::ErrorKind::Interrupted))?;
         }
         Ok(watcher)
