@@ -240,6 +240,15 @@ impl Expected {
         stored.for_each(|message| message.set(group, Claim::Free));
     }
 
+    /// A leader whose clock is ahead of that of the last one ends invisible times earlier.
+    pub fn shorten_holds(&mut self, ms: i64) {
+        for claim in self.0.iter_mut().flat_map(|message| message.claims.values_mut()) {
+            if let Claim::Held(until) = claim {
+                *until -= ms;
+            }
+        }
+    }
+
     /// After a crash, anything may come again until it is acknowledged again.
     pub fn crashed(&mut self) {
         for message in &mut self.0 {

@@ -70,6 +70,8 @@ pub struct History {
     handles: Vec<(Group, usize, AckMessageHeader)>,
     patience: Duration,
     is_disturbed: bool,
+    /// Milliseconds by which the wall clock was set back. Members that started before and after disagree by that.
+    skew: i64,
 }
 
 fn body_of(number: usize) -> String {
@@ -126,6 +128,7 @@ impl History {
             handles,
             patience,
             is_disturbed: false,
+            skew: 0,
         }
     }
 
@@ -154,8 +157,9 @@ impl History {
                 return members.replace_follower(which).await;
             }
         };
-        if change == Change::Unplanned {
-            self.expected.crashed();
+        match change {
+            Change::Unplanned => self.expected.crashed(),
+            Change::Planned => self.expected.shorten_holds(self.skew),
         }
     }
 
@@ -276,6 +280,7 @@ impl History {
             }
             Step::Clock(seconds) => {
                 self.clock.shift(seconds * 1000);
+                self.skew -= seconds.min(0) * 1000;
                 self.latest = self.latest.max(self.clock.now());
             }
             Step::CleanSlave => {
