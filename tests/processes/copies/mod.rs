@@ -71,6 +71,9 @@ struct History {
 #[test]
 fn success_means_that_each_group_gets_its_rest() {
     let ((seconds, first), began) = (asked("RMQ_COPY_SECONDS", 0), Instant::now());
+    // A short run always has the same history, so that only a change of the code makes it fail.
+    let is_short = seconds == 0 && std::env::var_os("RMQ_COPY_SECONDS_SEED").is_none();
+    let first = if is_short { 1000 } else { first };
     for seed in first.. {
         println!("RMQ_COPY_SECONDS_SEED={seed}");
         History::new(seed).run();
