@@ -333,6 +333,7 @@ mod tests {
         "group create",
         "offset reset",
         "acl set",
+        "compare",
         "bench produce",
     ];
 
