@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::appends::copies::{Undeliverable, check_stored, with_real_place};
-use crate::engine::broker::parts::appends::hidden_messages::records_with_id;
+use crate::engine::broker::parts::appends::hidden_messages::readable_with_id;
 use crate::engine::broker::parts::appends::{NotPut, Puts};
 use crate::engine::broker::parts::catalog::settings::Snapshot;
 use crate::engine::broker::parts::delayed::timer_records::entry_of;
@@ -51,7 +51,7 @@ pub fn own_record<'r>(
 
 #[doc(hidden)]
 pub fn find_by_id(broker: &Broker, topic: &str, id: &str) -> Vec<Bytes> {
-    records_with_id(&broker.store, topic, id).unwrap_or_default()
+    readable_with_id(&broker.store, topic, id).0
 }
 
 #[doc(hidden)]

@@ -28,6 +28,12 @@ pub fn real_topic<'r>(record: &Record<'r>) -> &'r str {
 
 /// Finds the records of a hidden message in `topic` by its unique id, oldest first. Blocks.
 pub fn records_with_id(store: &Store, topic: &str, id: &str) -> Result<Vec<Bytes>, StoreError> {
+    let (records, failure) = readable_with_id(store, topic, id);
+    failure.map_or(Ok(records), Err)
+}
+
+/// Like [`records_with_id`], but returns the records that can be read together with the error.
+pub fn readable_with_id(store: &Store, topic: &str, id: &str) -> (Vec<Bytes>, Option<StoreError>) {
     store.wait_for_dispatch(INDEXING);
     let (begin, end) = (TimestampMs(0), TimestampMs(i64::MAX));
     let (IndexQuery { mut records, .. }, failure) =
@@ -36,7 +42,7 @@ pub fn records_with_id(store: &Store, topic: &str, id: &str) -> Result<Vec<Bytes
         let record = Record::decode(bytes);
         record.is_ok_and(|r| property_value(r.properties, property::UNIQUE_KEY) == Some(id))
     });
-    failure.map_or(Ok(records), Err)
+    (records, failure)
 }
 
 /// The units of a queue from `from` on, or from its first one. Ends after an error. Blocks.
