@@ -70,7 +70,8 @@ pub struct History {
     handles: Vec<(Group, usize, AckMessageHeader)>,
     patience: Duration,
     is_disturbed: bool,
-    /// Milliseconds by which the wall clock was set back. Members that started before and after disagree by that.
+    /// Milliseconds by which the wall clock was set back. A broker reads that clock for invisible times only
+    /// at its start, so the times of two members can differ by this much.
     skew: i64,
 }
 

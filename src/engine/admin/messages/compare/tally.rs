@@ -21,7 +21,7 @@ const DUE_TOLERANCE_MS: u64 = 2000;
 /// The messages of a queue that a group still gets.
 pub(super) enum Rest {
     From(i64),
-    /// Dead letters are handled in any order.
+    /// All dead letters that were neither resent nor discarded. One offset cannot describe them.
     Except(Handled),
 }
 

@@ -155,7 +155,7 @@ impl HeldRequests {
     }
 }
 
-/// The time limits of a group, which all derive from one setting.
+/// The time limits of a failover group, derived from `groupHeartbeatMillis`.
 pub fn group_timing(config: &BrokerConfig) -> Timing {
     let ms = config.group_heartbeat_millis.clamp(10, 5000).unsigned_abs();
     Timing::of_heartbeat(Duration::from_millis(ms.into()))

@@ -2,6 +2,7 @@
 //!
 //! In an intact file, exactly one link leads to each entry: from its slot, or from the next entry with the
 //! same slot. The check adds a hash of slot and number for each entry, and subtracts it for each link.
+//! The sum is therefore 0 unless a link is missing or wrong.
 
 use std::io;
 
