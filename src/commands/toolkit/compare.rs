@@ -125,10 +125,7 @@ impl Compare {
             Some(from) => Source::Cluster(self.source(cli, from, &target).await?),
             None => Source::Backup(record(&self.files, identity).await?),
         };
-        let names = Names {
-            topics: self.rename.iter().cloned().collect_sorted(),
-            groups: self.rename_group.iter().cloned().collect_sorted(),
-        };
+        let names = Names::new(&self.rename, &self.rename_group);
         let moved = self.moved.iter().map(|group| group.as_str().into()).collect_sorted();
         let scope = Scope { patterns: self.patterns.clone(), names, moved };
         let (depth, meter) = (if self.full { Depth::Full } else { Depth::Quick }, Meter::default());

@@ -204,8 +204,7 @@ impl Mirror {
 
     async fn end(&self, mirror: &mut mirror::Mirror, report: &mut Report<'_>) -> CommandResult {
         let (cli, (lag, done)) = (report.cli, mirror.finish().await?);
-        let (moved, (source, target)) =
-            (&done.carried.moved | &done.carried.online, mirror.sites());
+        let (moved, (source, target)) = (done.carried.consuming_in_target(), mirror.sites());
         let scope = Scope { patterns: self.patterns.clone(), moved, ..Scope::default() };
         let checked =
             check(cli, Source::Cluster(source.clone()), target, scope, done.too_late).await;

@@ -4,7 +4,7 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::engine::admin::messages::transfer::copy::catalog::Unsettled;
 use crate::engine::admin::messages::transfer::copy::offsets::Carried;
-use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
+use crate::engine::protocol::names::is_group_topic;
 
 /// Each omission with its cause and a way out.
 #[derive(Default)]
@@ -66,9 +66,7 @@ impl Omissions {
     /// comparison warns of them.
     pub(super) fn repeats(&mut self, carried: &Carried, appends: bool) {
         for ((group, topic), count) in carried.repeats.iter().filter(|_| !appends) {
-            if !topic.starts_with(RETRY_TOPIC_PREFIX)
-                && !topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
-            {
+            if !is_group_topic(topic) {
                 self.add(
                     format!("messages of {topic} that group {group} will receive again: {count}"),
                     "in the target, they follow a message that the group has not consumed",

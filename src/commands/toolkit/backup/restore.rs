@@ -23,7 +23,6 @@ use crate::engine::admin::messages::transfer::copy::Meter;
 use crate::engine::admin::messages::transfer::copy::names::Names;
 use crate::engine::admin::messages::transfer::error::CopyError;
 use crate::engine::admin::messages::transfer::site::Site;
-use crate::engine::util::generics::CollectSorted;
 
 /// Restore backups into a running cluster
 ///
@@ -121,7 +120,7 @@ impl BackupRestore {
         let scope = Scope {
             patterns: self.patterns.clone(),
             names: self.names(),
-            moved: &carried.moved | &carried.online,
+            moved: carried.consuming_in_target(),
         };
         let checked =
             check(cli, Source::Backup(Box::new(recording)), &target, scope, too_late).await;
@@ -129,10 +128,7 @@ impl BackupRestore {
     }
 
     fn names(&self) -> Names {
-        Names {
-            topics: self.rename.iter().cloned().collect_sorted(),
-            groups: self.rename_group.iter().cloned().collect_sorted(),
-        }
+        Names::new(&self.rename, &self.rename_group)
     }
 
     /// Restores the file with the number `at`.

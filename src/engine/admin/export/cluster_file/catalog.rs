@@ -12,6 +12,12 @@ use crate::engine::protocol::bodies::topic_config::{
     MAX_QUEUES, MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig, TopicType,
 };
 
+/// Whether brokers set the attribute `name` themselves. Tools neither copy nor remove such an attribute,
+/// because the order of message groups depends on it.
+pub(crate) fn is_set_by_broker(name: &str) -> bool {
+    name.starts_with("rmq.")
+}
+
 /// Attributes with the values that a topic without them has.
 pub(crate) const DEFAULT_ATTRIBUTES: [(&str, &str); 4] = [
     (MESSAGE_TYPE, "UNSPECIFIED"),
@@ -90,8 +96,7 @@ impl Topic {
         attributes.retain(|name, value| {
             !DEFAULT_ATTRIBUTES.contains(&(name, value)) && (name != MESSAGE_TYPE || kind.is_none())
         });
-        // Brokers set these attributes themselves, and the order of message groups depends on them.
-        attributes.retain(|name, _| !name.starts_with("rmq."));
+        attributes.retain(|name, _| !is_set_by_broker(name));
         Self {
             queues: config.write_queue_nums,
             read_queues: Some(config.read_queue_nums).filter(|n| *n != config.write_queue_nums),

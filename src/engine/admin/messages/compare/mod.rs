@@ -114,7 +114,8 @@ pub(crate) async fn compare(
     Ok(rows)
 }
 
-/// Names the messages that the source can still deliver, although no queue or rest has them.
+/// Returns rows for what the source may still deliver, but what cannot be compared: open transactions,
+/// unacknowledged messages, and state in RocksDB.
 async fn in_flight(site: &Site, catalog: &Catalog, names: &Names) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
     for broker in site.brokers() {

@@ -115,7 +115,6 @@ impl Side {
     pub(super) async fn of_cluster(site: &Site, catalog: Catalog, by: Identity) -> Result<Self> {
         let mut noted = Recording { brokers: site.brokers(), ..Recording::new(by) };
         for broker in site.brokers() {
-            site.until_dispatched(&broker).await?;
             let mut backlog = site.backlog(&broker).await?;
             while let Some(mut messages) = backlog.next().await? {
                 messages.retain(|message| catalog.topics.contains_key(&message.queue.topic));
@@ -123,7 +122,8 @@ impl Side {
             }
             site.until_dispatched(&broker).await?;
         }
-        let (names, ends) = (catalog.queues(), site.all_ends(catalog.queues()).await?);
+        let names = catalog.queues();
+        let ends = site.all_ends(names.clone()).await?;
         assert_eq!(names.len(), ends.len());
         for (name, (min, max)) in names.into_iter().zip(ends) {
             noted.queues.push(Queue { name, offsets: min.0..max.0, track: 0 });

@@ -1,4 +1,5 @@
-//! Sorts any number of small entries in bounded memory, with temporary files that have no name.
+//! Sorts any number of small entries in bounded memory. Temporary files are deleted as soon as they are
+//! open, so that a killed process leaves none behind.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -58,7 +59,7 @@ impl Tape {
         Ok(entries)
     }
 
-    /// The number of entries before `entry` in a sorted tape.
+    /// The number of entries that are less than `entry`. The list must be sorted.
     pub(super) fn rank(&self, entry: Entry) -> io::Result<usize> {
         let (mut low, mut high) = (0, self.len());
         while low < high {

@@ -259,7 +259,7 @@ struct Opening {
 }
 
 impl Opening {
-    /// `earlier` has written the queue for the file before this one.
+    /// Returns the writer that restores `span` into `queue`. Reuses `earlier`, the writer of the previous backup.
     async fn open(
         self,
         span: &Span,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 
-use crate::engine::admin::export::cluster_file::catalog::DEFAULT_ATTRIBUTES;
+use crate::engine::admin::export::cluster_file::catalog::{DEFAULT_ATTRIBUTES, is_set_by_broker};
 use crate::engine::admin::messages::transfer::error::{CopyError, Result};
 use crate::engine::admin::messages::transfer::site::{Site, is_temporary};
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
@@ -114,9 +114,7 @@ fn spec(topic: &TopicConfig) -> TopicSpec {
 
 /// The attributes that are neither defaults nor notes of a broker.
 fn settings(attributes: &Attributes) -> impl Iterator<Item = (&String, &String)> {
-    attributes
-        .iter()
-        .filter(|(k, v)| !k.starts_with("rmq.") && !DEFAULT_ATTRIBUTES.contains(&(k, v)))
+    attributes.iter().filter(|(k, v)| !is_set_by_broker(k) && !DEFAULT_ATTRIBUTES.contains(&(k, v)))
 }
 
 /// Sends `request` with all attributes. If the broker refuses it, tries those that rmq has, then none.
@@ -128,7 +126,7 @@ async fn create(
 ) -> Result<()> {
     // Copies need a queue in which each message has an entry.
     let wanted =
-        attributes.iter().filter(|(key, _)| !key.starts_with("rmq.") && *key != "queue.type");
+        attributes.iter().filter(|(key, _)| !is_set_by_broker(key) && *key != "queue.type");
     let mut changes: Attributes =
         wanted.map(|(k, v)| (format!("+{k}"), v.clone())).collect_sorted();
     while let Err(error) = target.ask(broker, &request(changes.clone())).await {

@@ -7,6 +7,7 @@ use crate::engine::admin::messages::transfer::error::{CopyError, Result};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::name_rules::{check_group, check_topic};
 use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::util::generics::CollectSorted;
 
 /// New names by the old ones. All other names stay.
 #[derive(Clone, Debug, Default)]
@@ -16,6 +17,14 @@ pub(crate) struct Names {
 }
 
 impl Names {
+    /// Takes pairs of an old and a new name.
+    pub(crate) fn new(topics: &[(String, String)], groups: &[(String, String)]) -> Self {
+        Self {
+            topics: topics.iter().cloned().collect_sorted(),
+            groups: groups.iter().cloned().collect_sorted(),
+        }
+    }
+
     pub(crate) fn topic<'n>(&'n self, old: &'n str) -> &'n str {
         self.topics.get(old).map_or(old, String::as_str)
     }

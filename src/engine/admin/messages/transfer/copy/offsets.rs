@@ -54,6 +54,13 @@ pub(crate) struct Carried {
     pub(crate) repeats: BTreeMap<(GroupName, TopicName), u64>,
 }
 
+impl Carried {
+    /// The groups that may be further in the target than in the source.
+    pub(crate) fn consuming_in_target(&self) -> BTreeSet<GroupName> {
+        &self.moved | &self.online
+    }
+}
+
 /// What happens to one offset.
 struct Decision {
     offset: i64,

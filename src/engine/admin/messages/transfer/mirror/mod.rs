@@ -255,7 +255,7 @@ impl Mirror {
         let groups = match self.update_target(&self.shared.target.without_waiting()).await {
             Ok(groups) => {
                 self.reached = Instant::now();
-                return Ok(Lag { groups, ..self.lag() });
+                groups
             }
             Err(error)
                 if !is_passing(&error) || self.reached.elapsed() >= self.shared.target.patience =>
