@@ -199,3 +199,28 @@ fn a_queue_offset_that_cannot_be_costs_its_message_only() {
         assert_whole(&store, "Late", 10 * MESSAGES);
     }
 }
+
+/// A power cut has spared later sectors of both files. The next message takes the first free offset.
+#[test]
+fn a_hole_in_a_queue_is_cut_off_with_the_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = stored(dir.path());
+    let checkpoint = fs::read(dir.path().join("checkpoint")).unwrap();
+    let ends = fs::read(dir.path().join("queueEnds")).unwrap();
+    let store = open(config.clone());
+    let places = (0..3)
+        .map(|_| append(&store, &config, &[Message::new("Early", 0, "x")])[0].physical_offset.0);
+    let first = places.min().unwrap() as usize;
+    wait_dispatched(&store);
+    store.close().unwrap();
+    drop(store);
+    fs::write(dir.path().join("checkpoint"), checkpoint).unwrap();
+    fs::write(dir.path().join("queueEnds"), ends).unwrap();
+    fs::write(dir.path().join("abort"), "").unwrap();
+    fs::remove_dir_all(dir.path().join("checksums")).unwrap();
+    change(&dir.path().join(format!("commitlog/{:020}", first / 8192 * 8192)), |log| {
+        log[first % 8192..][..8].fill(0)
+    });
+    change(&early_file(dir.path()), |units| units[MESSAGES as usize * 20..][..20].fill(0));
+    assert_mended(&config, 0);
+}

@@ -251,11 +251,20 @@ impl Recovery<'_> {
         if let Some(newest) = self.log.segments.last() {
             self.disk.sync_dir(newest.dir()).or_io("flush", newest.dir())?;
         }
+        // A power cut may have left a hole in a queue just before the units that were cut off.
+        let mut last_units = Vec::new();
+        for (queue, _) in ends.iter().filter(|(queue, end)| queue.max() < *end) {
+            let unit = self.queues.files.unit_at(queue, queue.max().plus(-1))?;
+            last_units.extend(unit.map(|unit| LastUnit { queue: queue.clone(), unit }));
+        }
+        let wrong = self.unit_check().wrong_ones(last_units, true)?;
+        let cut_to = self.cut_back(wrong)?;
         if !complete {
             from = log_min;
             self.fill_holes(tail.end, safe)?;
-        } else if self.index_from != index_from {
-            from = from.min(self.index_from.unwrap_or(from)).max(log_min);
+        } else if self.index_from != index_from || cut_to.is_some() {
+            self.units_from = self.units_from.min(cut_to.unwrap_or(safe));
+            from = from.min(self.units_from).min(self.index_from.unwrap_or(from)).max(log_min);
             self.replay(from, tail.end, tail.end)?;
         }
         // The files of a queue that became shorter still contain old units after its end.
