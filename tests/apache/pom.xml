@@ -1,0 +1,40 @@
+<!-- `run` chooses a profile, and sets the property `rocketmq` to a version. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>rmq</groupId><artifactId>apache</artifactId><version>1</version>
+  <profiles>
+    <profile>
+      <id>broker</id>
+      <dependencies>
+        <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-namesrv</artifactId><version>${rocketmq}</version></dependency>
+        <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-broker</artifactId><version>${rocketmq}</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>proxy</id>
+      <dependencies>
+        <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-namesrv</artifactId><version>${rocketmq}</version></dependency>
+        <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-proxy</artifactId><version>${rocketmq}</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>clients</id>
+      <dependencies>
+        <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-client</artifactId><version>${rocketmq}</version></dependency>
+        <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-client-java</artifactId><version>5.2.2</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>tests</id>
+      <dependencies>
+        <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-test</artifactId><version>${rocketmq}</version></dependency>
+        <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-test</artifactId><version>${rocketmq}</version><classifier>tests</classifier></dependency>
+        <dependency><groupId>org.javassist</groupId><artifactId>javassist</artifactId><version>3.29.2-GA</version></dependency>
+        <dependency><groupId>org.mockito</groupId><artifactId>mockito-core</artifactId><version>4.11.0</version></dependency>
+        <dependency><groupId>junit</groupId><artifactId>junit</artifactId><version>4.13.2</version></dependency>
+        <dependency><groupId>org.assertj</groupId><artifactId>assertj-core</artifactId><version>3.22.0</version></dependency>
+        <dependency><groupId>org.awaitility</groupId><artifactId>awaitility</artifactId><version>4.1.0</version></dependency>
+      </dependencies>
+    </profile>
+  </profiles>
+</project>
