@@ -11,7 +11,7 @@ COPY --chown=3000:3000 packaging/image/home/ /home/rocketmq/
 COPY target/image/${TARGETARCH}/rmq /bin/rmq
 # The pattern makes the notices optional in a build for your own use. packaging/check requires them in a release.
 COPY LICENSE target/image/${TARGETARCH}/notices* /usr/share/doc/rmq/notices/
-ENV PATH=/bin:/home/rocketmq/rocketmq/bin ROCKETMQ_HOME=/home/rocketmq/rocketmq
+ENV PATH=/bin:/home/rocketmq/rocketmq/bin ROCKETMQ_HOME=/home/rocketmq/rocketmq RMQ_LOG_DIR=/home/rocketmq/logs/rocketmqlogs
 USER 3000:3000
 WORKDIR /home/rocketmq/rocketmq/bin
 EXPOSE 8080 8081 9876 10909 10911 10912
@@ -27,7 +27,7 @@ COPY --chown=3000:3000 packaging/image/home/ /home/rocketmq/
 COPY packaging/image/entrypoint /usr/local/bin/
 COPY --from=minimal /usr/share/doc/rmq/ /usr/share/doc/rmq/
 COPY --from=minimal /bin/rmq /usr/bin/rmq
-ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/home/rocketmq/rocketmq/bin ROCKETMQ_HOME=/home/rocketmq/rocketmq
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/home/rocketmq/rocketmq/bin ROCKETMQ_HOME=/home/rocketmq/rocketmq RMQ_LOG_DIR=/home/rocketmq/logs/rocketmqlogs
 USER 3000:3000
 WORKDIR /home/rocketmq/rocketmq/bin
 # `sh mqbroker` needs a script in place of the link to the binary.

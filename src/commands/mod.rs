@@ -66,6 +66,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let view = row.view_args(inner);
     let every = view.watch;
     let cli = Cli::with_view(global, view);
+    if row.is_node {
+        cli::logging::copy_to_files(&cli, &[row.path], false);
+    }
     let outcome = begin(&cli, row.is_node).and_then(|()| match every {
         Some(every) => output::watch::watch(&cli, every, || row.run(inner, &cli)),
         None => row.run(inner, &cli),

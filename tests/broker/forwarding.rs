@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use crate::broker::five::request;
 use rmq::engine::protocol::grpc::definition::{
     Broker, Code, Message, MessageQueue, MessageType, SystemProperties,
 };
@@ -180,7 +181,8 @@ async fn a_message_group_has_one_broker_once_earlier_messages_are_consumed() {
             assert_eq!(pair.clients[entry].send(vec![message]).await, Code::Ok);
         }
     };
-    pair.brokers[0].store("T", 0, b"from an earlier release", "");
+    pair.brokers[0].store("T", 0, b"from an earlier release", "__SHARDINGKEY\u{1}order-0");
+    pair.brokers[0].dispatched();
     send_to(0).await;
     assert_eq!(pair.brokers.each_ref().map(|broker| broker.stored("T", 0).len()), [21, 0]);
 
@@ -272,4 +274,87 @@ async fn neither_a_client_id_nor_a_header_gives_the_rights_of_a_white_listed_add
     stranger.headers.push(("x-rmq-origin", "127.0.0.1:1 127.0.0.1:2 1 false"));
     assert_eq!(stranger.send(vec![message("T")]).await, Code::Forbidden);
     assert_eq!(broker.stored("T", 0).len(), 1);
+}
+
+/// Guava gives the buckets 032761046117 for eight queues.
+#[tokio::test(flavor = "multi_thread")]
+async fn message_groups_are_spread_over_all_brokers_as_by_the_proxy_of_apache() {
+    let pair = Pair::of_masters().await;
+    for broker in &pair.brokers {
+        broker.broker.topics.create_if_absent("F", 4, 6, 0);
+    }
+    let (mut wait, route) =
+        (Wait::begin(), QueryRouteRequest { topic: resource("F"), endpoints: None });
+    for client in &pair.clients {
+        while client
+            .ask::<_, QueryRouteResponse>("QueryRoute", route.clone())
+            .await
+            .message_queues
+            .len()
+            < 8
+        {
+            wait.sleep("the route is complete").await;
+        }
+    }
+    assert_eq!(placed(&pair.clients[1], &pair.brokers).await, "032761046117");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn message_groups_stay_where_the_previous_owner_of_the_store_has_put_them() {
+    for (mark, expected) in [("\u{2}PGROUP\u{1}F", "032321003111"), ("", "321032103223")] {
+        let root = tempfile::tempdir().unwrap();
+        let broker = TestBroker::start(root.path(), "").await;
+        broker.broker.topics.create_if_absent("F", 4, 6, 0);
+        broker.store("F", 0, b"earlier", &format!("__SHARDINGKEY\u{1}other{mark}"));
+        let brokers = [broker.restart(root.path(), "").await];
+        assert_eq!(
+            placed(&Client::connect(&brokers[0], Some("c")).await, &brokers).await,
+            expected
+        );
+        brokers[0].broker.stop().await;
+    }
+}
+
+/// Sends twelve message groups to the topic F, and returns the number of the queue of each.
+async fn placed(client: &Client, brokers: &[TestBroker]) -> String {
+    let mut places = String::new();
+    for group in (0..12).map(|n| format!("order-{n}")) {
+        let message = Message {
+            topic: resource("F"),
+            ..with(&group, |system| system.message_group = Some(group.clone()))
+        };
+        assert_eq!(client.send(vec![message]).await, Code::Ok);
+        let mut queues =
+            brokers.iter().flat_map(|broker| (0..4).map(|queue| broker.stored("F", queue)));
+        places += &queues
+            .position(|stored| stored.iter().any(|message| message.body == group))
+            .unwrap()
+            .to_string();
+    }
+    places
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_route_has_the_type_of_a_topic_that_only_another_broker_has() {
+    let pair = Pair::of_masters().await;
+    let create = request(
+        17,
+        "topic=P readQueueNums=1 writeQueueNums=1 perm=6 topicFilterType=SINGLE_TAG attributes=+message.type=PRIORITY",
+    );
+    assert_eq!(Peer::new(&pair.brokers[1].address).call(create).await.code, 0);
+    let (mut wait, route) =
+        (Wait::begin(), QueryRouteRequest { topic: resource("P"), endpoints: None });
+    loop {
+        match pair.clients[0]
+            .ask::<_, QueryRouteResponse>("QueryRoute", route.clone())
+            .await
+            .message_queues
+            .pop()
+        {
+            Some(queue) => {
+                break assert_eq!(queue.accept_message_types, [MessageType::Priority as i32]);
+            }
+            None => wait.sleep("the topic has a route").await,
+        }
+    }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rmq::engine::broker::Broker;
 use rmq::engine::broker::config::BrokerConfig;
+use rmq::engine::broker::config::added::{AddedKeys, BrokerSettings};
 use rmq::engine::broker::start::error::StartError;
 use rmq::engine::node::BrokerOptions;
 use rmq::engine::protocol::bodies::Body;
@@ -100,7 +101,14 @@ impl TestBroker {
              serverChannelMaxIdleTimeSeconds=3600\n{PATIENT}{properties}",
             root.display()
         );
-        let broker = Broker::start_on(disk, config(&text), file.map(Path::to_owned)).await?;
+        let mut settings = BrokerSettings::from(config(&text));
+        for line in properties::parse(&text)
+            .iter()
+            .filter(|line| AddedKeys::key_names().any(|key| key == line.key))
+        {
+            settings.set(&line.key, &line.value).unwrap();
+        }
+        let broker = Broker::start_with(disk, settings, file.map(Path::to_owned), None).await?;
         Ok(Self { broker, address: format!("127.0.0.1:{port}") })
     }
 

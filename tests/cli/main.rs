@@ -16,6 +16,7 @@
 //! snapshots with an Apache broker.
 
 mod answers;
+mod apache_files;
 mod at_once;
 mod behaviour;
 mod bench;

@@ -167,3 +167,22 @@ fn namespaces_keep_names_apart() {
     assert_code(&read, 0);
     assert_eq!(text(&read.stdout), "Name inside\n");
 }
+
+#[test]
+fn the_right_to_subscribe_is_enough_to_consume() {
+    let world = World::with_users();
+    world.ok("topic create T");
+    world.ok("produce T hello");
+    world.ok("acl set reader --secret reader-secret --allow Topic:T=Sub --allow Group:G=Sub");
+    let mut consume =
+        world.command(&["consume", "T", "--group", "G", "--from", "first", "--exit-at-end"]);
+    let output = consume
+        .env("RMQ_ACCESS_KEY", "reader")
+        .env("RMQ_SECRET_KEY", "reader-secret")
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success() && String::from_utf8_lossy(&output.stdout).contains("hello"),
+        "{output:?}"
+    );
+}

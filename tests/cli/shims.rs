@@ -99,6 +99,10 @@ fn the_quickstart_of_the_manual_runs_line_by_line() {
     assert_eq!(sent.status.code(), Some(0), "{}", text(&sent.stderr));
     let sent = text(&sent.stdout);
     assert_eq!(sent.lines().count(), 1000);
+    for name in ["namesrv", "broker"] {
+        let log = run(&world, &format!("cat ~/logs/rocketmqlogs/{name}.log"));
+        assert!(text(&log.stdout).contains("boot success"), "{name}: {}", text(&log.stderr));
+    }
     assert!(
         sent.lines().all(|l| l.starts_with("SendResult [sendStatus=SEND_OK, msgId=")),
         "{sent}"

@@ -1,8 +1,8 @@
 //! Generates `docs/configuration.md` from the tables of configuration keys.
 
 use rmq::engine::broker::config::added::BrokerSettings;
-use rmq::engine::namesrv::config::NamesrvConfig;
-use rmq::engine::node::proxy::config::ProxyConfig;
+use rmq::engine::namesrv::config::{AddedKeys as NamesrvKeys, NamesrvConfig};
+use rmq::engine::node::proxy::config::{AddedKeys as ProxyKeys, ProxyConfig};
 use rmq::engine::util::config_keys::{Key, Unit, When};
 
 const INTRODUCTION: &str = "\
@@ -15,6 +15,10 @@ running broker. A key that is marked *live* takes effect at once, all others at 
 This page lists the keys that rmq uses. They have the names and defaults of Apache RocketMQ 4.9 \
 unless the description says otherwise. [tls.md](tls.md) has the keys that begin with `tls.`. The \
 page is generated from the tables in the source (`just gen`).
+
+All other keys of Apache 4.9.7 and 5.5.1 are known too. Most tune Apache's own code, and can stay in a \
+file. A server refuses to start with a value that selects a [missing feature](differences.md#missing-features), \
+and names the way out. `rmq doctor config` says for each key why it has no effect.
 ";
 
 /// Keys whose default is computed on the machine, with a description of the default.
@@ -34,29 +38,29 @@ pub fn text() -> String {
     let (broker, namesrv) = (BrokerSettings::default(), NamesrvConfig::default());
     let keys: Vec<Key> = BrokerSettings::keys().copied().collect();
     let broker = server("Broker", &keys, &|key| broker.value_of(key));
-    let namesrv = server("Name server", NamesrvConfig::KEYS, &|key| namesrv.value_of(key));
-    let proxy = ProxyConfig::default();
-    let proxy = server("Proxy", ProxyConfig::KEYS, &|key| proxy.value_of(key));
+    let (keys, added) = ([NamesrvConfig::KEYS, NamesrvKeys::KEYS].concat(), NamesrvKeys::default());
+    let namesrv =
+        server("Name server", &keys, &|key| namesrv.value_of(key).or(added.value_of(key)));
+    let (keys, proxy) = ([ProxyConfig::KEYS, ProxyKeys::KEYS].concat(), ProxyConfig::default());
+    let proxy =
+        server("Proxy", &keys, &|key| proxy.value_of(key).or(ProxyKeys::default().value_of(key)));
     [INTRODUCTION, &broker, &namesrv, &proxy].concat()
 }
 
 fn server(title: &str, keys: &[Key], default: &dyn Fn(&str) -> Option<String>) -> String {
     // A key with a refused value gets a row, which says so.
-    let (used, unused): (Vec<&Key>, Vec<&Key>) =
-        keys.iter().partition(|key| key.when != When::Never || key.doc.contains("does not start"));
-    let (own, apaches): (Vec<&Key>, Vec<&Key>) =
-        used.into_iter().partition(|key| key.doc.contains("rmq only"));
+    let used =
+        keys.iter().filter(|key| key.when != When::Never || key.doc.contains("does not start"));
+    let (own, apaches): (Vec<&Key>, Vec<&Key>) = used.partition(|key| key.doc.contains("rmq only"));
     let table = |keys: Vec<&Key>| -> String {
         let rows: String = keys.into_iter().map(|key| row(key, default(key.name))).collect();
         format!("| key | default | live | meaning |\n|---|---|---|---|\n{rows}")
     };
-    let unused: Vec<String> = unused.iter().map(|key| format!("`{}`", key.name)).collect();
+
     format!(
-        "\n## {title}\n\n### Keys that only rmq has\n\n{}\n### Keys of Apache\n\n{}\n\
-         ### Accepted without an effect\n\n{}\n",
+        "\n## {title}\n\n### Keys that only rmq has\n\n{}\n### Keys of Apache\n\n{}",
         table(own),
-        table(apaches),
-        unused.join(", ")
+        table(apaches)
     )
 }
 

@@ -55,3 +55,28 @@ fn the_page_of_configuration_keys_is_fresh() {
     let found = fs::read_to_string(path).expect("a readable file");
     assert!(found == expected, "docs/configuration.md is stale: run `just gen`");
 }
+
+/// With `RMQ_GENERATE=1`, the test writes the table first.
+#[test]
+fn the_differences_in_answers_are_those_that_the_differential_test_accepts() {
+    const HEAD: &str = "| in an answer | Apache | rmq | reason |\n|---|---|---|---|\n";
+    let read = |path| fs::read_to_string(root().join(path)).expect("a readable file");
+    let (page, table) = (
+        "docs/reference/all-differences.md",
+        read("tests/apache/differences.toml").parse::<toml::Table>().expect("TOML"),
+    );
+    let row = |row: &toml::Value| {
+        format!(
+            "| {} |\n",
+            ["case", "apache", "rmq", "reason"]
+                .map(|key| row[key].as_str().expect("a text"))
+                .join(" | ")
+        )
+    };
+    let rows: String = table["difference"].as_array().expect("rows").iter().map(row).collect();
+    let expected = format!("{}{HEAD}{rows}", read(page).split_once(HEAD).expect("the table").0);
+    if std::env::var_os("RMQ_GENERATE").is_some() {
+        fs::write(root().join(page), &expected).expect("a writable file");
+    }
+    assert!(read(page) == expected, "{page} is stale: run `just gen`");
+}

@@ -42,9 +42,9 @@ pub fn encryption(
         key: key.map(|path| named("--cert-key", path)),
         password,
         certificates: certificate.map(|path| named("--cert", path)),
-        trust: None,
+        trust: ca.map(|path| named("--ca", path)),
     };
-    ClientTls::new(&Dialling { trust, own }).map(Some).map_err(explain)
+    ClientTls::with_trust_file(Dialling { trust, own }).map(Some).map_err(explain)
 }
 
 fn named(key: &'static str, path: &Path) -> Named {

@@ -73,6 +73,9 @@ impl Cli {
         let context = self.context()?;
         let context = context.as_ref().map(|(_, context)| context);
         config.credentials = credentials(&self.global, context)?;
+        if let Some(account) = &mut config.credentials {
+            account.browser = self.out.browser;
+        }
         config.tls = encryption(&self.global, context)?;
         if context.is_none() && config.tls.is_none() {
             self.warn_of_lost_tls(&config.namesrv.to_string());

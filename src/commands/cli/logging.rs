@@ -9,13 +9,18 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use super::error::{CommandError, CommandResult};
 use super::invocation::Cli;
-use crate::commands::output;
+use crate::commands::output::{self, log_files};
 use crate::engine::util::text::INPUT_LOG;
 use crate::engine::util::text::escaping::one_line;
 
 /// Environment variable with the log level, such as `debug`, or `rmq::engine::client=trace` for one
 /// module.
 pub const LOG_VARIABLE: &str = "RMQ_LOG";
+
+/// Also writes the output of a server to the files of its `roles`, if it has a folder for them.
+pub(crate) fn copy_to_files(cli: &Cli, roles: &[&str], is_script: bool) {
+    log_files::begin(roles, is_script).unwrap_or_else(|problem| cli.out.warn(&problem));
+}
 
 /// Starts logging at the level of `-v`, or else of `RMQ_LOG`. The default is `info` for servers and
 /// `error` for other commands, so that users see when the client library loses or skips a message.
@@ -47,7 +52,7 @@ pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
     tracing_subscriber::fmt()
         .fmt_fields(fields.delimited(" "))
         .with_max_level(LevelFilter::TRACE)
-        .with_writer(output::log_stream)
+        .with_writer(|| log_files::Copied(output::log_stream()))
         .with_ansi(output::log_is_coloured(cli.global.color))
         .with_target(is_node || cli.global.verbose > 1)
         .finish()

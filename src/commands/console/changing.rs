@@ -16,7 +16,7 @@ use super::pages::{Change, Page};
 use super::scene;
 use super::site::{Site, Viewer, refused};
 use super::views::change::{self, Stage};
-use crate::commands::cli::common_args::GlobalArgs;
+
 use crate::commands::cli::error::CommandError;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
@@ -109,11 +109,12 @@ impl Site {
     fn make(&self, words: &[String], token: &str, viewer: &Viewer) -> Answer {
         let (began, meter) = (Instant::now(), Arc::new(Meter::default()));
         self.meters.lock().insert(token.to_owned(), meter.clone());
-        let global = GlobalArgs { yes: true, ..viewer.user.global.clone() };
+        let mut user = viewer.user.clone();
+        user.global.yes = true;
         let (format, asked) = (Format::Json, Asked::default());
         let outcome = panel::run_with(
             self.table,
-            global,
+            &user,
             words,
             format,
             asked,

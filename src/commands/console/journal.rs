@@ -122,8 +122,7 @@ pub(super) fn show_to(user: &User, table: &Table, name_servers: &str, cli: &Cli)
 /// Whether the account of `user` is an administrator on all brokers that know it.
 fn is_administrator(user: &User, table: &Table) -> bool {
     let words = ["acl", "list"].map(str::to_owned);
-    let listed =
-        panel::run(table, user.global.clone(), &words, Format::Json, Asked::default()).json();
+    let listed = panel::run(table, user, &words, Format::Json, Asked::default()).json();
     let rows = listed["result"].as_array().into_iter().flatten();
     let mut own = rows.filter(|row| row["account"].as_str() == user.name.as_deref()).peekable();
     own.peek().is_some() && own.all(|row| row["admin"] == true)

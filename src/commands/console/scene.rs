@@ -225,7 +225,13 @@ impl Scene<'_> {
         }
         let Viewer { user, cluster, .. } = self.viewer;
         let (context, is_account) = (cluster.context.clone(), user.is_account);
-        let key = Key { context, user: user.name.clone(), is_account, words: words.clone() };
+        let key = Key {
+            context,
+            user: user.name.clone(),
+            is_account,
+            browser: user.browser,
+            words: words.clone(),
+        };
         let age = if feed.is_live || need == Need::Aside { period } else { FRESH + feed.waited };
         let entry = self.site.cache.get(key, age, || self.site.ask(words.clone(), self.viewer));
         let Some(running) = entry.running else {

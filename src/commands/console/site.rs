@@ -118,13 +118,12 @@ impl Site {
     ) -> impl FnOnce() -> Outcome + Send + use<> {
         let (table, user, cluster) = (self.table, viewer.user.clone(), viewer.cluster.clone());
         move || {
-            let global = user.global.clone();
             if words != journal::COMMAND {
-                return panel::run(table, global, &words, format, asked);
+                return panel::run(table, &user, &words, format, asked);
             }
             // No broker checks who reads this file.
             let show = |cli: &Cli| journal::show_to(&user, table, &cluster.name_servers, cli);
-            panel::run_with(table, global, &words, format, asked, None, &|_, _, cli| show(cli))
+            panel::run_with(table, &user, &words, format, asked, None, &|_, _, cli| show(cli))
         }
     }
 }

@@ -118,9 +118,9 @@ fn beside(node: &NamesrvNode) -> GlobalArgs {
 
 /// Prints the configuration that results from `options`.
 fn print(cli: &Cli, options: &NamesrvOptions) -> CommandResult {
-    let (config, warnings) = options.load()?;
+    let (config, added, warnings) = options.load_all()?;
     warn(cli, &warnings);
-    cli.out.text(config.to_text().trim_end())
+    cli.out.text((config.to_text() + &added.to_text()).trim_end())
 }
 
 /// Prints warnings about the configuration.

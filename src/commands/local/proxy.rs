@@ -54,7 +54,7 @@ impl Command for Proxy {
 /// Runs a proxy until a signal stops it.
 pub fn serve(cli: &Cli, options: &ProxyOptions) -> CommandResult {
     cli.serve(async {
-        let node = ProxyNode::start(options)?;
+        let node = ProxyNode::start(options).await?;
         warn(cli, &node.warnings);
         cli.out.text(BANNER)?;
         node.introduction.iter().for_each(|line| cli.out.note(line));

@@ -8,6 +8,7 @@ pub(crate) mod fitting;
 pub mod frame;
 pub mod html;
 pub mod language;
+pub(crate) mod log_files;
 pub mod progress;
 pub mod selection;
 pub(crate) mod spreadsheet;
@@ -16,6 +17,7 @@ pub mod view;
 pub mod watch;
 
 use std::io::{self, IsTerminal, Write};
+use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -86,6 +88,8 @@ pub struct Printer {
     notes: Mutex<Vec<String>>,
     /// Receives the progress for a browser.
     meter: Option<Arc<Meter>>,
+    /// The address of the browser, if its user has signed in with an account of the cluster.
+    pub(crate) browser: Option<IpAddr>,
 }
 
 // Programs rely on this trait. A panic can at most leave an old figure in the shared meter.
@@ -104,6 +108,7 @@ impl Printer {
             asked: None,
             notes: Mutex::default(),
             meter: None,
+            browser: None,
         }
     }
 
@@ -178,7 +183,7 @@ impl Printer {
 
     /// Returns a printer for another format, without the options for rows and columns.
     pub fn with_format(&self, format: Format) -> Self {
-        Self::new(format, self.colour, self.quiet)
+        Self { browser: self.browser, ..Self::new(format, self.colour, self.quiet) }
     }
 
     /// Whether results are tables.
@@ -470,6 +475,7 @@ fn sentences(text: &str, indent: usize) -> String {
 
 /// Writes to standard output.
 fn write_out(parts: &[&[u8]]) -> CommandResult {
+    log_files::copy(parts);
     let mut out = io::stdout().lock();
     parts
         .iter()
@@ -499,6 +505,7 @@ fn report_text(error: &CommandError, colour: Colour) -> Option<String> {
 
 /// Writes a line to standard error. A failure is ignored, because it cannot be reported anywhere.
 fn say(text: &str) {
+    log_files::copy(&[text.as_bytes(), b"\n"]);
     let mut err = io::stderr().lock();
     let _ = err.write_all(text.as_bytes()).and_then(|()| err.write_all(b"\n"));
 }

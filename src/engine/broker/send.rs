@@ -16,20 +16,24 @@ use crate::engine::broker::operations::send::checks::{
 use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
 use crate::engine::broker::stats::requests::Exchange;
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
+use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::Language;
+use crate::engine::protocol::version::VERSION_5;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{FLAG_RESPONSE, Frame, Head, HeaderForm, Reply};
 
 /// What the answer to a send request repeats.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Asked {
     form: HeaderForm,
     opaque: i32,
     is_oneway: bool,
     code: RequestCode,
+    /// The id of the message, which clients of RocketMQ 5 get as `transactionId`.
+    id: Option<Box<str>>,
 }
 
 /// Writes the answers to a connection.
@@ -114,13 +118,18 @@ impl<'b> SendGroup<'b> {
     fn add(&mut self, request: &Frame) -> Result<(), NotAccepted> {
         self.arrived = self.arrived.or(request.arrived);
         let is_oneway = request.is_oneway();
+        let send = outgoing(self.connection, request)?;
+        let properties = send.header.properties.as_deref().filter(|_| request.version >= VERSION_5);
+        let id =
+            properties.and_then(|text| property_value(text, property::UNIQUE_KEY)).map(Box::from);
         let asked = Asked {
             form: request.form,
             opaque: request.opaque,
             is_oneway,
             code: request.request_code(),
+            id,
         };
-        self.sends.add(outgoing(self.connection, request)?, asked, !is_oneway)
+        self.sends.add(send, asked, !is_oneway)
     }
 
     /// Submits the group to the append thread, and the sends that need a new topic to a blocking
@@ -180,7 +189,7 @@ fn write_stored(
     asked: &Asked,
     stored: &Stored<'_>,
 ) {
-    let (Asked { form, opaque, .. }, code) = (*asked, stored.code.code());
+    let (&Asked { form, opaque, .. }, code) = (asked, stored.code.code());
     let head =
         Head { form, code, opaque, flag: FLAG_RESPONSE, remark: None, language: Language::Java };
     let queue_offset = stored.messages.first().map_or(0, |first| first.queue_offset.0);
@@ -191,6 +200,9 @@ fn write_stored(
             sink.text("msgId", &ids);
             sink.number("queueId", i64::from(stored.queue_id.0));
             sink.number("queueOffset", queue_offset);
+            if let Some(id) = &asked.id {
+                sink.text("transactionId", id);
+            }
             if let Some(handle) = stored.recall_handle {
                 sink.text("recallHandle", &handle.to_string());
             }

@@ -7,9 +7,9 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::broker::config::added::BrokerSettings;
-use crate::engine::namesrv::config::NamesrvConfig;
+use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
 use crate::engine::remoting::tls::TlsSettings;
-use crate::engine::util::config_keys::SetError;
+use crate::engine::util::config_keys::{SetError, apache};
 use crate::engine::util::nearest::nearest;
 
 /// Default port of the first broker (`config.md` 6.3).
@@ -281,12 +281,15 @@ impl Spec {
 
 /// Whether name servers know a key.
 pub(super) fn is_namesrv_key(key: &str) -> bool {
-    NamesrvConfig::key_names().any(|known| known == key)
+    NamesrvConfig::key_names()
+        .chain(AddedKeys::key_names())
+        .chain(apache::NAMESRV.names())
+        .any(|known| known == key)
 }
 
 /// Whether brokers know a key.
 pub(super) fn is_broker_key(key: &str) -> bool {
-    BrokerSettings::key_names().any(|known| known == key)
+    BrokerSettings::key_names().chain(apache::BROKER.names()).any(|known| known == key)
 }
 
 fn check_name(name: &str) -> Result<(), PlanError> {
@@ -313,15 +316,18 @@ fn check_settings(settings: &[(String, String)]) -> Result<(), PlanError> {
 
 /// Checks that the nodes that know the key accept the value, and that there are such nodes.
 fn check_value(key: &str, value: &str) -> Result<(), PlanError> {
-    let results =
-        [BrokerSettings::default().set(key, value), NamesrvConfig::default().set(key, value)];
+    let results = [
+        BrokerSettings::default().set(key, value),
+        NamesrvConfig::default().set(key, value),
+        AddedKeys::default().set(key, value),
+    ];
     for result in &results {
         if let Err(SetError::Invalid { key: known, found }) = result {
             let (expected, found) = (known.expected.to_owned(), found.clone());
             return Err(PlanError::Value { key: key.to_owned(), expected, found });
         }
     }
-    if results.iter().all(Result::is_err) {
+    if !is_broker_key(key) && !is_namesrv_key(key) {
         let meant = nearest(key, BrokerSettings::key_names().chain(NamesrvConfig::key_names()));
         return Err(PlanError::UnknownKey { key: key.to_owned(), meant: meant.map(str::to_owned) });
     }

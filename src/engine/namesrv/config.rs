@@ -17,7 +17,7 @@ use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::remoting::tls::TlsSettings;
 use crate::engine::util::addresses::AddressList;
 use crate::engine::util::addresses::listening::bindable;
-use crate::engine::util::config_keys::{ConfigValue, config_keys};
+use crate::engine::util::config_keys::{ConfigValue, apache, config_keys};
 use crate::engine::util::{properties, text_file};
 
 config_keys! {
@@ -49,6 +49,16 @@ config_keys! {
     "monitorEnable" monitor_enable: bool = true, None, Live, "Serve /metrics on listenPort; /healthz and /readyz are always served (rmq only).";
     "consolePort" console_port: u16 = 0, None, Start, "Serve the web console on this port of 127.0.0.1, or on the next free one; 0 for no console (rmq only).";
     "writeAllowList" write_allow_list: Option<AddressList> = None, None, Start, "Addresses that may register brokers and change routes and settings (rmq only). Default: all.";
+}
+
+config_keys! {
+    /// The keys that [`NamesrvConfig`] does not have. A new key is a row here.
+    #[non_exhaustive]
+    pub struct AddedKeys;
+
+    "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers whose word about the address of a client counts, separated by `;` (rmq only).";
+    "routeOrderOfApache" route_order_of_apache: bool = false, None, Start, "List the brokers of a route in the order of Apache, and not by name, also for clients of RocketMQ 4. The Go client places ordered messages by this order (rmq only).";
+    "configBlackList" config_black_list: Option<String> = None, None, Start, "Further keys that requests cannot change, separated by `;`.";
 }
 
 /// Ports, separated by `;`.
@@ -118,6 +128,16 @@ impl NamesrvConfig {
     }
 }
 
+impl AddedKeys {
+    /// The settings that differ from the defaults, as lines `key=value`.
+    pub(crate) fn to_text(&self) -> String {
+        let changed = self
+            .entries()
+            .filter(|(key, value)| Self::default().value_of(key).as_ref() != Some(value));
+        changed.map(|(key, value)| format!("{key}={value}\n")).collect()
+    }
+}
+
 /// Keys that UPDATE_NAMESRV_CONFIG (318) cannot change, with the remark of the refusal. For the
 /// paths it is that of Apache 4.9.7, for the black list that of later versions.
 const FIXED_KEYS: &[(&str, &str)] = &[
@@ -127,27 +147,39 @@ const FIXED_KEYS: &[(&str, &str)] = &[
     ("rocketmqHome", "Can not update config in black list."),
     // Otherwise any client could lock out all others.
     ("writeAllowList", "writeAllowList can only be changed in the file of the name server"),
+    ("trustedBalancers", "trustedBalancers can only be changed in the file of the name server"),
 ];
 
 /// GET_NAMESRV_CONFIG.
 pub fn get(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Reply {
-    Reply::with_body(server.config.current().to_text())
+    Reply::with_body(server.config.current().to_text() + &server.added.current().to_text())
 }
 
 /// UPDATE_NAMESRV_CONFIG: applies all known keys, and saves them in `configStorePath`. Refuses
 /// invalid values, which Apache ignores without an error.
 pub fn update(server: &NameServer, connection: &Arc<Connection>, request: &Frame) -> Reply {
     let given = properties::parse(&String::from_utf8_lossy(request.body()));
-    for (key, remark) in FIXED_KEYS {
-        if given.iter().any(|property| property.key == *key) {
-            return Reply::refuse(ResponseCode::NoPermission, *remark);
+    let listed = server.added.current().config_black_list.clone().unwrap_or_default();
+    let listed = listed.split(';').map(|key| (key.trim(), "Can not update config in black list."));
+    for (key, remark) in listed.chain(FIXED_KEYS.iter().map(|(key, remark)| (*key, *remark))) {
+        if given.iter().any(|property| property.key == key) {
+            return Reply::refuse(ResponseCode::NoPermission, remark);
         }
     }
     let refuse = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
-    let change = match server.config.change(&given, NamesrvConfig::KEYS, NamesrvConfig::set) {
-        Ok(change) => change,
-        Err(error) => return refuse(error.to_string()),
-    };
+    if let Some(setting) =
+        apache::NAMESRV.unsupported(given.iter().map(|line| (&*line.key, &*line.value))).pop()
+    {
+        return refuse(setting.to_string());
+    }
+    let change = server.config.change(&given, NamesrvConfig::KEYS, NamesrvConfig::set);
+    let (mut change, added) =
+        match (change, server.added.change(&given, AddedKeys::KEYS, AddedKeys::set)) {
+            (Ok(change), Ok(added)) => (change, added),
+            (Err(error), _) | (_, Err(error)) => return refuse(error.to_string()),
+        };
+    change.include(&added);
+    change.accept_unused(&given, &apache::NAMESRV);
     let at_start = change.keys.at_start.join(", ");
     if !at_start.is_empty()
         && let Some(problem) = change.next_start.start_problem()
@@ -158,7 +190,7 @@ pub fn update(server: &NameServer, connection: &Arc<Connection>, request: &Frame
     let saved = match change.save(path) {
         // The first change creates the file, with the whole configuration.
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            text_file::replace(path, &change.next_start.to_text())
+            text_file::replace(path, &(change.next_start.to_text() + &added.next_start.to_text()))
         }
         saved => saved,
     };
@@ -168,6 +200,7 @@ pub fn update(server: &NameServer, connection: &Arc<Connection>, request: &Frame
     let (keys, values) = (&change.keys, &change.entries);
     tracing::info!(%keys, ?values, peer = %connection.peer(), "configuration changed");
     change.apply();
+    added.apply();
     // Cached routes may be outdated, because `orderMessageEnable` changes their content.
     server.routes.write().touch();
     let remark = (!at_start.is_empty()).then(|| format!("at the next start: {at_start}").into());

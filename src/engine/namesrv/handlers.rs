@@ -234,14 +234,15 @@ pub fn route(
         Some(Ends { peer: peer.parse().ok()?, local: local.parse().ok()? })
     });
     let caller = client.unwrap_or_else(|| connection.ends());
-    let route = server.encoded_route(&header.topic, form, &caller).ok_or_else(|| {
-        let remark = format!(
-            "No topic route info in name server for the topic: {}\n\
+    let route =
+        server.encoded_route(&header.topic, form, &caller, request.version).ok_or_else(|| {
+            let remark = format!(
+                "No topic route info in name server for the topic: {}\n\
              See http://rocketmq.apache.org/docs/faq/ for further details.",
-            header.topic
-        );
-        Reply::refuse(ResponseCode::TopicNotExist, remark)
-    })?;
+                header.topic
+            );
+            Reply::refuse(ResponseCode::TopicNotExist, remark)
+        })?;
     Ok(Reply::with_body(route))
 }
 

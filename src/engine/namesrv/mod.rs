@@ -29,14 +29,15 @@ use tokio::task::JoinHandle;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::names::TopicName;
+use crate::engine::protocol::version::VERSION_5;
 use crate::engine::remoting::connection::{Connection, Router};
-use crate::engine::remoting::server::Server;
+use crate::engine::remoting::server::{Admission, Ending, Server};
 use crate::engine::remoting::tls::{ServerTls, TlsError};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::config_keys::running::RunningConfig;
 
 use answers::Answers;
-use config::NamesrvConfig;
+use config::{AddedKeys, NamesrvConfig};
 use http::NamesrvHttp;
 use kv::KvConfig;
 use router::NamesrvRouter;
@@ -74,9 +75,11 @@ pub enum StartError {
 #[derive(Debug)]
 pub struct NameServer {
     routes: RwLock<Routes>,
-    answers: Answers,
+    /// With the brokers sorted by name, and in Apache's order.
+    answers: [Answers; 2],
     kv: KvConfig,
     config: RunningConfig<NamesrvConfig>,
+    added: RunningConfig<AddedKeys>,
     /// Number of registrations with long lists of topics.
     long_registrations: AtomicU64,
     /// Connections on which brokers have registered.
@@ -95,9 +98,14 @@ pub struct Running {
 impl NameServer {
     /// Creates a name server that does not listen yet.
     pub fn new(config: NamesrvConfig) -> io::Result<Arc<Self>> {
+        Self::with_keys(config, AddedKeys::default())
+    }
+
+    pub(crate) fn with_keys(config: NamesrvConfig, added: AddedKeys) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             routes: RwLock::default(),
-            answers: Answers::default(),
+            answers: Default::default(),
+            added: RunningConfig::new(added),
             kv: KvConfig::load(config.kv_config_path.clone())?,
             config: RunningConfig::new(config),
             long_registrations: AtomicU64::new(0),
@@ -118,14 +126,25 @@ impl NameServer {
 
     /// Starts a name server that listens on the addresses in `config`.
     pub async fn start(config: NamesrvConfig) -> Result<Running, StartError> {
+        Self::start_with(config, AddedKeys::default())
+    }
+
+    /// Call it on a runtime.
+    pub(crate) fn start_with(
+        config: NamesrvConfig,
+        added: AddedKeys,
+    ) -> Result<Running, StartError> {
         let addresses = config.addresses()?;
         let idle = u64::try_from(config.server_channel_max_idle_time_seconds).unwrap_or(0).max(1);
         let tls = ServerTls::open(config.tls.clone().with_file()?)?;
-        let state = Self::new(config).map_err(StartError::KvConfig)?;
-        let (router, idle) = (state.router(), Duration::from_secs(idle));
+        let balancers = added.trusted_balancers.clone().map(Arc::new);
+        let state = Self::with_keys(config, added).map_err(StartError::KvConfig)?;
+        let (router, admission) =
+            (state.router(), Admission { idle_limit: Duration::from_secs(idle), tls, balancers });
         let mut servers = Vec::new();
         for address in addresses {
-            let bound = Server::bind_with(address, router.clone(), idle, tls.clone()).await;
+            let bound =
+                Server::bind_ending(address, router.clone(), admission.clone(), Ending::Orderly);
             servers.push(bound.map_err(|source| StartError::Listen { address, source })?);
         }
         let expiry = state.expire();
@@ -133,11 +152,20 @@ impl NameServer {
     }
 
     /// The encoded route of `topic` for `caller`; `None` if no broker has the topic.
-    fn encoded_route(&self, topic: &TopicName, form: Form, caller: &Ends) -> Option<Bytes> {
+    fn encoded_route(
+        &self,
+        topic: &TopicName,
+        form: Form,
+        caller: &Ends,
+        version: i32,
+    ) -> Option<Bytes> {
+        // Apache's local proxy passes the order on to SDKs, which place message groups by it.
+        let is_like_apache = version >= VERSION_5 || self.added.current().route_order_of_apache;
+        let answers = &self.answers[usize::from(is_like_apache)];
         let (generation, mut route, is_for_caller) = {
             let routes = self.routes.read();
             let generation = routes.generation();
-            if let Some(body) = self.answers.get(generation, topic, form) {
+            if let Some(body) = answers.get(generation, topic, form) {
                 return Some(body);
             }
             let mut route = routes.route(topic)?;
@@ -147,9 +175,12 @@ impl NameServer {
         if self.config.current().order_message_enable {
             route.order_topic_conf = self.kv.get(kv::ORDER_NAMESPACE, topic);
         }
+        if is_like_apache {
+            route.order_like_apache();
+        }
         let body = Bytes::from(route.encode_as(form));
         if !is_for_caller {
-            self.answers.put(generation, topic.clone(), form, body.clone());
+            answers.put(generation, topic.clone(), form, body.clone());
         }
         Some(body)
     }

@@ -13,10 +13,11 @@ use super::run_dir::{self, Announcement, Registration};
 use super::settings::java_properties::Pairs;
 use super::settings::{self, Warning};
 use super::{Role, StartError};
-use crate::engine::namesrv::config::NamesrvConfig;
+use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
 use crate::engine::namesrv::{self, NameServer, Running};
 use crate::engine::remoting::tls::Mode;
 use crate::engine::store::release_free_memory;
+use crate::engine::util::config_keys::{SetError, apache};
 use crate::engine::util::generics::spawn_blocking;
 use crate::engine::util::properties;
 
@@ -45,7 +46,12 @@ pub struct NamesrvOptions {
 impl NamesrvOptions {
     /// Returns the configuration, which `-p` prints with `to_text`, and its warnings.
     pub fn load(&self) -> Result<(NamesrvConfig, Vec<Warning>), StartError> {
-        let mut config = NamesrvConfig::default();
+        self.load_all().map(|(config, _, warnings)| (config, warnings))
+    }
+
+    /// Like [`NamesrvOptions::load`], with the added keys.
+    pub(crate) fn load_all(&self) -> Result<(NamesrvConfig, AddedKeys, Vec<Warning>), StartError> {
+        let (mut config, mut added) = (NamesrvConfig::default(), AddedKeys::default());
         if let Some(path) = &self.config {
             config.config_store_path.clone_from(path);
         }
@@ -53,8 +59,14 @@ impl NamesrvOptions {
         // If there is a configuration file, changes are saved in that file.
         defaults.retain(|(key, _)| file.is_none() || key != "configStorePath");
         let (given, literal) = settings::gather_with_warnings(&defaults, file, &self.settings)?;
-        let known: Vec<_> = NamesrvConfig::key_names().collect();
-        let (_, warnings) = settings::apply(given, &known, |key, value| config.set(key, value))?;
+        settings::check_supported(&given, &apache::NAMESRV, false)?;
+        let own = NamesrvConfig::key_names().chain(AddedKeys::key_names());
+        let (_, warnings) = settings::apply_all(given, own, &apache::NAMESRV, |key, value| {
+            match added.set(key, value) {
+                Err(SetError::Unknown) => config.set(key, value),
+                known => known,
+            }
+        })?;
         if let Some(port) = self.port {
             config.listen_port = port;
         }
@@ -69,7 +81,7 @@ impl NamesrvOptions {
             .map(|warning| warning.with_value_in_force(value))
             .collect();
         settings::refuse_warnings(self.strict, &warnings)?;
-        Ok((config, warnings))
+        Ok((config, added, warnings))
     }
 }
 
@@ -88,7 +100,7 @@ pub struct NamesrvNode {
 impl NamesrvNode {
     /// Starts the name server and registers it in the run directory.
     pub async fn start(options: &NamesrvOptions) -> Result<Self, StartError> {
-        let (config, warnings) = options.load()?;
+        let (config, added, warnings) = options.load_all()?;
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         let kv_path = config.kv_config_path.clone();
         let insists_on_tls = config.tls.mode() == Mode::Enforcing;
@@ -98,7 +110,8 @@ impl NamesrvNode {
                 StartError::listen("consolePort", (Ipv4Addr::LOCALHOST, port).into(), source)
             })?),
         };
-        let running = NameServer::start(config).await.map_err(|error| explain(error, kv_path))?;
+        let running =
+            NameServer::start_with(config, added).map_err(|error| explain(error, kv_path))?;
         let mut banner = Vec::new();
         if let Some(path) = &options.config {
             banner.push(format!("load config properties file OK, {}", path.display()));

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::connection::{CallError, Connection, NoRequests, Router};
 use super::frame::{Frame, Request};
 use super::tls::ClientTls;
-use crate::engine::protocol::request::signature::{ACCESS_KEY, Credentials, SIGNATURE};
+use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
 use crate::engine::util::generics::spawn;
 
 /// Time limit for connecting (`connectTimeoutMillis`).
@@ -175,6 +175,9 @@ impl Client {
             request.body = std::mem::take(slices).concat().into();
         }
         request.fields.set(ACCESS_KEY, credentials.access_key.as_str());
+        if let Some(browser) = credentials.browser {
+            request.fields.set(BROWSER, browser.to_string());
+        }
         let fields = request.fields.0.iter().map(|(name, value)| (&**name, value.as_str()));
         let signature = credentials.sign(fields, &request.body);
         request.fields.set(SIGNATURE, signature);

@@ -163,6 +163,8 @@ pub struct Connection {
     peer: SocketAddr,
     /// The address of the client, if `peer` is a broker that relays its connection.
     relayed_for: OnceLock<SocketAddr>,
+    /// The address that a trusted load balancer at `peer` has named.
+    announced: OnceLock<SocketAddr>,
     local: SocketAddr,
     unread: Arc<Unread>,
     /// The client, if it is in this process.
@@ -232,6 +234,7 @@ impl Connection {
             side,
             peer: unmap(peer),
             relayed_for: OnceLock::new(),
+            announced: OnceLock::new(),
             local: unmap(local),
             outbox: Outbox::new(&unread),
             unread,
@@ -263,7 +266,12 @@ impl Connection {
 
     /// The other end's address.
     pub fn peer(&self) -> SocketAddr {
-        self.relayed_for.get().copied().unwrap_or(self.peer)
+        self.relayed_for.get().or(self.announced.get()).copied().unwrap_or(self.peer)
+    }
+
+    /// Makes `client` the peer, because the other end is a trusted load balancer.
+    pub(super) fn announce(&self, client: SocketAddr) {
+        self.announced.get_or_init(|| unmap(client));
     }
 
     /// Makes `client` the peer, because the other end relays its connection. Only the first call counts.

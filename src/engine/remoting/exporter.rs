@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 
 use super::http::{Answering, HttpService, boxed};
-use super::server::{Ending, OnlyHttp, Server};
+use super::server::{Admission, Ending, OnlyHttp, Server};
 use super::tls::ServerTls;
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::config_keys::values::named_value;
@@ -47,5 +47,6 @@ impl<S: Monitored> HttpService for Pages<S> {
 /// Serves the pages for monitoring `server` at `address`, without TLS. Call it on a runtime.
 pub(crate) fn listen(server: &Arc<impl Monitored>, address: SocketAddr) -> io::Result<Server> {
     let router = OnlyHttp(Arc::new(Pages(Arc::new(Monitor::of_exporter(server)))));
-    Server::bind_ending(address, Arc::new(router), IDLE, ServerTls::disabled(), Ending::Orderly)
+    let admission = Admission { idle_limit: IDLE, tls: ServerTls::disabled(), balancers: None };
+    Server::bind_ending(address, Arc::new(router), admission, Ending::Orderly)
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -12,14 +12,17 @@ use tokio::io::BufReader;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 use super::connection::{CloseReason, Connection, NoRequests, Router};
 use super::frame::Frame;
 use super::http::{self, ACCEPT_PAUSE, HttpService, HttpStream, Limits};
+use super::passing::balancer::announced_client;
 use super::socket::set_resetting;
 use super::stalled::Waiting;
 use super::tls::{Accepted, Refusal, ServerTls};
 use super::unread::Unread;
+use crate::engine::util::addresses::AddressList;
 use crate::engine::util::addresses::listening::listen;
 use crate::engine::util::generics::spawn;
 
@@ -38,6 +41,16 @@ pub(crate) enum Ending {
     Orderly,
     /// See [`Connection::reset`].
     Reset,
+}
+
+/// How a port admits connections.
+#[derive(Clone)]
+pub(crate) struct Admission {
+    /// A connection without traffic for this long is closed.
+    pub idle_limit: Duration,
+    pub tls: Arc<ServerTls>,
+    /// The load balancers whose word about the address of a client counts.
+    pub balancers: Option<Arc<AddressList>>,
 }
 
 /// The router of a port that serves only HTTP and gRPC.
@@ -81,15 +94,19 @@ impl Server {
         idle_limit: Duration,
         tls: Arc<ServerTls>,
     ) -> io::Result<Self> {
-        Self::bind_ending(address, router, idle_limit, tls, Ending::Orderly)
+        Self::bind_ending(
+            address,
+            router,
+            Admission { idle_limit, tls, balancers: None },
+            Ending::Orderly,
+        )
     }
 
     /// Like [`Server::bind_with`], with the given `ending`. Call it on a runtime.
     pub(crate) fn bind_ending(
         address: SocketAddr,
         router: Arc<dyn Router>,
-        idle_limit: Duration,
-        tls: Arc<ServerTls>,
+        Admission { idle_limit, tls, balancers }: Admission,
         ending: Ending,
     ) -> io::Result<Self> {
         let listener = listen(address, BACKLOG)?;
@@ -104,6 +121,7 @@ impl Server {
             silent: Waiting::new(MOST_SILENT),
             http_limits: Limits::new(idle_limit),
             tls,
+            balancers,
             open: open.clone(),
             unread,
             stopped,
@@ -163,6 +181,7 @@ struct Doorway {
     silent: Arc<Waiting>,
     http_limits: Limits,
     tls: Arc<ServerTls>,
+    balancers: Option<Arc<AddressList>>,
     open: Open,
     unread: Arc<Unread>,
     stopped: watch::Receiver<bool>,
@@ -191,12 +210,12 @@ impl Doorway {
         let Ok(connection) = Connection::accepted(&stream, self.unread.clone()) else { return };
         self.open.lock().insert(connection.id(), connection.clone());
         let listed = Listed { open: self.open.clone(), id: connection.id() };
-        let mut doorway = self.clone();
+        let (doorway, mut stopped) = (self.clone(), self.stopped.clone());
         spawn(async move {
             let _listed = listed;
             let accepted = tokio::select! {
-                accepted = doorway.silent.during(doorway.tls.accept(stream, doorway.idle_limit)) => accepted,
-                _ = doorway.stopped.wait_for(|stop| *stop) => return,
+                accepted = doorway.silent.during(doorway.greet(&connection, stream)) => accepted,
+                _ = stopped.wait_for(|stop| *stop) => return,
             };
             let Some(accepted) = accepted else {
                 return tracing::debug!(peer = %connection.peer(), "too many silent connections");
@@ -211,6 +230,28 @@ impl Doorway {
                 }
             }
         });
+    }
+
+    /// Takes what comes before the first request: the header of a load balancer, and a TLS handshake.
+    async fn greet(
+        &self,
+        connection: &Connection,
+        mut stream: TcpStream,
+    ) -> Result<Accepted, Refusal> {
+        static WARNED: Once = Once::new();
+        let (peer, limit) = (connection.peer(), self.idle_limit);
+        match timeout(limit, announced_client(&mut stream)).await.or(Err(Refusal::Silent(limit)))? {
+  Ok(None) => {}
+  Ok(Some(client)) if self.balancers.as_ref().is_some_and(|list| list.contains(peer.ip())) => connection.announce(client),
+  Ok(Some(_)) => WARNED.call_once(|| {
+   tracing::warn!(%peer, "the addresses that a load balancer names are ignored; add it to trustedBalancers");
+  }),
+  Err(error) => {
+   if error.kind() == io::ErrorKind::InvalidData { tracing::warn!(%peer, %error, "connection refused"); }
+   return Err(Refusal::Gone);
+  }
+ }
+        self.tls.accept(stream, limit).await
     }
 
     async fn serve(self, connection: Arc<Connection>, accepted: Accepted) {

@@ -59,7 +59,7 @@ pub use self::log::scan::EndCause;
 pub(crate) use self::mending::Health;
 pub use self::queues::consume_queue::queue::Queue;
 pub use self::read::query::IndexQuery;
-pub(crate) use self::recovery::ownership::check_format;
+pub(crate) use self::recovery::ownership::{check_format, was_served};
 pub use self::recovery::recover::RecoveryReport;
 pub(crate) use self::recovery::unsupported::check_supported;
 pub use cleaning::Cleaned;

@@ -23,6 +23,20 @@ pub(crate) fn continued_hash(hash: i32, text: &str) -> i32 {
     rest.iter().fold(hash, |hash, byte| step(hash, u16::from(*byte)))
 }
 
+/// The bucket of `text` among `buckets`, by the jump consistent hash of Lamping and Veach with the random
+/// numbers of Guava. Apache's proxy places message groups with it.
+pub(crate) fn jump_hash(text: &str, buckets: i32) -> i32 {
+    let (mut state, mut bucket) = (i64::from(string_hash(text)) as u64, 0);
+    loop {
+        state = state.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);
+        let random = f64::from(((state >> 33) as i32).wrapping_add(1)) / 2_147_483_648.0;
+        match (f64::from(bucket + 1) / random) as i32 {
+            next if (0..buckets).contains(&next) => bucket = next,
+            _ => return bucket,
+        }
+    }
+}
+
 /// Sorts `items` in the order in which a `java.util.HashMap` iterates over them, if they were added
 /// in the given order. Does not reproduce the order in buckets with eight or more keys, which Java
 /// converts to trees.

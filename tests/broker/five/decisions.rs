@@ -1,4 +1,5 @@
-//! Checks the decisions of ACL 2.0 against tables that hold for Apache 5.5.0 too.
+//! Checks the decisions of ACL 2.0 against tables that hold for Apache 5.5.0 too, except that the
+//! requests 29, 30, 5002 and 5003 follow 5.5.1.
 //!
 //! To run them on another broker, set `RMQ_TEST_ACL_PEER=BROKER:PORT,GRPC:PORT`. It must belong to
 //! `DefaultCluster`, and have the super user `root` with the password `root-secret`.
@@ -40,18 +41,18 @@ const REQUESTS: &[(&[i32], &str)] = &[
     (&[10, 310, 320, 37, 370], "pub notG notC"),
     (&[11, 34, 41, 42, 309, 200_050, 200_051, 200_052, 200_053, 200_054], "sub notC"),
     (&[35, 36], "sub notT notC"),
-    (&[12], "sub get notG notC"),
+    (&[12, 29, 30], "sub get notG notC"),
     (&[14], "sub get notC"),
     (&[15], "sub update notC"),
     (&[38], "sub get notT notC"),
     (&[105], "pub sub get notG notC"),
-    (&[29, 30, 31, 32, 33, 202, 300, 351], "get notG notC"),
+    (&[31, 32, 33, 202, 300, 351], "get notG notC"),
     (&[203, 307, 343, 352], "get notT notC"),
     (&[208, 223, 303, 308, 321, 345, 200_055], "get notC"),
     (&[222, 314, 353], "update notC"),
     (&[323], "update notG notC"),
-    (&[207], "delete notT notC"),
-    (&[215], "delete notG notC"),
+    (&[207, 5003], "delete notT notC"),
+    (&[215, 5002], "delete notG notC"),
     (&[17], "create notG notC"),
     (&[204, 315, 317, 328, 3004, 3005, 3009, 3010], "get notT notG"),
     (&[3001, 3002, 3003, 3006, 3007, 3008], "update notT notG"),
@@ -126,6 +127,8 @@ fn sample(code: i32) -> Request {
             json!({"topicConfigList": [{"topicName": "T", "readQueueNums": 1, "writeQueueNums": 1}]})
         }
         200 => group,
+        5002 => json!({"topicList": ["T"]}),
+        5003 => json!({"groupNameList": ["G"]}),
         225 => json!({"groupConfigList": [group]}),
         34 => {
             json!({"clientID": "c", "consumerDataSet": [{"groupName": "G", "subscriptionDataSet": [subscription]}]})
@@ -312,4 +315,26 @@ async fn strangers_and_disabled_users_are_refused_with_code_16() {
         assert_eq!((answer.code, answer.remark.as_deref()), (16, Some(reason)));
     }
     subject.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_strict_authorization_lists_need_a_right() {
+    let root = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(root.path(), &format!("{ON}strictAuthorization=true")).await;
+    for (entries, expected) in [
+        ("+Topic:T=All +Group:G=All", &[46, 400][..]),
+        ("+Topic:*=List", &[21, 305]),
+        ("+*=List", &[21, 201, 305, 402]),
+        ("+Cluster:*=Get", &[26, 28, 43, 45]),
+    ] {
+        add_user(&broker.address, "app", entries).await;
+        for code in [21, 26, 28, 43, 45, 46, 201, 305, 400, 402] {
+            assert_eq!(
+                is_allowed(&as_user(&broker.address, "app"), sample(code)).await,
+                expected.contains(&code),
+                "{entries} {code}"
+            );
+        }
+    }
+    broker.broker.stop().await;
 }

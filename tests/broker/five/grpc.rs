@@ -17,7 +17,7 @@ use serde_json::json;
 use tonic_prost::ProstCodec;
 
 use super::request;
-use crate::broker::grpc_client::{Client, message, path, resource};
+use crate::broker::grpc_client::{Client, code, message, path, resource};
 use crate::broker::support::{Peer, TestBroker};
 use crate::support::waiting::PATIENCE;
 
@@ -173,5 +173,51 @@ async fn a_namespace_without_its_own_topic_uses_the_plain_topic_and_group() {
         assert_eq!(broker.broker.offsets.groups_of(topic), [group.into()]);
     }
     assert!(broker.stored("Own", 0).is_empty());
+    broker.broker.stop().await;
+}
+
+/// The answer to the settings of a consumer of the group G.
+async fn introduce(client: &Client, settings: Settings) -> (Code, impl Sized) {
+    let pub_sub =
+        Some(Role::Subscription(Subscription { group: resource("G"), ..Subscription::default() }));
+    let command = Some(Command::Settings(Settings { pub_sub, ..settings }));
+    let request = client.request(
+        stream::iter([TelemetryCommand { status: None, command }]).chain(stream::pending()),
+    );
+    let codec = ProstCodec::<TelemetryCommand, TelemetryCommand>::default();
+    let mut answers = client.grpc().streaming(request, path("Telemetry"), codec).await.unwrap();
+    (code(answers.get_mut().message().await.unwrap().unwrap().status), answers)
+}
+
+/// Such a client sets its deadline to the time to wait plus its timeout. Here the wait is zero.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receive_without_a_polling_time_leaves_half_of_the_timeout_of_the_client() {
+    let root = tempfile::tempdir().unwrap();
+    let limits = "grpcClientConsumerMinLongPollingTimeoutMillis=0\ngrpcClientConsumerMaxLongPollingTimeoutMillis=3600000";
+    let (broker, client) = start(root.path(), limits).await;
+    let settings = Settings {
+        client_type: Some(ClientType::PushConsumer.into()),
+        request_timeout: (2 * PATIENCE).try_into().ok(),
+        ..Settings::default()
+    };
+    let (status, _stream) = introduce(&client, settings).await;
+    assert_eq!(status, Code::Ok);
+    let received =
+        tokio::time::timeout(PATIENCE / 2, receive(&client, resource("T"), resource("G"))).await;
+    assert_eq!(received, Ok(Vec::new()));
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lite_consumer_is_refused() {
+    const LITE_PUSH_CONSUMER: i32 = 5;
+    let root = tempfile::tempdir().unwrap();
+    let (broker, client) = start(root.path(), "").await;
+    let (status, _stream) = introduce(
+        &client,
+        Settings { client_type: Some(LITE_PUSH_CONSUMER), ..Settings::default() },
+    )
+    .await;
+    assert_eq!(status, Code::UnrecognizedClientType);
     broker.broker.stop().await;
 }

@@ -2,6 +2,8 @@
 //! are built as Apache 5.5.0 writes them.
 
 mod apache_store;
+mod balancers;
+mod consumers;
 mod decisions;
 mod grpc;
 mod pops;

@@ -106,6 +106,7 @@ async fn remoting_clients_reach_each_broker_by_its_name() {
     // The brokers tell a member about another one.
     other.heartbeat(&consumer("two", "G", &["T"])).await;
     assert_eq!(client.pushed().await.code, 40);
+    until_answered(&client, || request(203, "consumerGroup=G"), 0).await;
     for (request, expected) in [
         (send(""), 15),
         (send("broker-c"), 14),

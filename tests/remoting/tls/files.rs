@@ -4,10 +4,10 @@
 use std::fs;
 use std::path::Path;
 
-use rmq::engine::remoting::tls::{ServerTls, TlsSettings};
+use rmq::engine::remoting::tls::{ClientTls, ServerTls, TlsSettings};
 use rmq::engine::util::config_keys::SetError;
 
-use super::{echo, file, serve, settings, showing, trusting_file};
+use super::{calling, echo, file, serve, settings, showing, trusting_file};
 use crate::support::waiting::Wait;
 
 fn problem(settings: TlsSettings) -> String {
@@ -164,5 +164,38 @@ fn the_file_of_settings_never_loses_a_demand_for_tls() {
     ] {
         let refusal = read(&format!("#\n{line}")).unwrap_err().to_string();
         assert!(refusal.contains("line 2: "), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn a_client_takes_its_renewed_certificate_and_authority() {
+    let folder = tempfile::tempdir().unwrap();
+    let [key, pem, trust] =
+        ["key", "pem", "trust"].map(|name| folder.path().join(name).display().to_string());
+    put(folder.path(), "other");
+    fs::copy(file("stranger.pem"), &trust).unwrap();
+    let client = calling(ClientTls::open(&settings(&[
+        ("tls.test.mode.enable", "false"),
+        ("tls.client.authServer", "true"),
+        ("tls.client.keyPath", &key),
+        ("tls.client.certPath", &pem),
+        ("tls.client.trustCertPath", &trust),
+    ])));
+    let server = serve(showing(
+        "server",
+        &[
+            ("tls.server.need.client.auth", "require"),
+            ("tls.server.authClient", "true"),
+            ("tls.server.trustCertPath", "@ca.pem"),
+        ],
+    ))
+    .await;
+    echo(&client, &server, "refused").await.unwrap_err();
+
+    put(folder.path(), "client");
+    fs::copy(file("ca.pem"), &trust).unwrap();
+    let mut wait = Wait::begin();
+    while let Err(error) = echo(&client, &server, "accepted").await {
+        wait.sleep(format!("the new files are not used: {error:?}")).await;
     }
 }

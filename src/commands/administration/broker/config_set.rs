@@ -10,6 +10,7 @@ use crate::engine::admin::Admin;
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::node::settings;
 use crate::engine::util::config_keys::SetError;
+use crate::engine::util::config_keys::apache;
 
 /// Change the configuration of running brokers
 ///
@@ -93,7 +94,12 @@ async fn values(
     // Brokers do not show keys without a value. Those of Apache (without `bindAddress`) cannot set
     // them either.
     if keys.contains(&"bindAddress") {
-        keys.extend(settings::broker_keys());
+        keys.extend(
+            settings::broker_keys()
+                .into_iter()
+                .chain(apache::BROKER.names())
+                .map(|key| key as &str),
+        );
     }
     if !keys.is_empty() && !keys.contains(&key) {
         return Err(CommandError::not_found(format!("unknown configuration key `{key}`"))

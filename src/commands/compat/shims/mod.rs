@@ -5,6 +5,7 @@
 
 mod benchmark;
 mod command_line;
+mod conf;
 mod jvm_options;
 mod quickstart;
 mod scripts;
@@ -24,6 +25,7 @@ pub use self::shell::ShellCall;
 use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::counted;
 use crate::commands::output::view::{Column, View};
 
 /// Create drop-in replacements for Apache's scripts (mqadmin, mqbroker, tools.sh, ...)
@@ -33,7 +35,8 @@ use crate::commands::output::view::{Column, View};
 /// System properties that RocketMQ reads, such as -Drocketmq.namesrv.addr, have the same effect as
 /// in Apache's scripts. Other JVM options, including those in JAVA_OPT, have no effect; the
 /// replacements print a note about them. A symbolic link to rmq with the name of a script works
-/// like the script.
+/// like the script. Servers also log to ~/logs/rocketmqlogs, or to RMQ_LOG_DIR. Beside a new DIR named
+/// bin, the folder conf gets files for each topology; existing files stay.
 #[derive(Debug, clap::Args)]
 pub struct Shims {
     /// Directory for the scripts, such as bin
@@ -66,6 +69,22 @@ impl Command for Shims {
             .collect();
         if !others.is_empty() {
             cli.confirm(&format!("Replace {} in {}?", others.join(", "), dir.display()))?;
+        }
+        // Scripts that are in use must not find a new `broker.conf`, which renames their broker.
+        let is_new = !dir.join("mqbroker").exists();
+        if is_new && dir.ends_with("bin") {
+            let folder = dir.with_file_name("conf");
+            match conf::complete(&folder) {
+                Ok(0) => {}
+                Ok(created) => cli.out.note(&format!(
+                    "Created {} in {}",
+                    counted(created, "file"),
+                    folder.display()
+                )),
+                Err(error) => cli
+                    .out
+                    .warn(&format!("cannot create the files in {}: {error}", folder.display())),
+            }
         }
         let mut rows = Vec::new();
         for script in SCRIPTS {

@@ -9,6 +9,7 @@ use crate::commands::administration::broker as broker_command;
 use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::logging::copy_to_files;
 use crate::commands::compat::options::{Opt, ParsedOptions, flag, value};
 use crate::commands::local::down::Down;
 use crate::commands::local::namesrv::{Namesrv, warn};
@@ -63,6 +64,7 @@ pub fn broker(cli: &Cli, jvm: &JvmOptions, words: &[String]) -> CommandResult {
     if options.has('p') || options.has('m') {
         return broker_command::print(cli, &broker, !options.has('p'));
     }
+    copy_to_files(cli, &["broker"], true);
     broker_command::serve(cli, &broker)
 }
 
@@ -94,10 +96,12 @@ pub fn proxy(cli: &Cli, jvm: &JvmOptions, words: &[String]) -> CommandResult {
     let defaults = jvm.settings(&cli.out, java_properties::for_broker);
     let Some(file) = options.local_mode()? else {
         options.defaults = defaults;
+        copy_to_files(cli, &["proxy"], true);
         return local_proxy::serve(cli, &options);
     };
     let config = given.get('c').map(Into::into).or(file).or_else(|| in_home("broker.conf"));
     let mut broker = BrokerOptions { defaults, config, namesrv, ..BrokerOptions::default() };
+    copy_to_files(cli, &["broker", "proxy"], true);
     warn(cli, &options.apply_to(&mut broker)?);
     broker_command::serve_with(cli, &broker, Some(local_proxy::BANNER))
 }
@@ -118,6 +122,9 @@ pub fn controller(_: &Cli, _: &[String]) -> CommandResult {
 pub fn namesrv(cli: &Cli, jvm: &JvmOptions, words: &[String]) -> CommandResult {
     let defaults = jvm.settings(&cli.out, java_properties::for_namesrv);
     let Some(options) = parse(cli, "mqnamesrv", &[CONFIG, PRINT], words)? else { return Ok(()) };
+    if !options.has('p') {
+        copy_to_files(cli, &["namesrv"], true);
+    }
     Namesrv::of_script(defaults, options.get('c').map(Into::into), options.has('p')).run(cli)
 }
 

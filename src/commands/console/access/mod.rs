@@ -8,7 +8,7 @@
 mod attempts;
 
 use std::collections::HashMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -56,6 +56,8 @@ pub struct User {
     pub may_change: bool,
     /// Whether `name` is an account of the cluster. Other users have the rights of the console itself.
     pub is_account: bool,
+    /// For an account: the address of the current request, to which the brokers apply their rules.
+    pub browser: Option<IpAddr>,
     /// Time of the last request of the login. The channel is closed when the login ends.
     session: Option<watch::Receiver<Instant>>,
 }
@@ -63,7 +65,7 @@ pub struct User {
 impl User {
     /// A user who has not signed in.
     pub fn anonymous(global: GlobalArgs, may_change: bool) -> Self {
-        Self { name: None, global, may_change, is_account: false, session: None }
+        Self { name: None, global, may_change, is_account: false, browser: None, session: None }
     }
 
     /// Ends when the user signs out or the login expires.
@@ -203,7 +205,11 @@ impl Access {
             && session.unused_for() < LONGEST_PAUSE
         {
             session.last_used.send_replace(Instant::now());
-            return Some(session.user.clone());
+            let browser = session
+                .user
+                .is_account
+                .then(|| browser(headers, peer).unwrap_or(Ipv4Addr::UNSPECIFIED.into()));
+            return Some(User { browser, ..session.user.clone() });
         }
         // A proxy on this machine passes on requests from elsewhere.
         let is_passed_on = headers.contains_key(FORWARDED) || headers.contains_key(FORWARDED_FOR);
@@ -273,6 +279,17 @@ impl Access {
         if let Some(token) = cookie(headers, &self.cookie) {
             self.sessions.lock().remove(token);
         }
+    }
+}
+
+/// The address of the browser, if it is known. A proxy on this machine names it.
+fn browser(headers: &HeaderMap, peer: Option<IpAddr>) -> Option<IpAddr> {
+    let peer = peer?.to_canonical();
+    match headers.get_all(FORWARDED_FOR).iter().next_back() {
+        _ if !peer.is_loopback() => Some(peer),
+        // The browser can have written all addresses but the last one.
+        Some(list) => list.to_str().ok()?.rsplit(',').next()?.trim().parse().ok(),
+        None => (!headers.contains_key(FORWARDED)).then_some(peer),
     }
 }
 

@@ -4,6 +4,7 @@
 //! are limited in age, number and size.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -66,6 +67,7 @@ pub struct Key {
     pub context: Option<String>,
     pub user: Option<String>,
     pub is_account: bool,
+    pub browser: Option<IpAddr>,
     pub words: Vec<String>,
 }
 
@@ -141,8 +143,13 @@ mod tests {
     use super::{Answer, Arc, Cache, Duration, Instant, Key, MOST_ENTRIES, Outcome, spawn};
 
     async fn ask(cache: &Arc<Cache>, user: &str, result: usize) -> serde_json::Value {
-        let key =
-            Key { context: None, user: Some(user.into()), is_account: true, words: Vec::new() };
+        let key = Key {
+            browser: None,
+            context: None,
+            user: Some(user.into()),
+            is_account: true,
+            words: Vec::new(),
+        };
         loop {
             let answer = Answer::new(Outcome::of(result.to_string()), Instant::now());
             let entry = cache.get(key.clone(), Duration::from_secs(60), || spawn(async { answer }));

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::fields::Fields;
 use super::panel;
 use crate::commands::cli::common_args::GlobalArgs;
+use crate::commands::console::access::User;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
 use crate::commands::parser::Table;
@@ -78,7 +79,13 @@ impl Sample {
         let mut sample = Self::default();
         for (command, read) in RECORDED {
             let words: Vec<String> = command.split(' ').map(str::to_owned).collect();
-            let outcome = panel::run(table, global.clone(), &words, Format::Json, Asked::default());
+            let outcome = panel::run(
+                table,
+                &User::anonymous(global.clone(), false),
+                &words,
+                Format::Json,
+                Asked::default(),
+            );
             for row in outcome.json()["result"].as_array().into_iter().flatten() {
                 read(row, &mut sample);
             }

@@ -7,9 +7,9 @@ use maud::{Markup, PreEscaped, html};
 use serde_json::{Value, json};
 
 use super::expression;
-use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::console::access::User;
 use crate::commands::output::html::{Asked, encoded, note, with_code};
 use crate::commands::output::language::Language;
 use crate::commands::output::progress::Meter;
@@ -25,20 +25,14 @@ pub struct Outcome {
 }
 
 /// Runs a command of `table`. `asked` selects and sorts the rows of its results.
-pub fn run(
-    table: &Table,
-    global: GlobalArgs,
-    words: &[String],
-    format: Format,
-    asked: Asked,
-) -> Outcome {
-    run_with(table, global, words, format, asked, None, &|row, matches, cli| row.run(matches, cli))
+pub fn run(table: &Table, user: &User, words: &[String], format: Format, asked: Asked) -> Outcome {
+    run_with(table, user, words, format, asked, None, &|row, matches, cli| row.run(matches, cli))
 }
 
 /// Like [`run`], but calls `work` in place of the command, and reports the progress to `meter`.
 pub fn run_with(
     table: &Table,
-    global: GlobalArgs,
+    user: &User,
     words: &[String],
     format: Format,
     asked: Asked,
@@ -54,8 +48,9 @@ pub fn run_with(
     if !sort.is_empty() {
         view.sort_by = Some(sort.to_owned());
     }
-    let cli =
-        Cli { global, out: Printer::for_browser(format, asked).with_view(view).with_meter(meter) };
+    let mut out = Printer::for_browser(format, asked).with_view(view).with_meter(meter);
+    out.browser = user.browser;
+    let cli = Cli { global: user.global.clone(), out };
     let ended = work(row, &matches, &cli);
     Outcome { text: cli.out.collected(), error: ended.err(), notes: cli.out.collected_notes() }
 }

@@ -1,4 +1,4 @@
-//! `rmq doctor config`: check configuration files of brokers, and correct misspelt keys.
+//! `rmq doctor config`: check configuration files, and correct misspelt keys.
 
 use std::path::PathBuf;
 
@@ -11,16 +11,16 @@ use crate::engine::doctor::rule::Severity;
 use crate::engine::node::settings::config_lint::fix::{Correction, Plan};
 use crate::engine::node::settings::config_lint::{Problem, lint};
 
-/// Check the configuration files of brokers for mistakes
+/// Check the configuration files of servers for mistakes
 ///
 /// Finds unknown keys, settings without effect, invalid values, roles and ids that contradict each
 /// other, relative paths, and values with comments, quotes, full-width signs or backslashes. If you give several files, it also finds names, stores and ports that
-/// two brokers share. No broker has to run. --fix corrects misspelt keys and saves the old file as
+/// two brokers share. No server has to run. --fix corrects misspelt keys in the files of brokers, and saves the old file as
 /// FILE.bak. It shows each line before and after, and the effect of the correction. It leaves a
 /// misspelt key as it is if the correct key would prevent the broker from opening its store.
 #[derive(Debug, clap::Args)]
 pub struct DoctorConfig {
-    /// Configuration files in Apache's .properties format
+    /// Files of brokers, name servers, proxies (JSON) or accounts (YAML)
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Correct misspelt keys in the files
@@ -82,7 +82,7 @@ impl DoctorConfig {
             .collect();
         cli.out.list(&rows)?;
         if rows.is_empty() {
-            cli.out.note("No misspelt keys");
+            cli.out.note("No misspelt keys of brokers");
         }
         let refused: Vec<&str> =
             rows.iter().filter_map(|row| row.correction.refused.as_deref()).collect();

@@ -1,19 +1,19 @@
 //! Decides about requests and calls, for both kinds of caller: the accounts of RocketMQ 4 and the users
 //! of ACL 2.0. All errors are reasons for the client, worded as in Apache.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use super::account::Account;
 use super::needs::{Fields, Needs};
 use super::permission::Permission;
-use super::users::needs::for_each_need;
+use super::users::needs::{for_each_need, is_about_others};
 use super::users::policy::{Actions, Need, User};
 use super::users::settings::Checks;
 use super::{Acl, Rules};
 use crate::engine::protocol::name_rules::TRACE_TOPIC;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::protocol::request::signature::{ACCESS_KEY, Credentials, SIGNATURE};
+use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Frame;
 
@@ -128,23 +128,51 @@ impl Acl {
         is_signed: impl Fn(&Credentials, &Frame, &Fields<'_>) -> bool,
     ) -> Result<(), String> {
         let rules = self.rules.read().clone();
-        if rules.is_white(peer) {
-            return Ok(());
-        }
         let mut fields = Fields::new();
         let read = request.fields().for_each(&mut |name, value| {
             fields.insert(name.to_owned(), value);
             Ok(())
         });
         read.map_err(|error| error.to_string())?;
-        let verify = |holder: &Holder<'_>| match is_signed(holder.credentials(), request, &fields) {
+        let (peer, browser) = self.sources(peer, fields.get(BROWSER).map(|text| &**text));
+        let mut unlisted =
+            [peer].into_iter().chain(browser).filter(|source| !rules.is_white(*source));
+        unlisted
+            .try_for_each(|source| self.decide_for(&rules, request, &fields, source, &is_signed))
+    }
+
+    /// The addresses from which a request must be allowed. A console names that of its `browser`. Anybody can
+    /// do that, so it replaces the address of the sender only if the sender is trusted.
+    pub(in crate::engine::broker) fn sources(
+        &self,
+        peer: IpAddr,
+        browser: Option<&str>,
+    ) -> (IpAddr, Option<IpAddr>) {
+        match browser.map(|text| text.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into())) {
+            Some(browser) if self.trusted.as_ref().is_some_and(|list| list.contains(peer)) => {
+                (browser, None)
+            }
+            browser => (peer, browser),
+        }
+    }
+
+    fn decide_for(
+        &self,
+        rules: &Rules,
+        request: &Frame,
+        fields: &Fields<'_>,
+        peer: IpAddr,
+        is_signed: impl Fn(&Credentials, &Frame, &Fields<'_>) -> bool,
+    ) -> Result<(), String> {
+        let verify = |holder: &Holder<'_>| match is_signed(holder.credentials(), request, fields) {
             true => Ok(()),
             false => Err(holder.wrong_signature()),
         };
-        let user = match self.holder(&rules, fields.get(ACCESS_KEY).map(|name| &**name)) {
+        let user = match self.holder(rules, fields.get(ACCESS_KEY).map(|name| &**name)) {
             Ok(Holder::Account(account)) if account.white_list.contains(peer) => return Ok(()),
             Ok(holder @ Holder::Account(account)) => {
-                return verify(&holder).and_then(|()| allows(account, request, &fields));
+                return verify(&holder)
+                    .and_then(|()| allows(account, request, fields, self.is_strict));
             }
             Ok(Holder::User(user)) => Ok(user),
             Err(reason) => Err(reason),
@@ -158,7 +186,9 @@ impl Acl {
         if request.request_code().is_about_accounts() && !user.clone()?.is_super {
             return Err("only a super user may read or change accounts".to_owned());
         }
-        for_each_need(request, &fields, &guard.cluster, &|need| user.clone()?.check(need, peer))
+        for_each_need(request, fields, (&guard.cluster, self.is_strict), &|need| {
+            user.clone()?.check(need, peer)
+        })
     }
 
     /// Checks that `asker` may do one of `actions` with a topic, or with the group whose retry topic it
@@ -235,9 +265,14 @@ fn is_signed(credentials: &Credentials, request: &Frame, fields: &Fields<'_>) ->
     verify(None) || (is_query && verify(Some(UNIQUE_KEY_QUERY)))
 }
 
-fn allows(account: &Account, request: &Frame, fields: &Fields<'_>) -> Result<(), String> {
+fn allows(
+    account: &Account,
+    request: &Frame,
+    fields: &Fields<'_>,
+    is_strict: bool,
+) -> Result<(), String> {
     let needs = Needs::of(request, fields)?;
-    if needs.admin && !account.admin {
+    if (needs.admin || (is_strict && is_about_others(request.request_code()))) && !account.admin {
         let (code, name) = (request.code, &account.credentials.access_key);
         return Err(format!(
             "Need admin permission for request code={code}, but accessKey={name} is not"

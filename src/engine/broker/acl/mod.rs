@@ -40,9 +40,11 @@ use self::account::{Account, AclFile};
 use self::confirmed::{Confirmed, Editing};
 use self::users::settings::Guard;
 use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::added::AddedKeys;
 use crate::engine::protocol::bodies::acl::AclConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::request::signature::Credentials;
+use crate::engine::util::addresses::AddressList;
 use crate::engine::util::addresses::Addresses;
 use crate::engine::util::generics::{SortIndirect, spawn_blocking};
 use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
@@ -102,6 +104,10 @@ pub struct Acl {
     rules: RwLock<Arc<Rules>>,
     /// `None` without ACL 2.0.
     guard: Option<Guard>,
+    /// `strictAuthorization`.
+    is_strict: bool,
+    /// `trustedBalancers`.
+    trusted: Option<AddressList>,
     /// Locked while files are changed or read again.
     editing: Mutex<Editing>,
     /// `None` outside a failover group.
@@ -141,12 +147,27 @@ impl Acl {
         Ok(Some(Self { guard: Some(guard), ..accounts }))
     }
 
+    pub(super) fn with_keys(self, keys: &AddedKeys) -> Self {
+        Self {
+            is_strict: keys.strict_authorization,
+            trusted: keys.trusted_balancers.clone(),
+            ..self
+        }
+    }
+
+    /// Checks the text of one account file, as a start does.
+    pub(crate) fn check_file(path: &Path, text: &str) -> Result<(), AclError> {
+        Rules::new(vec![(path.to_owned(), text.to_owned())]).map(drop)
+    }
+
     fn with_rules(home: Option<PathBuf>, rules: Rules) -> Self {
         let rules = RwLock::new(Arc::new(rules));
         Self {
             home,
             rules,
             guard: None,
+            is_strict: false,
+            trusted: None,
             confirmed: None,
             editing: Mutex::default(),
             changed: OnceLock::new(),

@@ -1,5 +1,5 @@
 //! Handles the requests about the settings of consumer groups. Request code 200 creates or changes
-//! a group, 225 several groups, 207 deletes a group, 201 lists all groups, and 352 returns one.
+//! a group, 225 several groups, 207 deletes a group, 5003 several, 201 lists all groups, and 352 returns one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,8 +17,9 @@ use crate::engine::protocol::bodies::groups::subscription_group::GroupConfigList
 use crate::engine::protocol::bodies::groups::subscription_group::{
     PRIORITY_FACTOR, SubscriptionGroupConfig,
 };
+use crate::engine::protocol::bodies::lists::GroupsToDelete;
 use crate::engine::protocol::headers::groups::{DeleteSubscriptionGroupHeader, GroupHeader};
-use crate::engine::protocol::names::check_len;
+use crate::engine::protocol::names::{GroupName, check_len};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
@@ -139,21 +140,48 @@ pub fn delete(
 ) -> Result<Reply, Reply> {
     check_master(broker)?;
     let header: DeleteSubscriptionGroupHeader = request.header()?;
-    let group = header.group_name;
+    // The tools of RocketMQ 5 use another name.
+    let with_offsets = header.remove_offset
+        || request.fields().get("cleanOffset")?.is_some_and(|clean| clean == "true");
+    remove(broker, connection, header.group_name, with_offsets).map(|()| Reply::success())
+}
+
+/// DELETE_SUBSCRIPTION_GROUP_LIST (5003). A blank name deletes nothing. A later failure is not undone.
+pub(in crate::engine::broker) fn delete_all(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    check_master(broker)?;
+    let GroupsToDelete { group_name_list: groups, clean_offset } = Body::decode(request.body())?;
+    check_list_len(groups.len())?;
+    if groups.is_empty() || groups.iter().any(|group| group.trim().is_empty()) {
+        return Err(Reply::refuse(
+            ResponseCode::INVALID_PARAMETER,
+            "the list is empty, or has a blank name",
+        ));
+    }
+    groups.into_iter().try_for_each(|group| remove(broker, connection, group, clean_offset))?;
+    Ok(Reply::success())
+}
+
+fn remove(
+    broker: &Broker,
+    connection: &Connection,
+    group: GroupName,
+    with_offsets: bool,
+) -> Result<(), Reply> {
     tracing::info!(%group, from = %connection.peer(), "group deleted");
     broker.groups.remove(&group);
     confirm(broker)?;
-    // The tools of RocketMQ 5 use another name.
-    if header.remove_offset
-        || request.fields().get("cleanOffset")?.is_some_and(|clean| clean == "true")
-    {
+    if with_offsets {
         lifecycle::forget_group(broker, &group);
         share(broker, |changed| changed.without_offsets.insert(group.to_string()))?;
     }
     if broker.config().auto_delete_unused_stats {
         broker.stats.forget_group(&group);
     }
-    Ok(Reply::success())
+    Ok(())
 }
 
 /// GET_ALL_SUBSCRIPTIONGROUP_CONFIG (201).

@@ -1,5 +1,5 @@
 //! Handles the requests about topics. Request code 17 creates or changes a topic, 18 several topics,
-//! and 215 deletes a topic. 21 lists all topics, 305 lists the system topics, and 351 returns the settings of one
+//! 215 deletes a topic, and 5002 several. 21 lists all topics, 305 lists the system topics, and 351 returns the settings of one
 //! topic.
 
 use std::collections::BTreeMap;
@@ -19,6 +19,7 @@ use crate::engine::protocol::bodies::topic_config::{
     MESSAGE_TYPE, TopicConfig, TopicFilterType, TopicType,
 };
 use crate::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
+use crate::engine::protocol::names::TopicName;
 use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
 use crate::engine::remoting::connection::Connection;
@@ -148,6 +149,28 @@ pub fn delete(
     let TopicHeader { topic } = request.header()?;
     check_master(broker)?;
     check_name(&broker.topics, &topic)?;
+    remove(broker, connection, topic).map(|()| Reply::success())
+}
+
+/// DELETE_TOPIC_IN_BROKER_LIST (5002). An invalid name deletes nothing. A later failure is not undone.
+pub(in crate::engine::broker) fn delete_all(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    check_master(broker)?;
+    let topics = TopicList::decode(request.body())?.topic_list;
+    check_list_len(topics.len())?;
+    if topics.is_empty() {
+        return Err(Reply::refuse(ResponseCode::INVALID_PARAMETER, "the list names no topic"));
+    }
+    let checked = topics.iter().try_for_each(|topic| check_name(&broker.topics, topic));
+    checked.map_err(|refusal| Reply { code: ResponseCode::INVALID_PARAMETER, ..refusal })?;
+    topics.into_iter().try_for_each(|topic| remove(broker, connection, topic))?;
+    Ok(Reply::success())
+}
+
+fn remove(broker: &Broker, connection: &Connection, topic: TopicName) -> Result<(), Reply> {
     tracing::info!(%topic, from = %connection.peer(), "topic deleted");
     broker.topics.remove(&topic);
     confirm(broker)?;
@@ -162,7 +185,7 @@ pub fn delete(
     if broker.config().auto_delete_unused_stats {
         broker.stats.forget_topic(&topic);
     }
-    Ok(Reply::success())
+    Ok(())
 }
 
 /// Refuses to create or delete topics with reserved or invalid names.

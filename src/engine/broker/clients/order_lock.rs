@@ -1,6 +1,7 @@
 //! Handles the requests of orderly consumers for queue locks: LOCK_BATCH_MQ (41) and
 //! UNLOCK_BATCH_MQ (42).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -38,7 +39,9 @@ pub(crate) fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request:
 /// LOCK_BATCH_MQ (41). In a group, blocks until a majority knows a new owner, so that the next leader
 /// gives the queue to nobody else.
 pub fn lock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
-    let LockBatchBody { client_id, consumer_group, mq_set } = body(request)?;
+    let LockBatchBody { client_id, consumer_group, mut mq_set } = body(request)?;
+    let mut named = HashSet::new();
+    mq_set.retain(|queue| named.insert(queue.clone()));
     let (locks, group) = (&broker.order_locks, broker.group.get());
     check_leader(&broker.config())?;
     let held = locks.count_held(&consumer_group, &client_id, &mq_set);

@@ -3,8 +3,10 @@
 //! Programs can build a [`BrokerConfig`] field by field, so that struct gets no further field.
 
 use std::ops::{Deref, DerefMut};
+use std::time::Duration;
 
 use super::BrokerConfig;
+use crate::engine::util::addresses::AddressList;
 use crate::engine::util::config_keys::{Key, SetError, config_keys};
 
 config_keys! {
@@ -14,6 +16,29 @@ config_keys! {
 
     "scrubBytesPerSecond" scrub_bytes_per_second: u64 = 8 << 20, Bytes, Live, "Rate at which the broker checks its store for damage; 0 stops the check (rmq only).";
     "scrubIntervalHours" scrub_interval_hours: u64 = 24, Hours, Live, "Pause between two checks of the whole store, at least one hour (rmq only).";
+    "strictAuthorization" strict_authorization: bool = false, None, Start, "With access control, lists of all topics, groups, offsets and settings need a right (rmq only).";
+    "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers and consoles whose word about the address of a client counts, separated by `;` (rmq only).";
+    "grpcClientConsumerMinLongPollingTimeoutMillis" grpc_client_consumer_min_long_polling_timeout_millis: u64 = 5000, Milliseconds, Live, "Shortest wait of a gRPC consumer (a key of Apache 5).";
+    "grpcClientConsumerMaxLongPollingTimeoutMillis" grpc_client_consumer_max_long_polling_timeout_millis: u64 = 20_000, Milliseconds, Live, "Longest wait of a gRPC consumer, at most an hour (a key of Apache 5).";
+    "grpcClientConsumerLongPollingBatchSize" grpc_client_consumer_long_polling_batch_size: i32 = 32, Count, Live, "Messages that a gRPC push consumer asks for at once (a key of Apache 5).";
+    "minInvisibleTimeMillsForRecv" min_invisible_time_mills_for_recv: u64 = 10_000, Milliseconds, Live, "Shortest invisible time for gRPC consumers (a key of Apache 5).";
+    "grpcClientProducerMaxAttempts" grpc_client_producer_max_attempts: i32 = 3, Count, Live, "Attempts of a gRPC producer (a key of Apache 5).";
+    "grpcClientProducerBackoffInitialMillis" grpc_client_producer_backoff_initial_millis: i64 = 10, Milliseconds, Live, "First pause of a gRPC producer (a key of Apache 5).";
+    "grpcClientProducerBackoffMaxMillis" grpc_client_producer_backoff_max_millis: i64 = 1000, Milliseconds, Live, "Longest pause of a gRPC producer (a key of Apache 5).";
+    "grpcClientProducerBackoffMultiplier" grpc_client_producer_backoff_multiplier: i32 = 2, None, Live, "Factor between the pauses of a gRPC producer (a key of Apache 5).";
+    "userPropertyMaxNum" user_property_max_num: u64 = 128, Count, Live, "Most properties in a message of a gRPC producer (a key of Apache 5).";
+    "maxUserPropertySize" max_user_property_size: u64 = 16_384, Bytes, Live, "Most bytes in these properties (a key of Apache 5).";
+    "maxMessageGroupSize" max_message_group_size: u64 = 64, Bytes, Live, "Names of message groups must be shorter; 0 for no limit (a key of Apache 5).";
+    "enableMessageBodyEmptyCheck" enable_message_body_empty_check: bool = true, None, Live, "Refuse empty bodies from gRPC producers (a key of Apache 5).";
+}
+
+impl AddedKeys {
+    /// The shortest and the longest time that a gRPC consumer waits for a message.
+    pub(crate) fn polling_limits(&self) -> (Duration, Duration) {
+        let longest = self.grpc_client_consumer_max_long_polling_timeout_millis.min(3_600_000);
+        let shortest = self.grpc_client_consumer_min_long_polling_timeout_millis.min(longest);
+        (Duration::from_millis(shortest), Duration::from_millis(longest))
+    }
 }
 
 /// All keys of a broker.

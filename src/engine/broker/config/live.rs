@@ -15,11 +15,11 @@ use tokio::sync::watch;
 use super::added::{AddedKeys, BrokerSettings};
 use super::rules::{ConfigError, Overruled};
 use super::start_error::StartError;
-use super::unsupported::check_settings;
+
 use super::{BrokerConfig, BrokerRole, drained};
 use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::util::config_keys::SetError;
 use crate::engine::util::config_keys::running::{ChangedKeys, Current, RunningConfig};
+use crate::engine::util::config_keys::{SetError, apache};
 use crate::engine::util::properties::Property;
 
 /// Keys that requests cannot change: those that protect the configuration or create super users, paths,
@@ -28,6 +28,7 @@ const FIXED_KEYS: &[&str] = &[
     "configBlackList",
     "initAuthenticationUser",
     "innerClientAuthenticationCredentials",
+    "brokerConfigPath",
     "rocketmqHome",
     "storePathRootDir",
     "storePathCommitLog",
@@ -141,11 +142,15 @@ impl LiveConfig {
         apply: impl FnOnce(&BrokerConfig),
     ) -> Result<Changed, ChangeError> {
         self.refuse_fixed(given)?;
-        check_settings(given.iter().map(|line| (&*line.key, &*line.value)))
-            .map_err(|unsupported| ChangeError::Fixed(unsupported.key.to_owned()))?;
+        if let Some(setting) =
+            apache::BROKER.unsupported(given.iter().map(|line| (&*line.key, &*line.value))).pop()
+        {
+            return Err(ChangeError::Fixed(setting.key.to_owned()));
+        }
         let mut change = self.config.change(given, BrokerConfig::KEYS, BrokerConfig::set)?;
         let added = self.added.change(given, AddedKeys::KEYS, AddedKeys::set)?;
         change.include(&added);
+        change.accept_unused(given, &apache::BROKER);
         if change.entries.is_empty() && !change.keys.unknown.is_empty() {
             return Err(ChangeError::NothingKnown(change.keys.to_string()));
         }
@@ -195,9 +200,7 @@ impl LiveConfig {
         let listed = config.config_black_list.as_deref().unwrap_or_default();
         let fixed: Vec<&str> =
             listed.split(';').map(str::trim).chain(FIXED_KEYS.iter().copied()).collect();
-        let mut known =
-            given.iter().filter(|property| BrokerSettings::key(&property.key).is_some());
-        match known.find(|property| fixed.contains(&property.key.as_str())) {
+        match given.iter().find(|property| fixed.contains(&property.key.as_str())) {
             Some(property) => Err(ChangeError::Fixed(property.key.clone())),
             None => Ok(()),
         }

@@ -10,8 +10,7 @@ pub(crate) mod drained;
 pub mod live;
 pub mod rules;
 pub(super) mod start_error;
-pub(super) mod startable;
-pub(crate) mod unsupported;
+pub(crate) mod startable;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -82,10 +81,10 @@ config_keys! {
     "remotingListenPort" remoting_listen_port: u16 = 0, Port, Start, "A port on which a proxy serves remoting clients; 0 for none. `mqbroker --enable-proxy` makes it 8080.";
     "remotingAccessAddr" remoting_access_addr: Option<String> = None, None, Start, "HOST or HOST:PORT in the routes for clients of that port. Default: the address at which the client has arrived.";
     "haListenPort" ha_listen_port: i32 = 10912, Port, Start, "Always listenPort + 1, whatever is written.";
-    "namesrvAddr" namesrv_addr: Option<String> = env("NAMESRV_ADDR"), None, Start, "Name servers, separated by `;`.";
-    "fetchNamesrvAddrByAddressServer" fetch_namesrv_addr_by_address_server: bool = false, None, Start, "Ask an address server for the name servers.";
-    "rmqAddressServerDomain" rmq_address_server_domain: Option<String> = None, None, Start, "Domain of the address server.";
-    "rmqAddressServerSubGroup" rmq_address_server_sub_group: Option<String> = None, None, Start, "Sub group asked of the address server.";
+    "namesrvAddr" namesrv_addr: Option<String> = env("NAMESRV_ADDR"), None, Live, "Name servers, separated by `;`.";
+    "fetchNamesrvAddrByAddressServer" fetch_namesrv_addr_by_address_server: bool = false, None, Live, "Ask an address server for the name servers.";
+    "rmqAddressServerDomain" rmq_address_server_domain: Option<String> = None, None, Live, "Domain of the address server.";
+    "rmqAddressServerSubGroup" rmq_address_server_sub_group: Option<String> = None, None, Live, "Sub group asked of the address server.";
     "rocketmqHome" rocketmq_home: Option<String> = env("ROCKETMQ_HOME"), None, Start, "Directory with conf/ (access control files).";
     "drainSeconds" drain_seconds: i32 = 0, Seconds, Live, "Time that a master lets producers leave before it stops, if another broker takes their messages. They need up to 30 s (rmq only).";
     "brokerPermission" broker_permission: i32 = 6, Bits, Live, "Permission of the whole broker: 4 read, 2 write.";
@@ -121,7 +120,7 @@ config_keys! {
     "consumerFallbehindThreshold" consumer_fallbehind_threshold: i64 = 17_179_869_184, Bytes, Never, "How far behind is too far.";
     "flushConsumerOffsetInterval" flush_consumer_offset_interval: i32 = 5000, Milliseconds, Live, "Between saves of the consumer offsets.";
     "flushConsumerOffsetHistoryInterval" flush_consumer_offset_history_interval: i32 = 60000, Milliseconds, Never, "Between saves of the offset history (unused).";
-    "priorityOrderAsc" priority_order_asc: bool = true, None, Start, "Messages with a higher priority number are delivered first (a key of Apache 5).";
+    "priorityOrderAsc" priority_order_asc: bool = true, None, Live, "Messages with a higher priority number are delivered first (a key of Apache 5).";
     "enablePropertyFilter" enable_property_filter: bool = true, None, Live, "Filter by SQL92 expressions over message properties.";
     "filterSupportRetry" filter_support_retry: bool = false, None, Live, "Apply a topic's filter to its retry topic too.";
     "enableCalcFilterBitMap" enable_calc_filter_bit_map: bool = false, None, Never, "Keep bit maps of filter results.";

@@ -6,22 +6,33 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::BrokerConfig;
+use super::added::AddedKeys;
 use super::start_error::{
     CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, check_port,
 };
 use crate::engine::broker::acl::{Acl, Users, initial_users};
 use crate::engine::broker::parts::catalog::table_file::TableFile;
-use crate::engine::remoting::tls::ClientTls;
+use crate::engine::remoting::tls::{ClientTls, ServerTls};
 
 /// Checks whether a broker could start with `config`, except for the store and the tables. Blocks.
 pub fn check(config: &BrokerConfig) -> Result<(), StartError> {
     advertised(config)?;
-    accounts(config)?;
-    initial_users(config)?;
-    if config.use_tls {
-        ClientTls::open(&config.tls)?;
-    }
+    check_files(config)?;
     ports(config).into_iter().try_for_each(|(what, port)| check_port(config, what, port))
+}
+
+/// Checks the accounts, users and certificates that `config` names. Changes no file. Blocks.
+pub(crate) fn check_files(config: &BrokerConfig) -> Result<(), StartError> {
+    if config.acl_enable {
+        Acl::open(Path::new(config.rocketmq_home.as_deref().ok_or(StartError::NoHome)?))?;
+    }
+    initial_users(config)?;
+    let tls = config.tls.clone().with_file()?;
+    if config.use_tls || tls.is_client() {
+        ClientTls::open(&tls)?;
+    }
+    ServerTls::open(tls)?;
+    Ok(())
 }
 
 /// The ports that a broker opens, with their names. Slaves have no replication port.
@@ -52,9 +63,10 @@ fn accounts(config: &BrokerConfig) -> Result<Option<Acl>, StartError> {
 /// Access control, with the accounts and with `users`; `None` if it is off.
 pub(in crate::engine::broker) fn access_control(
     config: &BrokerConfig,
+    keys: &AddedKeys,
     users: Option<&Arc<Users>>,
 ) -> Result<Option<Arc<Acl>>, StartError> {
-    Ok(Acl::combine(accounts(config)?, config, users)?.map(Arc::new))
+    Ok(Acl::combine(accounts(config)?, config, users)?.map(|acl| Arc::new(acl.with_keys(keys))))
 }
 
 /// The address that clients use.

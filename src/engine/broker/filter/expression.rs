@@ -40,6 +40,14 @@ pub(super) enum Order {
     GreaterOrEqual,
 }
 
+/// Where a text must occur in another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Position {
+    Anywhere,
+    Start,
+    End,
+}
+
 /// A node of the expression tree. The parser only builds trees that Apache's parser accepts.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Node {
@@ -59,6 +67,13 @@ pub(super) enum Node {
         property: Box<str>,
         /// Sorted, for binary search.
         list: Box<[Box<str>]>,
+        negated: bool,
+    },
+    /// Is false without a text to search or to search in, even if it is `negated`.
+    Contains {
+        value: Box<Node>,
+        part: Box<str>,
+        position: Position,
         negated: bool,
     },
     IsNull(Box<Node>),
@@ -129,6 +144,10 @@ impl Node {
             }
             Self::In { property, list, negated } => property_value(properties, property)
                 .map(|value| list.binary_search_by(|entry| (**entry).cmp(value)).is_ok() ^ negated),
+            Self::Contains { value, part, position, negated } => Some(
+                !part.is_empty()
+                    && matches!(of(value)?, Value::Text(text) if position.has(text, part) != *negated),
+            ),
             Self::IsNull(node) => Some(of(node)? == Value::Null),
             Self::All(nodes) => return gather(nodes, properties, false),
             Self::Any(nodes) => return gather(nodes, properties, true),
@@ -176,6 +195,16 @@ fn equal<'v>(
         (Value::Null, _) => Ok(None),
         (_, Value::Null) => Ok(Some(false)),
         (left, right) => Ok(Some(compare(left, right)? == Ordering::Equal)),
+    }
+}
+
+impl Position {
+    fn has(self, text: &str, part: &str) -> bool {
+        match self {
+            Self::Anywhere => text.contains(part),
+            Self::Start => text.starts_with(part),
+            Self::End => text.ends_with(part),
+        }
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use super::expression::{Constant, Node, Order, compare};
+use super::expression::{Constant, Node, Order, Position, compare};
 use super::lexer::{Keyword, Lexer, Token};
 use crate::engine::util::generics::SortIndirect;
 
@@ -164,9 +164,13 @@ impl<'t> Parser<'t> {
                 Token::Symbol(">=") => Order::GreaterOrEqual,
                 Token::Symbol("<") => Order::Less,
                 Token::Symbol("<=") => Order::LessOrEqual,
-                Token::Keyword(Keyword::Not | Keyword::Between | Keyword::In) => {
+                word if matches!(
+                    word,
+                    Token::Keyword(Keyword::Not | Keyword::Between | Keyword::In)
+                ) || text_operator(word).is_some() =>
+                {
                     self.link(&mut is_linked)?;
-                    left = self.between_or_in(left)?;
+                    left = self.worded(left)?;
                     continue;
                 }
                 _ => return Ok(left),
@@ -180,13 +184,23 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn between_or_in(&mut self, left: Node) -> Parsed {
+    /// A comparison whose operator is a word.
+    fn worded(&mut self, left: Node) -> Parsed {
         let negated = self.take_keyword(Keyword::Not)?;
+        if let Some(position) = text_operator(self.next) {
+            self.advance()?;
+            return Ok(Node::Contains {
+                value: Box::new(left),
+                part: self.text()?,
+                position,
+                negated,
+            });
+        }
         if self.take_keyword(Keyword::In)? {
             return self.list(left, negated);
         }
         if !self.take_keyword(Keyword::Between)? {
-            return self.unexpected("BETWEEN or IN");
+            return self.unexpected("BETWEEN, IN, CONTAINS, STARTSWITH or ENDSWITH");
         }
         let low = self.unary()?;
         self.expect(Token::Keyword(Keyword::And))?;
@@ -312,6 +326,19 @@ impl<'t> Parser<'t> {
         }
         Ok(())
     }
+}
+
+/// These words are no keywords, because RocketMQ 4 allows them as names of properties.
+fn text_operator(token: Token<'_>) -> Option<Position> {
+    let Token::Name(word) = token else { return None };
+    let operators = [
+        ("CONTAINS", Position::Anywhere),
+        ("STARTSWITH", Position::Start),
+        ("ENDSWITH", Position::End),
+    ];
+    operators
+        .into_iter()
+        .find_map(|(name, position)| word.eq_ignore_ascii_case(name).then_some(position))
 }
 
 fn negate_if(negated: bool, node: Node) -> Node {

@@ -16,7 +16,7 @@ use crate::engine::protocol::names::ClientId;
 use crate::engine::protocol::version::{Language, version_number};
 use crate::engine::remoting::http::Lifeline;
 use crate::engine::remoting::passing::link::CLIENT_ID;
-use crate::engine::remoting::passing::origin::Origin;
+use crate::engine::remoting::passing::origin::{Entrance, Origin};
 use crate::engine::util::addresses::Ends;
 
 /// A call with the client that makes it.
@@ -72,7 +72,9 @@ pub fn identify(
         }
     });
     let origin = Origin::of(headers, client, by_admin);
-    let origin = origin.unwrap_or(Origin { ends: connection, hops: 0, is_placed: false });
+    let entrance =
+        if broker.config().grpc_server_port == 0 { Entrance::Broker } else { Entrance::LocalProxy };
+    let origin = origin.unwrap_or(Origin { ends: connection, hops: 0, is_placed: false, entrance });
     let Ends { peer, local } = origin.ends;
     let caller = Caller::new(&broker.acl, access_key.clone(), peer, checks);
     if broker.acl.as_ref().is_some_and(|acl| acl.has_users()) {

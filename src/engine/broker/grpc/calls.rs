@@ -24,6 +24,7 @@ use super::status::Answer;
 use super::{acknowledge, receive, routes, send, settings, telemetry, transaction};
 use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
 use crate::engine::protocol::grpc::definition::{Code, Status};
+use crate::engine::protocol::grpc::service::Received;
 use crate::engine::remoting::http::{Answering, Lifeline, boxed};
 use crate::engine::remoting::passing::link::{MAX_LEN, SERVICE};
 use crate::engine::util::addresses::Ends;
@@ -177,7 +178,8 @@ async fn receive_messages(
             }
             Err(refusal) => Err(refusal),
         };
-        let parts = parts.unwrap_or_else(|refusal| vec![Answer::refused(refusal)]);
+        let parts =
+            parts.unwrap_or_else(|refusal| receive::in_parts(vec![Received::Status(refusal)]));
         Ok(tonic::Response::new(stream::iter(parts.into_iter().map(Ok))))
     });
     grpc().server_streaming(service, request).await

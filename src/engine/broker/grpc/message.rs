@@ -12,10 +12,9 @@ use crate::engine::protocol::message::record::upper_hex;
 use crate::engine::util::clock::TimestampMs;
 
 /// Properties that the system sets, in addition to [`property::RESERVED`].
-const HIDDEN: [&str; 11] = [
+const HIDDEN: [&str; 10] = [
     property::PRIORITY,
     property::LITE_TOPIC,
-    property::SHARDING_KEY,
     property::BORN_HOST,
     property::BORN_TIMESTAMP,
     property::TIMER_DELIVER_MS,
@@ -72,8 +71,10 @@ pub fn translate(message: &ReceivedMessage, topic: Option<Resource>) -> Message 
         property::SHARDING_KEY,
         property::PRIORITY,
         property::TRACE_CONTEXT,
+        property::OLD_TRACE_CONTEXT,
+        property::BORN_HOST,
     ];
-    let [tag, due, message_group, priority, trace_context] =
+    let [tag, due, message_group, priority, trace_context, old_trace_context, born_host] =
         property_values(&message.properties, names);
     let due = due.and_then(|due| due.parse().ok()).map(TimestampMs);
     let checksum = upper_hex(&Md5::digest(&message.body));
@@ -85,7 +86,7 @@ pub fn translate(message: &ReceivedMessage, topic: Option<Resource>) -> Message 
         body_encoding: Encoding::Identity.into(),
         message_type: type_of(&message.properties).into(),
         born_timestamp: Some(timestamp(message.born_timestamp)),
-        born_host: message.born_host.ip().to_string(),
+        born_host: born_host.map_or_else(|| message.born_host.ip().to_string(), str::to_owned),
         store_timestamp: Some(timestamp(message.store_timestamp)),
         store_host: message.store_host.to_string(),
         delivery_timestamp: due.map(timestamp),
@@ -94,7 +95,7 @@ pub fn translate(message: &ReceivedMessage, topic: Option<Resource>) -> Message 
         delivery_attempt: Some(message.reconsume_times.saturating_add(1)),
         message_group: message_group.map(str::to_owned),
         priority: priority.and_then(|priority| priority.parse().ok()),
-        trace_context: trace_context.map(str::to_owned),
+        trace_context: trace_context.or(old_trace_context).map(str::to_owned),
         ..SystemProperties::default()
     };
     Message {

@@ -21,15 +21,12 @@ use crate::engine::protocol::grpc::service::{
 };
 use crate::engine::protocol::headers::messages::pop::PopMessageReply;
 use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::protocol::version::version_number;
 use crate::engine::util::clock::TimestampMs;
 
-/// Limits for the time that a consumer waits for a message (Apache's limits).
-const SHORTEST_POLLING: Duration = Duration::from_secs(5);
-const LONGEST_POLLING: Duration = Duration::from_secs(20);
 /// Time for an answer to reach the client before it gives up.
 const TRANSFER: Duration = Duration::from_millis(200);
-/// Limits for the time that a message is invisible (Apache's limits).
-const SHORTEST_INVISIBLE: Duration = Duration::from_secs(10);
+/// Longest time that a message is invisible (Apache's limit).
 pub const LONGEST_INVISIBLE: Duration = Duration::from_secs(12 * 60 * 60);
 pub fn duration(given: &prost_types::Duration) -> Duration {
     let nanos = u32::try_from(given.nanos).unwrap_or(0).min(999_999_999);
@@ -43,13 +40,21 @@ pub fn ms(time: Duration) -> i64 {
 /// How long to wait for a message.
 fn polling_time(call: &Call, request: &ReceiveMessageRequest) -> Result<Duration, Status> {
     let left = call.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-    let asked = request.long_polling_timeout.as_ref().map(duration).or(left);
-    let wait = asked.unwrap_or(LONGEST_POLLING).clamp(SHORTEST_POLLING, LONGEST_POLLING);
+    // Older SDKs only set a deadline: the time to wait plus their timeout for requests.
+    let by_deadline = || Some(left?.saturating_sub(*call.session.request_timeout.lock() / 2));
+    let asked = request.long_polling_timeout.as_ref().map(duration).or_else(by_deadline);
+    let (shortest, longest) = call.broker.live_config.added().polling_limits();
+    let wait = asked.unwrap_or(longest).clamp(shortest, longest);
     match left {
         // A call that was passed on has used a part of its time.
-        Some(left) if left < SHORTEST_POLLING && call.origin.hops == 0 => {
+        Some(left) if left < shortest && call.origin.hops == 0 => {
             let reason = format!("{left:?} until the deadline are too short to wait for messages");
-            Err(status(Code::IllegalPollingTime, reason))
+            let knows_code = !(version_number("5.0.0")..version_number("5.0.3"))
+                .contains(&call.session.version());
+            Err(status(
+                if knows_code { Code::IllegalPollingTime } else { Code::BadRequest },
+                reason,
+            ))
         }
         Some(left) => Ok(wait.min(left.saturating_sub(TRANSFER))),
         None => Ok(wait),
@@ -59,9 +64,11 @@ fn polling_time(call: &Call, request: &ReceiveMessageRequest) -> Result<Duration
 /// ReceiveMessage: the parts of the answer.
 pub async fn receive(
     call: Call,
-    request: ReceiveMessageRequest,
+    mut request: ReceiveMessageRequest,
 ) -> Result<Vec<ReceiveMessageResponse>, Status> {
-    let until = Instant::now() + polling_time(&call, &request)?;
+    let wait = polling_time(&call, &request)?;
+    request.long_polling_timeout = wait.try_into().ok();
+    let until = Instant::now() + wait;
     let call = Call { deadline: Some(until + TRANSFER), ..call };
     let queue = request.message_queue.clone().unwrap_or_default();
     let (topic, group) = topic_and_group(&call, queue.topic.as_ref(), request.group.as_ref()).await;
@@ -85,7 +92,7 @@ fn nothing() -> Vec<Received> {
     vec![Received::Status(status(Code::MessageNotFound, "no new message"))]
 }
 
-fn in_parts(mut parts: Vec<Received>) -> Vec<ReceiveMessageResponse> {
+pub fn in_parts(mut parts: Vec<Received>) -> Vec<ReceiveMessageResponse> {
     parts.push(Received::DeliveryTimestamp(timestamp(TimestampMs::now())));
     parts.into_iter().map(|part| ReceiveMessageResponse { content: Some(part) }).collect()
 }
@@ -96,13 +103,15 @@ async fn receive_here(
     (topic, group): (&str, &str),
     deadline: Instant,
 ) -> Result<Vec<ReceiveMessageResponse>, Status> {
+    let shortest =
+        Duration::from_millis(call.broker.live_config.added().min_invisible_time_mills_for_recv);
     let invisible_time = match &request.invisible_duration {
         _ if request.auto_renew => RENEWAL_MS,
-        Some(time) if (SHORTEST_INVISIBLE..=LONGEST_INVISIBLE).contains(&duration(time)) => {
+        Some(time) if (shortest..=LONGEST_INVISIBLE).contains(&duration(time)) => {
             ms(duration(time))
         }
         _ => {
-            let reason = "the invisible duration must be between 10 s and 12 h";
+            let reason = format!("the invisible duration must be between {shortest:?} and 12 h");
             return Err(status(Code::IllegalInvisibleTime, reason));
         }
     };
@@ -119,6 +128,7 @@ async fn receive_here(
         max: request.batch_size,
         invisible_ms: invisible_time,
         in_order: None,
+        starts_at_first: false,
         recipient: Recipient {
             owner: call.path.clone().filter(|_| request.auto_renew),
             attempt: request.attempt_id.as_deref().map(Into::into),

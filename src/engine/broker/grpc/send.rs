@@ -1,6 +1,7 @@
 //! Stores messages of producers, and recalls delayed ones.
 
 use std::io::Read;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use flate2::read::{GzDecoder, ZlibDecoder};
@@ -11,12 +12,13 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use super::caller::Call;
 use super::forward;
 use super::forward::Passed;
-use super::forward::placement::broker_for;
+use super::forward::placement::Placement;
 use super::message::{is_reserved, milliseconds, type_of};
 use super::routes::names::topic_name;
 use super::status::{of_code, ok, overall, refused, status};
 use super::transaction::transaction_id;
 use crate::engine::broker::acl::Actions;
+use crate::engine::broker::config::added::AddedKeys;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::send::Sends;
 use crate::engine::broker::operations::send::checks::{NO_LITE_TOPICS, NotAccepted, Outgoing};
@@ -44,13 +46,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::passing::origin::Origin;
 use crate::engine::store::Appended;
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::java_hash::string_hash;
 
-/// Most properties of an application, and their total length in bytes (Apache's limits).
-const MAX_USER_PROPERTIES: usize = 128;
-const MAX_USER_PROPERTIES_LEN: usize = 16 * 1024;
-/// Longest name of a message group in bytes.
-const MAX_GROUP_LEN: usize = 64;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// SendMessage.
@@ -68,14 +64,20 @@ pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessage
         .map_err(refused)?;
     let passed = |broker| Passed { name: "SendMessage", request: &request, topic, broker };
     let here = || async {
-        let message_group = first.system_properties.as_ref().and_then(message_group);
-        let Some(other) = broker_for(&call, topic, message_group).await else {
-            return store(&call, topic, &request.messages).await;
+        let message_group = request
+            .messages
+            .iter()
+            .find_map(|message| message_group(message.system_properties.as_ref()?));
+        let placement = Placement::of(&call, topic, message_group.is_some()).await?;
+        let Some(other) = placement.other_broker(message_group) else {
+            return store(&call, topic, &placement, &request.messages).await;
         };
         let call = Call { origin: Origin { is_placed: true, ..call.origin }, ..call.clone() };
         let passed = Passed { broker: &other, ..passed("") };
-        Box::pin(forward::serve_unary(&call, passed, || store(&call, topic, &request.messages)))
-            .await
+        Box::pin(forward::serve_unary(&call, passed, || {
+            store(&call, topic, &placement, &request.messages)
+        }))
+        .await
     };
     forward::serve_unary(&call, passed(""), here).await
 }
@@ -108,14 +110,21 @@ impl Producer for Collector {
 async fn store(
     call: &Call,
     topic: &str,
+    placement: &Placement,
     messages: &[Message],
 ) -> Result<SendMessageResponse, Status> {
     let missing = || status(Code::TopicNotFound, format!("the topic {topic} does not exist"));
     let settings = call.broker.topics.get(topic).ok_or_else(missing)?;
     let max_body = usize::try_from(call.broker.config().max_message_size).unwrap_or(0);
     let checks_type = call.broker.config().enable_topic_message_type_check;
-    let mut room = Room { max_body, inflated: MAX_PLAIN_LEN, checks_type };
-    let prepared = messages.iter().map(|message| Prepared::of(message, &settings, &mut room));
+    let mut room = Room {
+        max_body,
+        inflated: MAX_PLAIN_LEN,
+        checks_type,
+        keys: Arc::clone(&call.broker.live_config.added()),
+    };
+    let prepared =
+        messages.iter().map(|message| Prepared::of(message, &settings, placement, &mut room));
     let prepared: Vec<Prepared<'_>> = prepared.collect::<Result<_, _>>()?;
     let (collector, mut results) = unbounded_channel();
     let size = prepared.iter().map(|message| message.body.len()).sum();
@@ -151,6 +160,7 @@ struct Room {
     /// Whether a message must have the type of its topic.
     checks_type: bool,
     max_body: usize,
+    keys: Arc<AddedKeys>,
     /// What decompressing may still produce.
     inflated: usize,
 }
@@ -166,14 +176,19 @@ struct Prepared<'m> {
 }
 
 impl<'m> Prepared<'m> {
-    fn of(message: &'m Message, topic: &'m TopicConfig, room: &mut Room) -> Result<Self, Status> {
+    fn of(
+        message: &'m Message,
+        topic: &'m TopicConfig,
+        placement: &Placement,
+        room: &mut Room,
+    ) -> Result<Self, Status> {
         let system = message.system_properties.as_ref();
         let Some(system) = system.filter(|system| !system.message_id.trim().is_empty()) else {
             return Err(status(Code::IllegalMessageId, "the message has no id"));
         };
         let (body, compression) = body(message.body.clone(), system, room)?;
-        let mut properties = user_properties(&message.user_properties)?;
-        push_system_properties(&mut properties, system, &topic.topic_name)?;
+        let mut properties = user_properties(&message.user_properties, &room.keys)?;
+        push_system_properties(&mut properties, system, &topic.topic_name, &room.keys)?;
         let due = match system.delivery_timestamp {
             Some(_) => due(&properties)?,
             None => None,
@@ -183,10 +198,11 @@ impl<'m> Prepared<'m> {
             check_type(topic, kind)?;
         }
         let group = message_group(system);
-        let queues = topic.write_queue_nums.max(1).unsigned_abs();
-        // Messages of one message group must be in one queue.
-        let queue = group.map_or(-1, |group| (string_hash(group).unsigned_abs() % queues) as i32);
+        let queue = group.map_or(-1, |group| placement.queue(group, topic));
         let is_half = kind == MessageType::Transaction;
+        if group.is_some() && !is_half {
+            placement.mark(&mut properties, topic);
+        }
         let header = SendMessageHeader {
             producer_group: topic.topic_name.as_str().into(),
             topic: topic.topic_name.as_str().into(),
@@ -208,7 +224,7 @@ impl<'m> Prepared<'m> {
         SendResultEntry {
             status: Some(ok()),
             message_id: self.id.to_owned(),
-            transaction_id: transaction.unwrap_or_default(),
+            transaction_id: transaction.unwrap_or_else(|| self.id.to_owned()),
             offset: stored.queue_offset.0,
             recall_handle: self.due.map(handle).unwrap_or_default(),
         }
@@ -228,7 +244,7 @@ fn due(properties: &str) -> Result<Option<TimestampMs>, Status> {
 fn body(body: Bytes, system: &SystemProperties, room: &mut Room) -> Result<(Bytes, i32), Status> {
     let max = room.max_body;
     let too_large = || status(Code::MessageBodyTooLarge, format!("a body may have {max} bytes"));
-    if body.is_empty() {
+    if body.is_empty() && room.keys.enable_message_body_empty_check {
         return Err(status(Code::MessageBodyEmpty, "the message has no body"));
     }
     if body.len() > max {
@@ -275,12 +291,14 @@ fn check_digest(body: &[u8], system: &SystemProperties) -> Result<(), Status> {
     Err(status(Code::MessageCorrupted, "the body does not match its checksum"))
 }
 
-fn user_properties(given: &std::collections::HashMap<String, String>) -> Result<String, Status> {
+fn user_properties(
+    given: &std::collections::HashMap<String, String>,
+    keys: &AddedKeys,
+) -> Result<String, Status> {
+    let (most, most_bytes) = (keys.user_property_max_num, keys.max_user_property_size);
     let len: usize = given.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if given.len() > MAX_USER_PROPERTIES || len > MAX_USER_PROPERTIES_LEN {
-        let limits = format!(
-            "a message may have {MAX_USER_PROPERTIES} properties with {MAX_USER_PROPERTIES_LEN} bytes"
-        );
+    if given.len() as u64 > most || len as u64 > most_bytes {
+        let limits = format!("a message may have {most} properties with {most_bytes} bytes");
         return Err(status(Code::MessagePropertiesTooLarge, limits));
     }
     let mut text = String::new();
@@ -302,6 +320,7 @@ fn push_system_properties(
     text: &mut String,
     system: &SystemProperties,
     topic: &str,
+    keys: &AddedKeys,
 ) -> Result<(), Status> {
     let is_illegal = |value: &str| value.trim().is_empty() || has_separator(value);
     push_property(text, property::UNIQUE_KEY, &system.message_id);
@@ -318,8 +337,10 @@ fn push_system_properties(
         push_property(text, property::KEYS, &system.keys.join(" "));
     }
     if let Some(group) = message_group(system) {
-        if is_illegal(group) || group.len() >= MAX_GROUP_LEN {
-            let reason = "a message group has less than 64 bytes and no control characters";
+        let limit = keys.max_message_group_size;
+        if is_illegal(group) || (1..=group.len() as u64).contains(&limit) {
+            let reason =
+                format!("a message group has less than {limit} bytes and no control characters");
             return Err(status(Code::IllegalMessageGroup, reason));
         }
         push_property(text, property::SHARDING_KEY, group);
@@ -338,6 +359,9 @@ fn push_system_properties(
     }
     if let Some(context) = system.trace_context.as_deref().filter(|context| !is_illegal(context)) {
         push_property(text, property::TRACE_CONTEXT, context);
+    }
+    if !is_illegal(&system.born_host) {
+        push_property(text, property::BORN_HOST, &system.born_host);
     }
     if system.message_type == i32::from(MessageType::Transaction) {
         push_property(text, property::TRANSACTION_PREPARED, "true");

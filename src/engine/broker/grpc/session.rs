@@ -32,6 +32,9 @@ const SILENCE: Duration = Duration::from_secs(120);
 /// the messages that it has received. Clients make a call every 10 s.
 const SILENCE_ALONE: Duration = Duration::from_secs(30);
 
+/// The default timeout for requests in all SDKs.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// What a client says about itself in every call.
 pub struct Introduction {
     pub peer: SocketAddr,
@@ -59,6 +62,8 @@ pub struct Session {
     unclaimed: Unclaimed,
     /// The groups that the client has named in its settings.
     pub groups: Mutex<Option<Arc<HeartbeatData>>>,
+    /// The timeout for requests in its settings.
+    pub request_timeout: Mutex<Duration>,
     pub paths: Mutex<Paths>,
     /// Connections to the brokers to which its calls are passed on.
     pub links: Links,
@@ -82,6 +87,7 @@ impl Session {
                 introduction,
                 unclaimed,
                 groups: Mutex::default(),
+                request_timeout: Mutex::new(REQUEST_TIMEOUT),
                 paths: Mutex::default(),
                 links: Links::default(),
                 telemetry: Mutex::default(),

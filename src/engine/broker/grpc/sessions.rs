@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::forward::rule::Rules;
 use super::session::{Session, Unclaimed};
 use crate::engine::protocol::names::ClientId;
 
@@ -21,13 +22,14 @@ pub type Identity = (ClientId, Option<IpAddr>);
 /// The gRPC clients of a broker.
 pub struct Sessions {
     pub unclaimed: Unclaimed,
+    pub rules: Rules,
     known: Mutex<HashMap<Identity, Arc<Session>>>,
 }
 
 impl Sessions {
     /// No clients yet.
     pub fn new(unclaimed: Unclaimed) -> Arc<Self> {
-        Arc::new(Self { unclaimed, known: Mutex::default() })
+        Arc::new(Self { unclaimed, rules: Rules::default(), known: Mutex::default() })
     }
 
     /// The session of `client`, which is created if necessary. `None` if there are too many.

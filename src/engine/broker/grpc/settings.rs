@@ -7,13 +7,14 @@ use prost_types::Duration;
 
 use super::caller::Call;
 use super::forward;
-use super::receive::ms;
+use super::receive::{duration, ms};
 use super::routes::names::{full_name, plain_name, topic_and_group, topic_name};
 use super::status::{ok, refused, status};
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::presence::join;
 use crate::engine::broker::operations::receive::LONGEST_INVISIBLE_MS;
+use crate::engine::broker::operations::send::checks::NO_LITE_TOPICS;
 use crate::engine::protocol::bodies::groups::heartbeat::{
     ConsumeType, ConsumerData, EXPRESSION_SQL92, HeartbeatData, ProducerData, SubscriptionData,
 };
@@ -30,18 +31,16 @@ use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
 use crate::engine::remoting::frame::Reply;
 use crate::engine::util::clock::TimestampMs;
 
-/// Attempts of a producer to send a message.
-const SEND_ATTEMPTS: i32 = 3;
-/// Messages that a push consumer asks for at once.
-const RECEIVE_BATCH: i32 = 32;
 /// Most topics in the settings of a client that are looked up at the name servers.
 const MAX_LOOKUPS: usize = 1000;
-/// How long a consumer waits for messages.
-const POLLING: Duration = Duration { seconds: 20, nanos: 0 };
 
 /// Completes the settings of a client, and registers it.
 pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Status> {
-    let broker = &call.broker;
+    let (broker, keys) = (&call.broker, Arc::clone(&call.broker.live_config.added()));
+    // All later types are consumers of lite topics.
+    if settings.client_type.is_some_and(|kind| ClientType::try_from(kind).is_err()) {
+        return Err(status(Code::UnrecognizedClientType, NO_LITE_TOPICS));
+    }
     let groups = Arc::new(groups_of(call, &settings).await?);
     register(call, groups.clone()).await?;
     match &mut settings.pub_sub {
@@ -49,12 +48,15 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
             publishing.max_body_size = broker.config().max_message_size;
             publishing.validate_message_type = broker.config().enable_topic_message_type_check;
             let backoff = ExponentialBackoff {
-                initial: Some(Duration { seconds: 0, nanos: 10_000_000 }),
-                max: Some(Duration { seconds: 1, nanos: 0 }),
-                multiplier: 2.0,
+                initial: Some(pause(keys.grpc_client_producer_backoff_initial_millis)),
+                max: Some(pause(keys.grpc_client_producer_backoff_max_millis)),
+                multiplier: keys.grpc_client_producer_backoff_multiplier.max(1) as f32,
             };
             let strategy = Some(Backoff::Exponential(backoff));
-            settings.backoff_policy = Some(RetryPolicy { max_attempts: SEND_ATTEMPTS, strategy });
+            settings.backoff_policy = Some(RetryPolicy {
+                max_attempts: keys.grpc_client_producer_max_attempts.max(1),
+                strategy,
+            });
         }
         Some(Role::Subscription(subscription)) => {
             let name = groups.consumer_data_set.first().map(|data| data.group_name.clone());
@@ -63,8 +65,9 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
                 status(Code::ConsumerGroupNotFound, format!("the group {name} does not exist"))
             })?;
             subscription.fifo = Some(group.consume_message_orderly);
-            subscription.receive_batch_size = Some(RECEIVE_BATCH);
-            subscription.long_polling_timeout = Some(POLLING);
+            subscription.receive_batch_size =
+                Some(keys.grpc_client_consumer_long_polling_batch_size.max(1));
+            subscription.long_polling_timeout = Some(pause(ms(keys.polling_limits().1)));
             settings.backoff_policy = Some(RetryPolicy {
                 max_attempts: group.retry_max_times.saturating_add(1),
                 strategy: Some(backoff(&group.group_retry_policy.clone().unwrap_or_default())),
@@ -74,15 +77,19 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
     }
     settings.metric.get_or_insert(Metric::default());
     *call.session.groups.lock() = Some(groups);
+    if let Some(timeout) = &settings.request_timeout {
+        *call.session.request_timeout.lock() = duration(timeout);
+    }
     Ok(settings)
+}
+
+fn pause(ms: i64) -> Duration {
+    let ms = ms.clamp(0, LONGEST_INVISIBLE_MS);
+    Duration { seconds: ms / 1000, nanos: (ms % 1000) as i32 * 1_000_000 }
 }
 
 /// The pauses between attempts to consume a message.
 fn backoff(policy: &GroupRetryPolicy) -> Backoff {
-    let pause = |ms: i64| {
-        let ms = ms.clamp(0, LONGEST_INVISIBLE_MS);
-        Duration { seconds: ms / 1000, nanos: (ms % 1000) as i32 * 1_000_000 }
-    };
     if policy.kind == RetryPolicyType::Exponential {
         let pauses = policy.exponential_retry_policy.unwrap_or_default();
         return Backoff::Exponential(ExponentialBackoff {

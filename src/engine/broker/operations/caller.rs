@@ -9,7 +9,7 @@ use crate::engine::broker::parts::appends::hidden_messages::real_topic;
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::retry_topic;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::signature::ACCESS_KEY;
+use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::store::StoreError;
@@ -74,6 +74,8 @@ pub struct Caller {
     acl: Option<Arc<Acl>>,
     pub account: Option<String>,
     pub peer: SocketAddr,
+    /// The address of the browser for which a console asks.
+    browser: Option<String>,
     checks: Checks,
 }
 
@@ -84,7 +86,7 @@ impl Caller {
         peer: SocketAddr,
         checks: Checks,
     ) -> Self {
-        Self { acl: acl.clone(), account, peer, checks }
+        Self { acl: acl.clone(), account, peer, browser: None, checks }
     }
 
     /// The sender of a request that [`Acl::check`] has accepted.
@@ -92,28 +94,30 @@ impl Caller {
         let account = acl.as_ref().and_then(|_| request.fields().get(ACCESS_KEY).ok()?);
         let checks =
             acl.as_ref().map_or(Checks::ALL, |acl| acl.checks(&|| request.code.to_string()));
-        Self::new(acl, account.map(Cow::into_owned), connection.peer(), checks)
+        let browser =
+            acl.as_ref().and_then(|_| request.fields().get(BROWSER).ok()?).map(Cow::into_owned);
+        Self { browser, ..Self::new(acl, account.map(Cow::into_owned), connection.peer(), checks) }
     }
 
     /// Checks that the caller has an account, or needs none.
     pub fn check_known(&self) -> Result<(), Refusal> {
-        self.check_with(|acl| acl.check_known(self.asker()))
+        self.check_with(Acl::check_known)
     }
 
     /// Checks that the caller may do one of `actions` with a topic, or with the group whose retry topic
     /// it is.
     pub fn check(&self, topic: &str, actions: Actions) -> Result<(), Refusal> {
-        self.check_with(|acl| acl.check_topic(self.asker(), topic, actions))
+        self.check_with(|acl, asker| acl.check_topic(asker, topic, actions))
     }
 
     /// Like [`Caller::check`], for something that needs no right without ACL 2.0.
     pub fn check_policy(&self, topic: &str, actions: Actions) -> Result<(), Refusal> {
-        self.check_with(|acl| acl.check_policy(self.asker(), topic, actions))
+        self.check_with(|acl, asker| acl.check_policy(asker, topic, actions))
     }
 
     /// Whether the caller may see and change super users.
     pub fn is_super(&self) -> bool {
-        self.acl.as_ref().is_none_or(|acl| acl.is_super(self.asker()))
+        self.acl.as_ref().is_none_or(|acl| self.askers(acl).all(|asker| acl.is_super(asker)))
     }
 
     /// Whether the caller has the rights of a slave: it is in the white list, or has signed as an administrator.
@@ -124,8 +128,14 @@ impl Caller {
         })
     }
 
-    fn asker(&self) -> Asker<'_> {
-        Asker { access_key: self.account.as_deref(), peer: self.peer.ip(), checks: self.checks }
+    /// The caller at each address from which it must be allowed.
+    fn askers(&self, acl: &Acl) -> impl Iterator<Item = Asker<'_>> {
+        let (peer, browser) = acl.sources(self.peer.ip(), self.browser.as_deref());
+        [peer].into_iter().chain(browser).map(|peer| Asker {
+            access_key: self.account.as_deref(),
+            peer,
+            checks: self.checks,
+        })
     }
 
     /// Checks that the caller may consume `topic` as a member of `group`.
@@ -144,9 +154,12 @@ impl Caller {
         self.check(real_topic(&record), actions)
     }
 
-    fn check_with(&self, check: impl FnOnce(&Acl) -> Result<(), String>) -> Result<(), Refusal> {
+    fn check_with(
+        &self,
+        check: impl Fn(&Acl, Asker<'_>) -> Result<(), String>,
+    ) -> Result<(), Refusal> {
         let Some(acl) = &self.acl else { return Ok(()) };
-        check(acl).map_err(|reason| {
+        self.askers(acl).try_for_each(|asker| check(acl, asker)).map_err(|reason| {
             tracing::debug!(peer = %self.peer, reason, "not allowed");
             Refusal::by(acl, reason)
         })

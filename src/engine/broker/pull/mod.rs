@@ -217,7 +217,11 @@ fn write(connection: &Connection, frame: &Frame, answer: Answer) {
         return;
     }
     let Answer { form, code, header, read } = answer;
-    let head = Head { form, ..Head::answer(frame, code, Some(read.status.name())) };
+    let status = match read.status {
+        ReadStatus::NoMatchedLogicQueue => ReadStatus::NoMessageInQueue,
+        status => status,
+    };
+    let head = Head { form, ..Head::answer(frame, code, Some(status.name())) };
     let fields = |sink: &mut dyn FieldSink| header.write(Spelling::Long, sink);
     connection
         .write_with_slices(|out| head.write(out, Some(&fields), read.total_bytes), read.records);

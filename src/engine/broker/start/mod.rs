@@ -68,7 +68,7 @@ use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::remoting::connection::Router;
 use crate::engine::remoting::exporter::{self, Exporter};
-use crate::engine::remoting::server::{Ending, OnlyHttp, Server};
+use crate::engine::remoting::server::{Admission, Ending, OnlyHttp, Server};
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::replication::master::Master;
 use crate::engine::store::inspect::unconverted_log;
@@ -251,7 +251,7 @@ impl Broker {
         let config = live_config.current();
         let store_host = advertised(&config)?;
         let users = Users::open(&config)?;
-        let acl = access_control(&config, users.as_ref())?;
+        let acl = access_control(&config, &live_config.added(), users.as_ref())?;
         let tls = if config.use_tls { Some(ClientTls::open(&config.tls)?) } else { None };
         let table_error = |file| table_error(&config, file);
         let (wake, owner) = (Wake::default(), Arc::<OnceLock<Weak<Self>>>::default());
@@ -320,9 +320,11 @@ impl Broker {
         share: Option<SharePort<'_>>,
     ) -> Result<(), StartError> {
         let config = self.config();
-        let idle = Duration::from_secs(
+        let idle_limit = Duration::from_secs(
             config.server_channel_max_idle_time_seconds.max(1).unsigned_abs().into(),
         );
+        let balancers = self.live_config.added().trusted_balancers.clone().map(Arc::new);
+        let admission = Admission { idle_limit, tls: tls.clone(), balancers };
         let sessions = grpc::sessions(self);
         let http = Arc::new(BrokerHttp::new(self, sessions.clone()));
         let main: Arc<dyn Router> = BrokerRouter::with_http(self.clone(), http.clone());
@@ -331,11 +333,11 @@ impl Broker {
             None => main,
         };
         let port = config.listen_port;
-        let mut servers = vec![listen(&config, CLIENT_PORT, port, main.clone(), idle, &tls)?];
+        let mut servers = vec![listen(&config, CLIENT_PORT, port, main.clone(), &admission)?];
         let others =
-            open_http_ports(self, http, idle, &tls, &mut servers).and_then(|()| match share {
+            open_http_ports(self, http, &admission, &mut servers).and_then(|()| match share {
                 Some(_) => Ok(None),
-                None => self.open_other_ports(&config, idle, &tls, &mut servers),
+                None => self.open_other_ports(&config, &admission, &mut servers),
             });
         let replication_port = match others {
             Ok(replication_port) => replication_port,
@@ -363,7 +365,7 @@ impl Broker {
         let stable = self.group.get().filter(|_| config.group_address.is_some()).map(|group| {
             let router = StableRouter::new(self.clone(), group.clone(), main);
             let port = config.group_listen_port;
-            Ok((listen(&config, STABLE_PORT, port, router.clone(), idle, &tls)?, router))
+            Ok((listen(&config, STABLE_PORT, port, router.clone(), &admission)?, router))
         });
         let (stable, opened) = match stable.transpose() {
             Ok(stable) => (stable, Ok(())),
@@ -406,13 +408,12 @@ impl Broker {
     fn open_other_ports(
         self: &Arc<Self>,
         config: &BrokerConfig,
-        idle: Duration,
-        tls: &Arc<ServerTls>,
+        admission: &Admission,
         servers: &mut Vec<Server>,
     ) -> Result<Option<Master>, StartError> {
         let vip = BrokerRouter::new(self.clone(), Port::Vip);
         let port = config.vip_port();
-        servers.push(listen(config, SECOND_CLIENT_PORT, port, vip, idle, tls)?);
+        servers.push(listen(config, SECOND_CLIENT_PORT, port, vip, admission)?);
         replicate::listen(self, config)
     }
 
@@ -517,8 +518,7 @@ fn open_store(
 fn open_http_ports(
     broker: &Arc<Broker>,
     http: Arc<BrokerHttp>,
-    idle: Duration,
-    tls: &Arc<ServerTls>,
+    admission: &Admission,
     servers: &mut Vec<Server>,
 ) -> Result<(), StartError> {
     let config = &broker.config();
@@ -531,7 +531,7 @@ fn open_http_ports(
     }
     if config.grpc_server_port != 0 {
         let (port, router) = (config.grpc_server_port.into(), Arc::new(OnlyHttp(http)));
-        servers.push(listen(config, "grpcServerPort", port, router, idle, tls)?);
+        servers.push(listen(config, "grpcServerPort", port, router, admission)?);
     }
     Ok(())
 }
@@ -541,10 +541,9 @@ fn listen(
     what: &'static str,
     port: i32,
     router: Arc<dyn Router>,
-    idle: Duration,
-    tls: &Arc<ServerTls>,
+    admission: &Admission,
 ) -> Result<Server, StartError> {
     let address = listen_address(config, port)?;
-    let bound = Server::bind_ending(address, router, idle, tls.clone(), Ending::Reset);
+    let bound = Server::bind_ending(address, router, admission.clone(), Ending::Reset);
     bound.map_err(|source| not_bound(what, address, source))
 }

@@ -59,7 +59,9 @@ pub fn query(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     if let Some(offset) = stored.filter(|offset| offset.0 >= 0) {
         return Ok(Reply::with_header(&OffsetReply { offset: Some(offset) }));
     }
-    if broker.is_young(&topic, queue_id) {
+    let wants_default =
+        request.fields().get("setZeroIfNotFound")?.is_none_or(|text| text != "false");
+    if wants_default && broker.is_young(&topic, queue_id) {
         return Ok(Reply::with_header(&OffsetReply { offset: Some(QueueOffset(0)) }));
     }
     let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";

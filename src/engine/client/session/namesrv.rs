@@ -64,6 +64,11 @@ impl NameServers {
         Self { source, current, client, timeout }
     }
 
+    /// The same client for other name servers.
+    pub(crate) fn at(&self, addresses: NamesrvAddrs) -> Self {
+        Self::new(addresses, self.client.clone(), self.timeout)
+    }
+
     /// Returns all addresses. The list of an address server is updated every two minutes.
     ///
     /// # Errors

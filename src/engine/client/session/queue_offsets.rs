@@ -25,7 +25,13 @@ impl Session {
     /// The first offset of `queue`.
     pub async fn min_offset(&self, queue: &MessageQueue) -> Result<QueueOffset> {
         let request = Request::new(RequestCode::GetMinOffset, &queue_header(queue));
-        self.ask_offset(queue, &request).await
+        match self.ask_offset(queue, &request).await {
+            // With ACL 2.0, this request needs `Get`, and a search only `Sub`.
+            Err(ClientError::Broker { code: ResponseCode::NoPermission, .. }) => {
+                self.search_offset(queue, TimestampMs(0)).await
+            }
+            answer => answer,
+        }
     }
 
     /// One past the last offset of `queue`.

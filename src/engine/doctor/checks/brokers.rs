@@ -68,6 +68,16 @@ fn oddity(host: &str, is_local: bool) -> Option<(OddAddress, Severity)> {
     }
 }
 
+/// Brokers of rmq that check rights, but not for lists.
+pub(in crate::engine::doctor) fn open_lists(facts: &Facts) -> Vec<Hit> {
+    let open = facts.told().filter(|(_, told)| {
+        told.is_set("strictAuthorization", "false")
+            && ["aclEnable", "authorizationEnabled"].iter().any(|key| told.is_set(key, "true"))
+    });
+    open.map(|(broker, _)| Hit::new(Severity::Note, broker.label(), "strictAuthorization is off"))
+        .collect()
+}
+
 /// Describes why the broker has this address, as far as its settings show it.
 fn origin(broker: &Broker, host: &str) -> String {
     let Ok(told) = &broker.told else { return String::new() };

@@ -93,7 +93,7 @@ impl Aim {
             let key =
                 self.message_group.clone().unwrap_or_else(|| rand::random::<u64>().to_string());
             let first = route.broker_datas.first().map(|broker| &broker.broker_name);
-            if let Some(name) = route.writable_broker_for(&key).or(first)
+            if let Some(name) = route.queue_for(&key).map(|(name, _)| name).or(first)
                 && let Some(place) = directory.named(name, attempt).await
             {
                 return Some(place);

@@ -70,18 +70,12 @@ impl Brokers {
         if !self.must_check() || self.checked.lock().get(address).is_some_and(is_recent) {
             return Ok(());
         }
-        let (client, request) = (self.client(), Request::bare(RequestCode::GetBrokerConfig));
-        let answer =
-            client.call(address, &request, PATIENCE).await.map_err(|error| error.to_string())?;
-        let settings = properties::parse(&String::from_utf8_lossy(answer.body()));
-        let is_on = |key: &str| properties::value(&settings, key) == Some("true");
-        let problem = match self.demanded.iter().find(|key| !is_on(key) && !is_on("aclEnable")) {
-            _ if answer.response_code() != ResponseCode::Success => format!(
-                "it refuses the innerClientAuthenticationCredentials of the proxy: {}",
-                answer.remark.unwrap_or_default()
-            ),
-            Some(key) => format!("the proxy has access control, so the broker needs {key}=true"),
-            None => {
+        let problem = match self.missing_switch(address).await {
+            Err(problem) => problem,
+            Ok(Some(key)) => {
+                format!("the proxy has access control, so the broker needs {key}=true")
+            }
+            Ok(None) => {
                 let mut checked = self.checked.lock();
                 checked.retain(|_, at| is_recent(at));
                 checked.insert(address.to_owned(), Instant::now());
@@ -90,5 +84,21 @@ impl Brokers {
         };
         tracing::warn!(address, problem, "a broker is not used");
         Err(problem)
+    }
+
+    /// A switch of access control that the proxy has, and the broker at `address` has not.
+    pub async fn missing_switch(&self, address: &str) -> Result<Option<&'static str>, String> {
+        let (client, request) = (self.client(), Request::bare(RequestCode::GetBrokerConfig));
+        let answer =
+            client.call(address, &request, PATIENCE).await.map_err(|error| error.to_string())?;
+        if answer.response_code() != ResponseCode::Success {
+            let remark = answer.remark.unwrap_or_default();
+            return Err(format!(
+                "it refuses the innerClientAuthenticationCredentials of the proxy: {remark}"
+            ));
+        }
+        let settings = properties::parse(&String::from_utf8_lossy(answer.body()));
+        let is_on = |key: &str| properties::value(&settings, key) == Some("true");
+        Ok(self.demanded.iter().copied().find(|key| !is_on(key) && !is_on("aclEnable")))
     }
 }

@@ -32,7 +32,7 @@ use crate::engine::protocol::grpc::service::{
 use crate::engine::remoting::passing::link::{
     CLIENT_ID, Link, Links, MAX_LEN, Mirrored, SERVICE, Telemetry,
 };
-use crate::engine::remoting::passing::origin::Origin;
+use crate::engine::remoting::passing::origin::{Entrance, Origin};
 use crate::engine::remoting::passing::undecoded::Undecoded;
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::generics::spawn;
@@ -123,7 +123,7 @@ impl Calls {
         let client = client.filter(|id| !id.is_empty() && id.len() <= 1024).map(str::to_owned);
         let missing = || status(Code::ClientIdRequired, "the header x-mq-client-id is missing");
         let identity = (client.ok_or_else(missing)?, ends.peer.ip());
-        let origin = Origin { ends, hops: 1, is_placed: false };
+        let origin = Origin { ends, hops: 1, is_placed: false, entrance: Entrance::Proxy };
         origin.write(&mut headers, &identity.0, (self.brokers.account)());
         let mut sessions = self.sessions.lock();
         if sessions.len() >= MAX_CLIENTS && !sessions.contains_key(&identity) {

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use crate::engine::remoting::exporter::Exporter;
 use crate::engine::remoting::tls::TlsSettings;
+use crate::engine::util::addresses::AddressList;
 use crate::engine::util::config_keys::config_keys;
 use crate::engine::util::config_keys::values::Secret;
 
@@ -32,4 +33,12 @@ config_keys! {
     "authorizationProvider" authorization_provider: Option<String> = None, None, Never, "The brokers decide about rights.";
     "authenticationMetadataProvider" authentication_metadata_provider: Option<String> = None, None, Never, "The brokers decide about rights.";
     "authorizationMetadataProvider" authorization_metadata_provider: Option<String> = None, None, Never, "The brokers decide about rights.";
+}
+
+config_keys! {
+    /// The keys that [`ProxyConfig`] does not have. A new key is a row here.
+    #[non_exhaustive]
+    pub struct AddedKeys;
+
+    "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers whose word about the address of a client counts, separated by `;` (rmq only).";
 }

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 
+use crate::engine::client::session::config::NamesrvAddrs;
 use crate::engine::client::session::namesrv::NameServers;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::route::{BrokerData, ClusterInfo, TopicRouteData};
@@ -36,7 +38,7 @@ impl Place {
 
 /// The brokers and the routes of topics. While no name server answers, the last answers stay in use.
 pub struct Directory {
-    name_servers: Arc<NameServers>,
+    name_servers: ArcSwap<NameServers>,
     cluster: String,
     brokers: LastKnown<(), ClusterInfo>,
     routes: LastKnown<String, TopicRouteData>,
@@ -47,11 +49,21 @@ pub struct Directory {
 impl Directory {
     pub fn new(name_servers: NameServers, cluster: String) -> Self {
         let (brokers, routes, is_answered) = Default::default();
-        Self { name_servers: Arc::new(name_servers), cluster, brokers, routes, is_answered }
+        Self {
+            name_servers: ArcSwap::from_pointee(name_servers),
+            cluster,
+            brokers,
+            routes,
+            is_answered,
+        }
+    }
+
+    pub fn use_name_servers(&self, addresses: NamesrvAddrs) {
+        self.name_servers.store(Arc::new(self.name_servers.load().at(addresses)));
     }
 
     fn fetch<T: Body + 'static>(&self, request: Request) -> BoxFuture<'static, Answer<T>> {
-        let (name_servers, is_answered) = (self.name_servers.clone(), self.is_answered.clone());
+        let (name_servers, is_answered) = (self.name_servers.load_full(), self.is_answered.clone());
         Box::pin(async move {
             let answer = name_servers.call(&request).await;
             is_answered.store(answer.is_ok(), Ordering::Relaxed);

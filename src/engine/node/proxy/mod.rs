@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 
 use self::brokers::{Brokers, OwnAccount, PATIENCE};
 use self::calls::Calls;
-use self::config::ProxyConfig;
+use self::config::{AddedKeys, ProxyConfig};
 use self::directory::Directory;
 use self::requests::Requests;
 use crate::engine::client::error::ClientError;
@@ -36,7 +36,7 @@ use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::Router;
 use crate::engine::remoting::exporter::{self, Exporter};
 use crate::engine::remoting::http::{Answering, Arrival, HttpService, boxed};
-use crate::engine::remoting::server::{Ending, OnlyHttp, Server};
+use crate::engine::remoting::server::{Admission, Ending, OnlyHttp, Server};
 use crate::engine::remoting::tls::{ClientTls, ServerTls, TlsError};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::addresses::listening::bindable;
@@ -55,6 +55,10 @@ pub(crate) enum StartError {
     NoNameServer,
     #[error(transparent)]
     NameServers(#[from] ClientError),
+    #[error(
+        "a proxy of rmq leaves access control to the brokers, and none of them has {0}=true; set it there first"
+    )]
+    Unchecked(&'static str),
     #[error("bindAddress must be an IP address, found `{0}`")]
     BindAddress(String),
     #[error(transparent)]
@@ -73,12 +77,17 @@ struct State {
 /// A running proxy.
 pub(crate) struct Proxy {
     servers: Vec<Server>,
-    _upkeep: JoinSet<()>,
+    brokers: Arc<Brokers>,
+    tasks: JoinSet<()>,
 }
 
 impl Proxy {
     /// Opens the ports. Call it on a runtime.
-    pub fn start(config: &ProxyConfig, account: OwnAccount) -> Result<Self, StartError> {
+    pub fn start(
+        config: &ProxyConfig,
+        added: AddedKeys,
+        account: OwnAccount,
+    ) -> Result<Self, StartError> {
         let tls = config.tls.clone().with_file()?;
         let outgoing = tls.is_client().then(|| ClientTls::open(&tls)).transpose()?;
         let client = Client::between_nodes(None, outgoing.clone());
@@ -97,10 +106,12 @@ impl Proxy {
         ];
         let ip = config.bind_address.parse::<IpAddr>();
         let ip = bindable(ip.map_err(|_| StartError::BindAddress(config.bind_address.clone()))?);
-        let (tls, mut servers) = (ServerTls::open(tls)?, Vec::new());
+        let balancers = added.trusted_balancers.map(Arc::new);
+        let admission = Admission { idle_limit: IDLE, tls: ServerTls::open(tls)?, balancers };
+        let mut servers = Vec::new();
         for (key, port, router) in ports.into_iter().filter(|(_, port, _)| *port != 0) {
             let address = SocketAddr::new(ip, port);
-            let bound = Server::bind_ending(address, router, IDLE, tls.clone(), Ending::Reset);
+            let bound = Server::bind_ending(address, router, admission.clone(), Ending::Reset);
             servers.push(bound.map_err(|source| StartError::Bind { key, address, source })?);
         }
         if config.metrics_exporter_type == Exporter::Prometheus {
@@ -116,8 +127,22 @@ impl Proxy {
             })?);
         }
         let mut tasks = JoinSet::new();
-        tasks.spawn(generics::boxed(upkeep(state, brokers)));
-        Ok(Self { servers, _upkeep: tasks })
+        tasks.spawn(generics::boxed(upkeep(state, brokers.clone())));
+        Ok(Self { servers, brokers, tasks })
+    }
+
+    /// Fails if the cluster leaves access control to its proxies: it has brokers, and none of them checks.
+    pub async fn check_brokers(&self) -> Result<(), StartError> {
+        if !self.brokers.must_check() {
+            return Ok(());
+        }
+        let places = self.brokers.directory.of_cluster(0).await;
+        let lacking =
+            join_all(places.iter().map(|place| self.brokers.missing_switch(&place.address))).await;
+        let lacking: Option<Vec<_>> = lacking.into_iter().map(|key| key.ok()?).collect();
+        lacking
+            .and_then(|mut keys| keys.pop())
+            .map_or(Ok(()), |key| Err(StartError::Unchecked(key)))
     }
 
     /// The addresses on which it listens.

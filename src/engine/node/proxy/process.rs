@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use super::config::ProxyConfig;
+use super::config::{AddedKeys, ProxyConfig};
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::config::added::BrokerSettings;
+use crate::engine::client::session::config::NamesrvAddrs;
 use crate::engine::node::host::signals::StopSignals;
 use crate::engine::node::proxy::{self, Proxy};
 use crate::engine::node::run_dir::{self, Announcement, Registration};
@@ -16,7 +17,9 @@ use crate::engine::node::settings::java_properties::Pairs;
 use crate::engine::node::settings::{self, Given, Origin, Warning};
 use crate::engine::node::{BrokerOptions, Role, StartError};
 use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::util::config_keys::protection;
+use crate::engine::remoting::tls::ServerTls;
+use crate::engine::util::config_keys::{SetError, When, apache, protection};
+use crate::engine::util::generics::boxed;
 use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 
 /// Keys of the file that have another name in rmq.
@@ -77,7 +80,7 @@ impl ProxyOptions {
     /// For local mode: gives the ports and the settings of the proxy to `broker`. Its own file overrides
     /// them, except where they switch protection on.
     pub fn apply_to(&self, broker: &mut BrokerOptions) -> Result<Vec<Warning>, StartError> {
-        let (mut given, warnings) = (self.given()?, self.load(true)?.1);
+        let (mut given, warnings) = (self.given()?, self.load(true)?.2);
         given
             .iter_mut()
             .filter(|given| given.key == "enableACL")
@@ -96,17 +99,35 @@ impl ProxyOptions {
         Ok(warnings)
     }
 
-    fn load(&self, has_broker: bool) -> Result<(ProxyConfig, Vec<Warning>), StartError> {
-        let known: Vec<_> = ProxyConfig::key_names().collect();
+    /// Checks the settings and the files that they name, as a start does.
+    pub fn check(&self) -> Result<Vec<Warning>, StartError> {
+        let (config, _, warnings) = self.load(self.local_mode()?.is_some())?;
+        own_account(&config)?;
+        config.tls.with_file().and_then(ServerTls::open).map_err(|error| explain(error.into()))?;
+        Ok(warnings)
+    }
+
+    fn load(&self, has_broker: bool) -> Result<(ProxyConfig, AddedKeys, Vec<Warning>), StartError> {
+        let known: Vec<_> = ProxyConfig::key_names().chain(AddedKeys::key_names()).collect();
         let mut given = self.given()?;
+        settings::check_supported(&given, &apache::PROXY, false)?;
         given.retain(|given| given.key != MODE && given.key != BROKER_FILE);
         let is_elsewhere =
             |given: &mut Given| !known.contains(&&*given.key) && is_of_brokers(&given.key);
         let elsewhere: Vec<Given> = given.extract_if(.., is_elsewhere).collect();
-        let mut config = ProxyConfig::default();
-        let (_, mut warnings) =
-            settings::apply(given, &known, |key, value| config.set(key, value))?;
-        for Given { key, value, origin } in elsewhere.into_iter().filter(|_| !has_broker) {
+        let (mut config, mut added) = (ProxyConfig::default(), AddedKeys::default());
+        let (_, mut warnings) = settings::apply_all(
+            given,
+            known.into_iter(),
+            &apache::PROXY,
+            |key, value| match added.set(key, value) {
+                Err(SetError::Unknown) => config.set(key, value),
+                known => known,
+            },
+        )?;
+        for Given { key, value, origin } in
+            elsewhere.into_iter().filter(|given| !has_broker && would_change_broker(given))
+        {
             let problem =
                 format!("`{key}` ({origin}) takes effect only in the configuration of a broker");
             if protection::protects(&key) && protection::asks(&value) {
@@ -115,8 +136,28 @@ impl ProxyOptions {
             warnings.push(Warning::Other(problem));
         }
         settings::refuse_warnings(self.strict, &warnings)?;
-        Ok((config, warnings))
+        Ok((config, added, warnings))
     }
+}
+
+/// Whether the file of a proxy can have `key`, in rmq or in Apache.
+pub(in crate::engine::node) fn is_of_proxies(key: &str) -> bool {
+    let own = ProxyConfig::key_names().chain([MODE]).chain(RENAMED.map(|(name, _)| name));
+    own.chain(apache::PROXY.names()).any(|known| known == key)
+}
+
+fn would_change_broker(Given { key, value, .. }: &Given) -> bool {
+    let is_unused = apache::PROXY.has(key)
+        || BrokerSettings::key(key).is_some_and(|key| key.when == When::Never);
+    !is_unused && BrokerSettings::default().value_of(key).as_ref() != Some(value)
+}
+
+fn own_account(config: &ProxyConfig) -> Result<Option<Credentials>, StartError> {
+    let account = config
+        .inner_client_authentication_credentials
+        .as_ref()
+        .map(|json| Credentials::from_json(&json.0));
+    account.transpose().map_err(|problem| StartError::UnknownKeys(format!("{ACCOUNT} {problem}")))
 }
 
 fn is_of_brokers(key: &str) -> bool {
@@ -162,15 +203,14 @@ pub(crate) struct ProxyNode {
 }
 
 impl ProxyNode {
-    /// Starts the proxy and registers it in the run directory. Call it on a runtime.
-    pub fn start(options: &ProxyOptions) -> Result<Self, StartError> {
-        let (config, warnings) = options.load(false)?;
-        let account = config.inner_client_authentication_credentials.as_ref().map(|json| {
-            Credentials::from_json(&json.0).map_err(|problem| format!("{ACCOUNT} {problem}"))
-        });
-        let account = account.transpose().map_err(StartError::UnknownKeys)?;
+    /// Starts the proxy and registers it in the run directory.
+    pub async fn start(options: &ProxyOptions) -> Result<Self, StartError> {
+        let (config, added, warnings) = options.load(false)?;
+        let account = own_account(&config)?;
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
-        let proxy = Proxy::start(&config, Box::new(move || account.clone())).map_err(explain)?;
+        let proxy =
+            Proxy::start(&config, added, Box::new(move || account.clone())).map_err(explain)?;
+        proxy.check_brokers().await.map_err(explain)?;
         let addresses = proxy.addresses();
         let none = || StartError::UnknownKeys("both ports of the proxy are 0".to_owned());
         let record = run_dir::announce(Announcement {
@@ -233,11 +273,26 @@ pub(in crate::engine::node) async fn beside(
         ..ProxyConfig::default()
     };
     let acl = broker.acl.clone();
-    let started = Proxy::start(&config, Box::new(move || acl.as_ref()?.own_credentials()));
+    let added =
+        AddedKeys { trusted_balancers: broker.live_config.added().trusted_balancers.clone() };
+    let started = Proxy::start(&config, added, Box::new(move || acl.as_ref()?.own_credentials()));
     if started.is_err() {
         broker.stop().await;
     }
-    started.map(Some).map_err(explain)
+    let mut proxy = started.map_err(explain)?;
+    let (mut changes, broker) = (broker.live_config.changes(), Arc::downgrade(broker));
+    let brokers = proxy.brokers.clone();
+    proxy.tasks.spawn(boxed(async move {
+        while changes.changed().await.is_ok()
+            && let Some(broker) = broker.upgrade()
+        {
+            if let Some(Ok(list)) = broker.config().namesrv_addr.as_deref().map(NamesrvAddrs::parse)
+            {
+                brokers.directory.use_name_servers(list);
+            }
+        }
+    }));
+    Ok(Some(proxy))
 }
 
 fn explain(error: proxy::StartError) -> StartError {

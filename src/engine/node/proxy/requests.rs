@@ -19,7 +19,7 @@ use crate::engine::protocol::bodies::groups::lock_batch::LockBatchBody;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::headers::route::GetRouteInfoHeader;
-use crate::engine::protocol::names::{BrokerName, GroupName};
+use crate::engine::protocol::names::{BrokerName, GroupName, retry_topic};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::{Execution, RequestCode};
 use crate::engine::remoting::connection::{Connection, Router};
@@ -138,6 +138,7 @@ fn is_of_clients(code: RequestCode) -> bool {
                 | R::ConsumerSendMsgBack
                 | R::EndTransaction
                 | R::GetConsumerListByGroup
+                | R::GetConsumerConnectionList
                 | R::LockBatchMq
                 | R::UnlockBatchMq
                 | R::CheckClientConfig
@@ -281,6 +282,11 @@ impl Client {
             }
             RequestCode::GetConsumerListByGroup => field(&["consumerGroup"])
                 .and_then(|group| self.groups.get(group.as_str()).map(ToString::to_string)),
+            // The members report to the brokers of their topics, which create the retry topic.
+            RequestCode::GetConsumerConnectionList => {
+                let topic = retry_topic(&field(&["consumerGroup"]).unwrap_or_default());
+                directory.of_topic(&topic, 0).await.first().map(|place| place.broker.to_string())
+            }
             RequestCode::QueryAssignment | RequestCode::CheckClientConfig => {
                 self.groups.values().min().map(ToString::to_string)
             }
@@ -299,6 +305,7 @@ impl Client {
         let is_for_any = matches!(
             code,
             RequestCode::GetConsumerListByGroup
+                | RequestCode::GetConsumerConnectionList
                 | RequestCode::QueryAssignment
                 | RequestCode::CheckClientConfig
         );

@@ -7,12 +7,12 @@ use super::java_properties::Pairs;
 use super::provenance::{Provenance, Setting};
 use super::{Given, Origin, Warning};
 use crate::engine::broker::config::added::BrokerSettings;
-use crate::engine::broker::config::unsupported::check_settings;
 use crate::engine::broker::config::{self, BrokerConfig};
 use crate::engine::node::StartError;
 use crate::engine::node::host::outgoing_address;
 use crate::engine::node::settings;
 use crate::engine::store;
+use crate::engine::util::config_keys::apache;
 
 /// Options of `rmq broker`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -110,13 +110,18 @@ impl BrokerOptions {
 
     fn loaded(&self) -> Result<LoadedInFull, StartError> {
         let mut config = BrokerSettings::default();
-        let (mut given, literal) = self.given()?;
-        check_settings(given.iter().map(|given| (&*given.key, &*given.value)))
-            .map_err(|error| StartError::Role(error.into()))?;
+        let (mut given, mut literal) = self.given()?;
+        let root = given.iter().rfind(|given| given.key == "storePathRootDir");
+        let was_served = store::was_served(root.map_or(config.root(), |root| root.value.as_ref()));
+        literal.extend(settings::check_supported(&given, &apache::BROKER, was_served)?);
         given.splice(..0, own_addresses(&given, config.namesrv_addr.as_deref()));
-        let known: Vec<_> = BrokerSettings::key_names().collect();
-        let (applied, warnings) =
-            settings::apply(given, &known, |key, value| config.set(key, value))?;
+
+        let (applied, warnings) = settings::apply_all(
+            given,
+            BrokerSettings::key_names(),
+            &apache::BROKER,
+            |key, value| config.set(key, value),
+        )?;
         let provenance = Provenance::new(applied, &config);
         let findings = config.settle().map_err(|error| StartError::Role(error.into()))?;
         let mut warnings: Vec<_> = literal

@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use super::StartError;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::config::added::BrokerSettings;
-use crate::engine::namesrv::config::NamesrvConfig;
+use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
+use crate::engine::util::config_keys::apache::Keys;
 use crate::engine::util::config_keys::protection;
 use crate::engine::util::config_keys::{Key, SetError};
 use crate::engine::util::nearest::nearest;
@@ -168,6 +169,35 @@ pub fn apply(
     Ok((applied, warnings))
 }
 
+/// Like [`apply`], for a server that also accepts the keys that only `apache` uses.
+pub(super) fn apply_all(
+    given: Vec<Given>,
+    own: impl Iterator<Item = &'static str>,
+    apache: &Keys,
+    mut set: impl FnMut(&str, &str) -> Result<(), SetError>,
+) -> Result<(Vec<Given>, Vec<Warning>), StartError> {
+    let known: Vec<_> = own.chain(apache.names()).collect();
+    apply(given, &known, |key, value| match set(key, value) {
+        Err(SetError::Unknown) if known.contains(&key) => Ok(()),
+        result => result,
+    })
+}
+
+/// Fails if a setting selects a feature that rmq lacks. A broker whose store `was_served` gets warnings
+/// instead, as far as that is safe: it has run without these features before.
+pub(super) fn check_supported(
+    given: &[Given],
+    apache: &Keys,
+    was_served: bool,
+) -> Result<Vec<Warning>, StartError> {
+    let unsupported = apache.unsupported(given.iter().map(|given| (&*given.key, &*given.value)));
+    let judged = unsupported.into_iter().map(|setting| match was_served && !setting.is_vital() {
+        true => Ok(Warning::Other(setting.to_string())),
+        false => Err(StartError::Role(setting.into())),
+    });
+    judged.collect()
+}
+
 /// Finds a setting that asks for protection without effect, and the key that it means. A setting
 /// is harmless if that key protects too.
 fn lost_protection<'g, 'k>(given: &'g [Given], known: &[&'k str]) -> Option<(&'g Given, &'k str)> {
@@ -223,7 +253,7 @@ pub(crate) fn check_broker_value(name: &str, value: &str) -> Result<(), SetError
 
 /// Like [`broker_keys`], for name servers.
 pub fn namesrv_keys() -> Vec<&'static str> {
-    NamesrvConfig::KEYS.iter().map(|key| key.name).collect()
+    NamesrvConfig::KEYS.iter().chain(AddedKeys::KEYS).map(|key| key.name).collect()
 }
 
 /// The values of the key `name`, if it has a fixed set of them.

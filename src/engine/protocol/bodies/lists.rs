@@ -28,6 +28,14 @@ pub struct GroupList {
     pub group_list: Vec<GroupName>,
 }
 
+/// Body of DELETE_SUBSCRIPTION_GROUP_LIST (5003).
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct GroupsToDelete {
+    pub group_name_list: Vec<GroupName>,
+    pub clean_offset: bool,
+}
+
 /// Members of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -54,6 +62,7 @@ pub struct KvConfigFile {
 
 impl Body for TopicList {}
 impl Body for GroupList {}
+impl Body for GroupsToDelete {}
 impl Body for ConsumerList {}
 impl Body for KvTable {}
 impl Body for KvConfigFile {}

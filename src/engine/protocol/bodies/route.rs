@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::Body;
 use super::topic_config::PERM_WRITE;
 use crate::engine::protocol::names::{BrokerName, ClusterName};
+use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::java_hash::{hash_map_order, jump_hash};
 
 /// Broker id of a master.
 pub const MASTER_ID: i64 = 0;
@@ -69,8 +71,39 @@ pub struct TopicRouteData {
 }
 
 impl TopicRouteData {
-    /// The writable broker with the highest score for `key` (rendezvous hashing). Changing this function
-    /// reorders the messages of message groups.
+    /// The broker and the queue in which Apache's proxy in cluster mode places the message group `key`.
+    /// Unlike there, a broker counts while it has no master, so that a failover moves no message group.
+    pub(crate) fn queue_for(&self, key: &str) -> Option<(&BrokerName, i32)> {
+        let configured = self.order_topic_conf.iter().flat_map(|text| text.split(';'));
+        let mut brokers = Vec::from_iter(configured.filter_map(|part| {
+            let (name, queues) = part.split_once(':')?;
+            Some((&self.broker(name)?.broker_name, queues.parse().ok()?))
+        }));
+        if brokers.is_empty() {
+            let writable = self.queue_datas.iter().filter(|data| data.perm & PERM_WRITE != 0);
+            brokers.extend(writable.map(|data| (&data.broker_name, data.write_queue_nums)));
+        }
+        brokers.retain(|(_, queues)| *queues > 0);
+        brokers.order();
+        let mut index =
+            jump_hash(key, brokers.iter().map(|(_, queues)| *queues).fold(0, i32::saturating_add));
+        for (name, queues) in brokers {
+            if index < queues {
+                return Some((name, index));
+            }
+            index -= queues;
+        }
+        None
+    }
+
+    /// Lists the queues in the order of Apache's name server. Some clients place message groups by it.
+    pub(crate) fn order_like_apache(&mut self) {
+        self.queue_datas =
+            hash_map_order(std::mem::take(&mut self.queue_datas), |data| &data.broker_name);
+    }
+
+    /// The broker on which version 0.1.0 places the message group `key`: the writable one with the highest
+    /// score (rendezvous hashing).
     pub(crate) fn writable_broker_for(&self, key: &str) -> Option<&BrokerName> {
         let is_writable =
             |queues: &&QueueData| queues.perm & PERM_WRITE != 0 && queues.write_queue_nums > 0;

@@ -75,7 +75,9 @@ pub mod property {
     /// When the producer created the message, set by gateways.
     pub const BORN_TIMESTAMP: &str = "BORN_TIMESTAMP";
     /// Context for tracing that the producer has set.
-    pub const TRACE_CONTEXT: &str = "__TRACECONTEXT";
+    pub const TRACE_CONTEXT: &str = "TRACE_CONTEXT";
+    /// The name under which version 0.1.0 stores the trace context.
+    pub(crate) const OLD_TRACE_CONTEXT: &str = "__TRACECONTEXT";
     /// Delay in seconds.
     pub const TIMER_DELAY_SECONDS: &str = "TIMER_DELAY_SEC";
     /// Delay in milliseconds.

@@ -236,9 +236,9 @@ parsed_field!(i32, "a 32-bit integer", |v, key, sink| sink.number(key, i64::from
 parsed_field!(i64, "a 64-bit integer", |v, key, sink| sink.number(key, v));
 
 impl FieldValue<'_> for bool {
-    /// Like `Boolean.parseBoolean`: `true` in any letter case is true, every other text is false.
+    /// `true` in any letter case is true, and so is the `1` of the C++ client. Every other text is false.
     fn read(_: &str, text: Cow<'_, str>) -> Result<Self, FieldError> {
-        Ok(text.eq_ignore_ascii_case("true"))
+        Ok(text == "1" || text.eq_ignore_ascii_case("true"))
     }
 
     fn write(&self, key: &str, sink: &mut dyn FieldSink) {

@@ -76,6 +76,8 @@ response_codes! {
 impl ResponseCode {
     /// POLLING_TIMEOUT of RocketMQ 5, which uses this number again: no message arrived in time.
     pub const POLLING_TIMEOUT: Self = Self::DeleteAclConfigFailed;
+    /// A value in a request that only RocketMQ 5 has is invalid.
+    pub(crate) const INVALID_PARAMETER: Self = Self::Unknown(29);
 }
 
 impl std::fmt::Display for ResponseCode {

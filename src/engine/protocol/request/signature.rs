@@ -3,6 +3,7 @@
 //! `AclClientRPCHook`).
 
 use std::fmt;
+use std::net::IpAddr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -20,18 +21,23 @@ pub const SIGNATURE: &str = "Signature";
 /// other use.
 pub const SECURITY_TOKEN: &str = "SecurityToken";
 
+/// Header field with the address of the browser for which a console sends a request.
+pub(crate) const BROWSER: &str = "rmqBrowser";
+
 /// An account with its secret key. The `Debug` output does not contain the secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     /// Name of the account.
     pub access_key: String,
     secret_key: String,
+    /// The browser from which the holder of the account uses a console.
+    pub(crate) browser: Option<IpAddr>,
 }
 
 impl Credentials {
     /// Credentials of the account `access_key`.
     pub fn new(access_key: impl Into<String>, secret_key: impl Into<String>) -> Self {
-        Self { access_key: access_key.into(), secret_key: secret_key.into() }
+        Self { access_key: access_key.into(), secret_key: secret_key.into(), browser: None }
     }
 
     /// Reads a value such as that of `initAuthenticationUser`. The error says what it must be.

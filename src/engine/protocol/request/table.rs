@@ -162,6 +162,8 @@ macro_rules! and_added {
         $callback! {
             [$($head)*]
             $($frozen)*
+            5002 DeleteTopicList "DELETE_TOPIC_IN_BROKER_LIST" admin namesrv [-] broker [admin::topics::delete_all] client [-];
+            5003 DeleteGroupList "DELETE_SUBSCRIPTION_GROUP_LIST" admin namesrv [-] broker [admin::groups::delete_all] client [-];
             51110 ReadLog "READ_LOG" query namesrv [-] broker [repair::requests::read_log] client [-];
             51111 ScrubStore "SCRUB_STORE" now namesrv [-] broker [repair::requests::scrub] client [-];
             51112 SkipDamaged "SKIP_DAMAGED" admin namesrv [-] broker [repair::requests::skip] client [-];

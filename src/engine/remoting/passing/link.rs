@@ -155,7 +155,7 @@ impl Links {
 }
 
 impl Link {
-    async fn open(address: &str, tls: Option<Arc<ClientTls>>) -> io::Result<Self> {
+    pub async fn open(address: &str, tls: Option<Arc<ClientTls>>) -> io::Result<Self> {
         let stream = http::dial(address, tls).await?;
         let mut client = http2::Builder::new(TokioExecutor::new());
         client.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(PING);

@@ -12,8 +12,8 @@ use hyper::header::HeaderValue;
 use crate::engine::protocol::request::signature::Credentials;
 use crate::engine::util::addresses::Ends;
 
-/// Header with the addresses of the client's connection, the number of hops, and
-/// [`Origin::is_placed`].
+/// Header with the addresses of the client's connection, the number of hops,
+/// [`Origin::is_placed`] and the number of the [`Entrance`].
 const ORIGIN: &str = "x-rmq-origin";
 /// Header with an account and its signature of [`ORIGIN`] and the client id.
 const SIGNATURE: &str = "x-rmq-origin-signature";
@@ -27,6 +27,16 @@ pub struct Origin {
     pub hops: u8,
     /// Whether one of them has chosen the broker for its messages.
     pub is_placed: bool,
+    pub entrance: Entrance,
+}
+
+/// The kind of node that the client has called.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Entrance {
+    Broker = 0,
+    /// A broker with `grpcServerPort`, which replaces Apache's proxy in local mode.
+    LocalProxy = 1,
+    Proxy = 2,
 }
 
 impl Origin {
@@ -51,13 +61,18 @@ impl Origin {
         // Otherwise the call gets neither the rights of the named address nor those of the broker's.
         let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         let peer = if is_signed { peer } else { nowhere };
-        Some(Self { ends: Ends { peer, local }, hops, is_placed })
+        let entrance = match words.next() {
+            Some("1") => Entrance::LocalProxy,
+            Some("2") => Entrance::Proxy,
+            _ => Entrance::Broker,
+        };
+        Some(Self { ends: Ends { peer, local }, hops, is_placed, entrance })
     }
 
     /// Sets the headers for a call of `client`, signed by `account`.
     pub fn write(&self, headers: &mut HeaderMap, client: &str, account: Option<Credentials>) {
-        let Self { ends: Ends { peer, local }, hops, is_placed } = self;
-        let text = format!("{peer} {local} {hops} {is_placed}");
+        let Self { ends: Ends { peer, local }, hops, is_placed, entrance } = self;
+        let text = format!("{peer} {local} {hops} {is_placed} {}", *entrance as u8);
         let signature = account.map(|account| {
             let signature = account.sign(std::iter::empty(), signed(&text, client).as_bytes());
             format!("{} {signature}", account.access_key)

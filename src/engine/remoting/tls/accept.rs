@@ -1,38 +1,30 @@
 //! Accepts TLS connections on a server: detects TLS by the first byte of a connection, and performs
 //! the handshake.
 //!
-//! The configuration is built from the settings and the files that they name. The files are read at
-//! the start and, if they have changed, when a client connects with TLS. Invariants: the key and
-//! certificates in use match each other; if changed files cannot be used, the previous
-//! configuration stays in use. In test mode, the certificate is created when the first client
-//! connects with TLS.
+//! In test mode, the certificate is created when the first client connects with TLS.
 
-use std::fs;
 use std::io;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
-use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+
 use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, NoClientAuth, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
-use tokio::time::Instant;
+
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use super::renewal::Renewed;
 use super::settings::{ClientAuth, Files, Mode, TlsSettings};
 use super::trust::Anyone;
 use super::{HANDSHAKE, TlsError, pem, provider, test_certificate};
-use crate::engine::util::generics::spawn_blocking;
 
 /// Time limit for a handshake (Netty's `SslHandler`).
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Shortest time between two checks of the files (`FileWatchService`).
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 /// An accepted connection.
 pub enum Accepted {
@@ -68,19 +60,8 @@ pub enum Refusal {
 /// TLS configuration of a server.
 pub struct ServerTls {
     mode: Mode,
-    settings: TlsSettings,
-    state: Mutex<State>,
+    config: Arc<Renewed<ServerConfig>>,
 }
-
-struct State {
-    in_force: Option<Arc<ServerConfig>>,
-    /// State of the files when they were last read.
-    seen: Vec<Stamp>,
-    look_at: Instant,
-}
-
-/// Path of a file with its modification time and length, by which changes are detected.
-type Stamp = (PathBuf, Option<(SystemTime, u64)>);
 
 /// Presents the same certificate to every client.
 #[derive(Debug)]
@@ -95,7 +76,7 @@ impl ResolvesServerCert for Only {
 impl ServerTls {
     /// A configuration that rejects TLS.
     pub fn disabled() -> Arc<Self> {
-        Arc::new(Self::new(Mode::Disabled, TlsSettings::default(), None))
+        Arc::new(Self::new(Mode::Disabled, TlsSettings::default()))
     }
 
     /// Creates the configuration from `settings` (see [`TlsSettings::with_file`]). Reads the files
@@ -114,18 +95,17 @@ impl ServerTls {
                     unused.key
                 );
             }
-            return Ok(Arc::new(Self::new(mode, settings, None)));
+            return Ok(Arc::new(Self::new(mode, settings)));
         }
-        let server = Self::new(mode, settings, None);
-        let config = server.build()?;
-        server.state.lock().in_force = Some(config);
+        let server = Self::new(mode, settings);
+        server.config.refresh()?;
         Ok(Arc::new(server))
     }
 
-    fn new(mode: Mode, settings: TlsSettings, in_force: Option<Arc<ServerConfig>>) -> Self {
-        let seen = stamps(&settings.server_files());
-        let look_at = Instant::now() + LOOK_AGAIN;
-        Self { mode, settings, state: Mutex::new(State { in_force, seen, look_at }) }
+    fn new(mode: Mode, settings: TlsSettings) -> Self {
+        let files =
+            if settings.is_test_mode() { Files::default() } else { settings.server_files() };
+        Self { mode, config: Renewed::new(files, move || Self::build(&settings)) }
     }
 
     /// Checks the first byte of a connection, and performs a handshake if it starts one. Waits for
@@ -146,7 +126,7 @@ impl ServerTls {
             (true, Mode::Disabled) => Err(Refusal::Tls),
             (false, _) => Ok(Accepted::Plain(stream)),
             (true, _) => {
-                let acceptor = TlsAcceptor::from(self.config().await?);
+                let acceptor = TlsAcceptor::from(self.config.current().await?);
                 // Boxed, so that the many connections without TLS need no memory for it.
                 let shake = Box::pin(acceptor.accept(stream));
                 let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, shake).await;
@@ -156,66 +136,20 @@ impl ServerTls {
         }
     }
 
-    /// The configuration in use. If the last check of the files is too long ago, checks them first.
-    async fn config(self: &Arc<Self>) -> Result<Arc<ServerConfig>, TlsError> {
-        {
-            let mut state = self.state.lock();
-            let now = Instant::now();
-            if let Some(config) = &state.in_force
-                && (now < state.look_at || self.settings.is_test_mode())
-            {
-                return Ok(config.clone());
-            }
-            state.look_at = now + LOOK_AGAIN;
-        }
-        let server = self.clone();
-        let looked = spawn_blocking(move || server.refresh()).await;
-        looked.unwrap_or_else(|panic| Err(TlsError::TestCertificate(panic.to_string())))
-    }
-
-    /// Reads the files again if one of them changed.
-    fn refresh(&self) -> Result<Arc<ServerConfig>, TlsError> {
-        let now = stamps(&self.settings.server_files());
-        {
-            let mut state = self.state.lock();
-            let same = state.seen == now;
-            state.seen = now;
-            if let Some(config) = state.in_force.as_ref().filter(|_| same) {
-                return Ok(config.clone());
-            }
-        }
-        let built = self.build();
-        let mut state = self.state.lock();
-        match (built, &state.in_force) {
-            (Ok(config), before) => {
-                if before.is_some() {
-                    tracing::info!("TLS key and certificates reloaded");
-                }
-                state.in_force = Some(config.clone());
-                Ok(config)
-            }
-            (Err(error), Some(before)) => {
-                tracing::error!(%error, "cannot reload TLS key and certificates, the old ones stay in use");
-                Ok(before.clone())
-            }
-            (Err(error), None) => Err(error),
-        }
-    }
-
-    fn build(&self) -> Result<Arc<ServerConfig>, TlsError> {
+    fn build(settings: &TlsSettings) -> Result<ServerConfig, TlsError> {
         let provider = provider();
-        let (pair, clients) = if self.settings.is_test_mode() {
+        let (pair, clients) = if settings.is_test_mode() {
             let clients: Arc<dyn ClientCertVerifier> = Arc::new(NoClientAuth);
             (test_certificate::make(&provider)?, clients)
         } else {
-            let files = self.settings.server_files();
+            let files = settings.server_files();
             let (Some(key), Some(certificates)) = (&files.key, &files.certificates) else {
                 let key =
                     if files.key.is_none() { "tls.server.keyPath" } else { "tls.server.certPath" };
                 return Err(TlsError::Missing { key, because: "tls.test.mode.enable=false" });
             };
             let pair = pem::certified_key(&files, key, certificates, &provider)?;
-            (pair, self.clients(&files, &provider)?)
+            (pair, Self::clients(settings, &files, &provider)?)
         };
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
@@ -223,21 +157,21 @@ impl ServerTls {
             .with_cert_resolver(Arc::new(Only(pair)));
         // Clients that send frames ask for no protocol.
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Arc::new(config))
+        Ok(config)
     }
 
     /// How the certificates of clients are verified.
     fn clients(
-        &self,
+        settings: &TlsSettings,
         files: &Files,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-        let auth = self.settings.client_auth();
+        let auth = settings.client_auth();
         let required = auth == ClientAuth::Require;
         if auth == ClientAuth::None {
             return Ok(Arc::new(NoClientAuth));
         }
-        if !self.settings.checks_clients() {
+        if !settings.checks_clients() {
             return Ok(Anyone::new(required, provider));
         }
         let trust = files.trust.as_ref().ok_or(TlsError::Missing {
@@ -255,14 +189,4 @@ impl ServerTls {
         let builder = if required { builder } else { builder.allow_unauthenticated() };
         builder.build().map_err(|error| unusable(error.to_string()))
     }
-}
-
-fn stamps(files: &Files) -> Vec<Stamp> {
-    let named = [&files.key, &files.certificates, &files.trust].into_iter().flatten();
-    named
-        .map(|file| {
-            let stamp = fs::metadata(&file.path).and_then(|m| Ok((m.modified()?, m.len())));
-            (file.path.clone(), stamp.ok())
-        })
-        .collect()
 }

@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use super::renewal::Renewed;
 use super::settings::{Files, Named, TlsSettings};
 use super::trust::{Anyone, Authorities, ServerTrust};
 use super::{TlsError, pem, provider};
@@ -27,7 +28,7 @@ pub struct Dialling {
 
 /// Encrypts connections to servers.
 pub struct ClientTls {
-    connector: TlsConnector,
+    config: Arc<Renewed<ClientConfig>>,
     /// Whether an address may contain a name that no certificate can contain, because names are not
     /// checked.
     any_name: bool,
@@ -72,24 +73,42 @@ impl ClientTls {
             }
             (true, None) => ServerTrust::System,
         };
-        Self::new(&Dialling { trust, own })
+        Self::with_trust_file(Dialling { trust, own })
     }
 
     /// Creates a client with the options in `dialling`.
     pub fn new(dialling: &Dialling) -> Result<Arc<Self>, TlsError> {
+        let own = Files { trust: None, ..dialling.own.clone() };
+        Self::with_trust_file(Dialling { trust: dialling.trust.clone(), own })
+    }
+
+    /// Like [`ClientTls::new`], if the trusted authorities are those in the file `own.trust`.
+    pub(crate) fn with_trust_file(dialling: Dialling) -> Result<Arc<Self>, TlsError> {
+        let any_name = matches!(dialling.trust, ServerTrust::Everyone);
+        let config = Renewed::new(dialling.own.clone(), move || Self::build(dialling.clone()));
+        config.refresh()?;
+        Ok(Arc::new(Self { config, any_name }))
+    }
+
+    fn build(mut dialling: Dialling) -> Result<ClientConfig, TlsError> {
+        if let (ServerTrust::These { certificates, .. }, Some(file)) =
+            (&mut dialling.trust, &dialling.own.trust)
+        {
+            *certificates = pem::certificates(file)?;
+        }
+
         let provider = provider();
         let check = Authorities::of(&dialling.trust, &provider)?;
-        let any_name = check.is_none();
+
         let check = check.unwrap_or_else(|| Anyone::new(false, &provider));
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(check);
-        let config = match own_pair(&dialling.own, &provider)? {
+        Ok(match own_pair(&dialling.own, &provider)? {
             Some(pair) => builder.with_client_cert_resolver(Arc::new(Only(pair))),
             None => builder.with_no_client_auth(),
-        };
-        Ok(Arc::new(Self { connector: TlsConnector::from(Arc::new(config)), any_name }))
+        })
     }
 
     /// Performs the handshake with the server at `address` (`host:port`).
@@ -108,7 +127,8 @@ impl ClientTls {
             }
             Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidInput, error)),
         };
-        self.connector.connect(name, stream).await
+        let config = self.config.current().await.map_err(io::Error::other)?;
+        TlsConnector::from(config).connect(name, stream).await
     }
 }
 

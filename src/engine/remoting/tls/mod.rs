@@ -8,6 +8,7 @@
 mod accept;
 mod dial;
 mod pem;
+mod renewal;
 mod settings;
 mod test_certificate;
 mod trust;

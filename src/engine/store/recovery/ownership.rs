@@ -27,6 +27,13 @@ pub(crate) fn check_format(disk: &dyn Disk, root: &Path) -> Result<u64, StoreErr
     Ok(found)
 }
 
+/// Whether some release of rmq has opened the store in `root`.
+pub(crate) fn was_served(root: &Path) -> bool {
+    [layout::FORMAT_FILE, layout::QUEUE_ENDS_FILE, layout::PID_FILE]
+        .iter()
+        .any(|name| root.join(name).exists())
+}
+
 impl Ownership {
     /// Locks `root` before anything else in it is read or changed, and creates the `abort` file.
     pub fn take(disk: Arc<dyn Disk>, root: &Path) -> Result<Self, StoreError> {

@@ -5,6 +5,7 @@
 //! creates a struct with a field for each row, and functions that parse, list and describe the
 //! keys.
 
+pub(crate) mod apache;
 pub(crate) mod protection;
 pub mod running;
 pub mod values;

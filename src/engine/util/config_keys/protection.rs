@@ -17,7 +17,7 @@ const OFF: [&str; 8] = ["", "false", "no", "off", "0", "disabled", "permissive",
 /// Whether the key `name` decides who can use a server or read its traffic.
 pub(crate) fn protects(name: &str) -> bool {
     SWITCHES.iter().any(|(_, switch)| *switch == name)
-        || ["useTLS", "slaveAllowList"].contains(&name)
+        || ["useTLS", "slaveAllowList", "strictAuthorization"].contains(&name)
         || name.starts_with("tls.")
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::apache::Keys;
 use super::{Key, SetError, When};
 use crate::engine::util::nearest::nearest;
 use crate::engine::util::properties::{self, Property};
@@ -123,6 +124,16 @@ impl<C> Change<'_, C> {
         self.keys.unknown.retain_mut(|(name, meant)| {
             unknown.get(name).inspect(|other| *meant = meant.or(**other)).is_some()
         });
+    }
+
+    /// Also saves the settings in `given` that only Apache uses.
+    pub(crate) fn accept_unused(&mut self, given: &[Property], apache: &Keys) {
+        for (name, _) in self.keys.unknown.extract_if(.., |(name, _)| apache.has(name)) {
+            self.entries.extend(
+                properties::value(given, &name).map(|value| (name.clone(), value.to_owned())),
+            );
+            self.keys.unused.push(name);
+        }
     }
 
     /// Writes the new values to the configuration file. Its other lines keep their bytes.

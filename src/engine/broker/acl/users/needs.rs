@@ -1,17 +1,18 @@
 //! The rights that a user needs for each request.
 //!
-//! They are those of Apache 5.5, except that Apache lets every user send the requests in
-//! [`stricter`], with which one can read any topic or take over the broker.
+//! They are those of Apache 5.5.1 if `strictAuthorization` is on. Otherwise every user may send the requests
+//! in [`if_strict`], as with Apache 5.5.0.
 
 use super::policy::{Actions, Kind, Need};
 use crate::engine::broker::acl::needs::{Fields, retried_topic};
-use crate::engine::protocol::bodies::groups::assignment::ReceiveModeBody;
+use crate::engine::protocol::bodies::groups::assignment::{QueryAssignmentBody, ReceiveModeBody};
 use crate::engine::protocol::bodies::groups::batch_ack::BatchAckBody;
-use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
+use crate::engine::protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData};
 use crate::engine::protocol::bodies::groups::lock_batch::LockBatchBody;
 use crate::engine::protocol::bodies::groups::subscription_group::{
     GroupConfigList, SubscriptionGroupConfig,
 };
+use crate::engine::protocol::bodies::lists::{GroupsToDelete, TopicList};
 use crate::engine::protocol::bodies::topic_config::TopicConfigList;
 use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
@@ -24,6 +25,7 @@ use crate::engine::remoting::frame::Frame;
 const PUB: Actions = Actions::PUB;
 const SUB: Actions = Actions::SUB;
 const GET: Actions = Actions::GET;
+const LIST: Actions = Actions::LIST;
 const CREATE: Actions = Actions::CREATE;
 const UPDATE: Actions = Actions::UPDATE;
 const DELETE: Actions = Actions::DELETE;
@@ -36,6 +38,8 @@ enum Named {
     /// In a header field, separated by this character.
     List(Kind, &'static str, char),
     Body,
+    /// Nowhere: it is about all resources of a kind.
+    All(Kind),
     /// Nowhere: it is about the cluster.
     Cluster,
     /// As the destination of a message.
@@ -46,7 +50,7 @@ const TOPIC: Named = Named::Field(Kind::Topic, "topic");
 const GROUP: Named = Named::Field(Kind::Group, "group");
 const CONSUMER: Named = Named::Field(Kind::Group, "consumerGroup");
 
-/// The rule that Apache has for a request.
+/// The rule that Apache 5.5.0 has for a request.
 fn of_apache(code: RequestCode) -> Option<(Actions, &'static [Named])> {
     use RequestCode as R;
     Some(match code {
@@ -95,7 +99,36 @@ fn of_apache(code: RequestCode) -> Option<(Actions, &'static [Named])> {
     })
 }
 
-/// The rule for a request that has none in Apache.
+/// The rule for a request that needs a right only with `strictAuthorization`.
+fn if_strict(code: RequestCode) -> Option<(Actions, &'static [Named])> {
+    use RequestCode as R;
+    Some(match code {
+        R::GetAllTopicConfig | R::GetTimerMetrics | R::GetSystemTopicListFromBroker => {
+            (LIST, &[Named::All(Kind::Topic)])
+        }
+        R::GetAllSubscriptionGroupConfig => (LIST, &[Named::All(Kind::Group)]),
+        R::GetAllReceiveModes => (LIST, &[Named::All(Kind::Topic), Named::All(Kind::Group)]),
+        R::GetBrokerConfig
+        | R::GetBrokerRuntimeInfo
+        | R::GetAllConsumerOffset
+        | R::GetAllDelayOffset
+        | R::GetTimerCheckpoint
+        | R::GetReplicationStatus
+        | R::GetBrokerClusterAclInfo => (GET, &[Named::Cluster]),
+        R::CheckClientConfig | R::QueryAssignment => (SUB, &[Named::Body]),
+        _ => return None,
+    })
+}
+
+/// Whether the answer is about the whole broker, and not about the topics and groups that a request names.
+pub(in crate::engine::broker::acl) fn is_about_others(code: RequestCode) -> bool {
+    matches!(
+        if_strict(code).or_else(|| of_apache(code)),
+        Some((_, [Named::All(_) | Named::Cluster, ..]))
+    )
+}
+
+/// The rule for any other request.
 fn stricter(code: RequestCode) -> (Actions, &'static [Named]) {
     use RequestCode as R;
     match code {
@@ -103,6 +136,7 @@ fn stricter(code: RequestCode) -> (Actions, &'static [Named]) {
         R::BatchAckMessage => (SUB, &[Named::Body]),
         R::SendReplyMessage | R::SendReplyMessageV2 => (PUB, &[Named::Destination]),
         R::UpdateAndCreateTopicList => (CREATE, &[Named::Body]),
+        R::DeleteTopicList | R::DeleteGroupList => (DELETE, &[Named::Body]),
         R::UpdateAndCreateSubscriptionGroup | R::UpdateAndCreateGroupList | R::SetReceiveMode => {
             (CREATE.or(UPDATE), &[Named::Body])
         }
@@ -116,12 +150,19 @@ fn stricter(code: RequestCode) -> (Actions, &'static [Named]) {
 pub(in crate::engine::broker::acl) fn for_each_need(
     request: &Frame,
     fields: &Fields<'_>,
-    cluster: &str,
+    (cluster, is_strict): (&str, bool),
     check: &dyn Fn(Need<'_>) -> Result<(), String>,
 ) -> Result<(), String> {
     let code = request.request_code();
-    let (actions, places) = of_apache(code).unwrap_or_else(|| stricter(code));
-    let check_name = |kind, name: &str| check(Need::new(kind, name, actions));
+    let rule = of_apache(code).or_else(|| if_strict(code).filter(|_| is_strict));
+    let (actions, places) = rule.unwrap_or_else(|| stricter(code));
+    // Consumers ask for these offsets to find their start.
+    let is_for_start =
+        matches!(code, RequestCode::SearchOffsetByTimestamp | RequestCode::GetMaxOffset);
+    let check_name = |kind, name: &str| match check(Need::new(kind, name, actions)) {
+        Err(_) if is_for_start && check(Need::new(kind, name, SUB)).is_ok() => Ok(()),
+        decision => decision,
+    };
     let field =
         |name: &str| fields.get(name).map(|value| &**value).filter(|value| !value.is_empty());
     places.iter().try_for_each(|place| match *place {
@@ -138,6 +179,7 @@ pub(in crate::engine::broker::acl) fn for_each_need(
             let names = in_body(code, request.body()).map_err(|error| error.to_string())?;
             names.iter().try_for_each(|(kind, name)| check_name(*kind, name))
         }
+        Named::All(kind) => check_name(kind, "*"),
         Named::Cluster => check_name(Kind::Cluster, cluster),
         Named::Destination => {
             // Each field has a long and a short name, so the header is decoded like in the handler.
@@ -179,6 +221,19 @@ fn in_body(code: RequestCode, body: &[u8]) -> Result<Vec<(Kind, String)>, BodyEr
         RequestCode::UpdateAndCreateGroupList => {
             let groups = GroupConfigList::decode(body)?.group_config_list;
             names.extend(groups.iter().map(|settings| group(&settings.group_name)));
+        }
+        RequestCode::DeleteTopicList => {
+            names.extend(TopicList::decode(body)?.topic_list.iter().map(|name| topic(name)))
+        }
+        RequestCode::DeleteGroupList => names
+            .extend(GroupsToDelete::decode(body)?.group_name_list.iter().map(|name| group(name))),
+        RequestCode::QueryAssignment => {
+            let asked = QueryAssignmentBody::decode(body)?;
+            names.extend([topic(&asked.topic), group(&asked.consumer_group)]);
+        }
+        RequestCode::CheckClientConfig => {
+            let asked = CheckClientBody::decode(body)?;
+            names.extend([topic(&asked.subscription_data.topic), group(&asked.group)]);
         }
         RequestCode::SetReceiveMode => {
             names.push(group(&ReceiveModeBody::decode(body)?.consumer_group));

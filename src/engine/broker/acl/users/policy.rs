@@ -26,6 +26,7 @@ impl Actions {
     pub const UPDATE: Self = Self(8);
     pub const DELETE: Self = Self(16);
     pub const GET: Self = Self(32);
+    pub const LIST: Self = Self(64);
     const NAMED: [(&str, Self); 8] = [
         ("Pub", Self::PUB),
         ("Sub", Self::SUB),
@@ -33,7 +34,7 @@ impl Actions {
         ("Update", Self::UPDATE),
         ("Delete", Self::DELETE),
         ("Get", Self::GET),
-        ("List", Self(64)),
+        ("List", Self::LIST),
         ("All", Self(u8::MAX)),
     ];
 

@@ -6,6 +6,7 @@
 
 pub mod paths;
 pub mod placement;
+pub mod rule;
 
 use std::future::pending;
 use std::time::{Duration, Instant};
@@ -204,8 +205,13 @@ impl<'a> Search<'a> {
         if self.attempts > 1 || route.as_ref().is_none_or(|route| route.broker(name).is_none()) {
             route = announcer.known_route(self.topic, Some(DOUBTFUL)).await.ok()?;
         }
-        let addresses = &route.as_ref()?.broker(name)?.broker_addrs;
-        addresses.values().nth((self.attempts as usize - 1) % addresses.len().max(1)).cloned()
+        let route = route?;
+        let addresses = &route.broker(name)?.broker_addrs;
+        let address =
+            addresses.values().nth((self.attempts as usize - 1) % addresses.len().max(1))?;
+        let (others, port) =
+            (&announcer.registration.others, announcer.config.current().grpc_server_port);
+        Some(Box::pin(others.grpc_address(&route, address, port)).await)
     }
 
     fn own_master(&mut self) -> Option<String> {

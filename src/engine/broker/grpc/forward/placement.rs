@@ -1,82 +1,114 @@
-//! Chooses the broker for a send.
+//! Chooses the broker and the queue of a message group, whose messages must all be in one queue.
 //!
-//! The messages of a message group must all be in one queue, but each SDK has its own hash. So the broker
-//! chooses among all brokers of the topic, by rendezvous hashing: if a broker is added or removed, only
-//! the message groups of this broker move.
-//!
-//! Earlier releases have kept the choice of the SDK. A broker therefore keeps the messages that are sent
-//! to it until it has once found the topic consumed to its end, so that no message overtakes an earlier
-//! one. The topic attribute [`PLACED`] records that.
+//! By Apache's rule, a local proxy keeps the broker that the SDK has chosen, and hashes over its own
+//! queues. Every other node hashes over the queues of all brokers, so that all SDKs agree. Topics that
+//! version 0.1.0 has written keep its rule (`rule.rs`).
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
+use super::rule::{self, Rule};
 use crate::engine::broker::grpc::caller::Call;
-use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::parts::appends::hidden_messages::INDEXING;
-use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::peers::group::settings::confirm;
+use crate::engine::broker::grpc::status::{refused, status};
+use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::{BrokerName, GroupName, QueueId};
-use crate::engine::store::Store;
+use crate::engine::protocol::grpc::definition::{Code, Status};
+use crate::engine::protocol::message::properties::push_property;
+use crate::engine::protocol::names::BrokerName;
+use crate::engine::remoting::passing::origin::Entrance;
+use crate::engine::util::java_hash::{jump_hash, string_hash};
 
-/// Topic attribute: the brokers place the message groups.
-const PLACED: &str = "rmq.message.groups";
-
-/// The name of the broker that should store a message for `topic`; `None` for this one. Call it on the
-/// master.
-pub async fn broker_for(
-    call: &Call,
-    topic: &str,
-    message_group: Option<&str>,
-) -> Option<BrokerName> {
-    let (broker, settings) = (&call.broker, call.broker.topics.get(topic));
-    if message_group.is_none() && settings.is_some() {
-        return None;
-    }
-    let route = broker.announcer().known_route(topic, None).await.ok()??;
-    let own = broker.config().broker_name.clone();
-    if route.queue_datas.iter().all(|queues| *queues.broker_name == *own) {
-        return None;
-    }
-    if let Some(settings) = settings
-        && !settings.attributes.contains_key(PLACED)
-        && !begin_to_place(broker, settings).await
-    {
-        return None;
-    }
-    let random = || rand::random::<u64>().to_string();
-    let chosen = route.writable_broker_for(&message_group.map_or_else(random, str::to_owned))?;
-    (!call.origin.is_placed && **chosen != *own).then(|| chosen.clone())
+/// How the messages of one call are placed.
+#[derive(Default)]
+pub struct Placement {
+    rule: Rule,
+    /// The name of this broker and the route, if other brokers count.
+    among: Option<(BrokerName, Arc<TopicRouteData>)>,
+    /// Whether another broker has chosen this one.
+    is_placed: bool,
 }
 
-/// Sets the attribute if all messages of the topic are consumed. Returns whether it is set.
-async fn begin_to_place(broker: &Arc<Broker>, topic: Arc<TopicConfig>) -> bool {
-    if !is_consumed(&broker.store, &broker.offsets, &topic) {
-        return false;
-    }
-    let setting = blocking(broker, move |broker| {
-        let is_done = broker.store.wait_for_dispatch(INDEXING)
-            && is_consumed(&broker.store, &broker.offsets, &topic);
-        let Some(now) = broker.topics.get(&topic.topic_name) else { return Ok(false) };
-        let is_set = now.attributes.contains_key(PLACED);
-        if is_done && !is_set {
-            let mut changed = (*now).clone();
-            changed.attributes.insert(PLACED.to_owned(), "placed".to_owned());
-            broker.topics.put(changed);
-            confirm(broker)?;
+impl Placement {
+    /// Call it on the master.
+    pub async fn of(call: &Call, topic: &str, has_groups: bool) -> Result<Self, Status> {
+        match call.broker.topics.get(topic) {
+            Some(_) if !has_groups => Ok(Self::default()),
+            settings => Box::pin(Self::find(call, topic, settings)).await,
         }
-        Ok(is_done || is_set)
-    });
-    setting.await.unwrap_or(false)
-}
+    }
 
-/// Whether each queue is empty, or has consumer groups that are all at its end.
-fn is_consumed(store: &Store, offsets: &Offsets, topic: &TopicConfig) -> bool {
-    let (name, groups) = (&topic.topic_name, offsets.groups_of(&topic.topic_name));
-    (0..topic.write_queue_nums.max(topic.read_queue_nums)).map(QueueId).all(|queue| {
-        let end = store.max_offset(name, queue);
-        let is_at_end = |group: &GroupName| offsets.get(group, name, queue) >= Some(end);
-        store.min_offset(name, queue) >= end || (!groups.is_empty() && groups.iter().all(is_at_end))
-    })
+    async fn find(
+        call: &Call,
+        topic: &str,
+        settings: Option<Arc<TopicConfig>>,
+    ) -> Result<Self, Status> {
+        let (broker, entrance, is_placed) =
+            (&call.broker, call.origin.entrance, call.origin.is_placed);
+        let own = BrokerName::from(broker.config().broker_name.as_str());
+        let route = broker.announcer().known_route(topic, None).await.ok().flatten();
+        let route = route.filter(|route| {
+            route.order_topic_conf.is_some()
+                || route.queue_datas.iter().any(|data| data.broker_name != own)
+        });
+        let known = match &settings {
+            Some(settings) => call.sessions.rules.here(broker, settings).await.map_err(refused)?,
+            None => None,
+        };
+        let rule = match (known, &route) {
+            (None, Some(route)) => match rule::elsewhere(broker, topic, route).await {
+                // Local proxies need not reach each other.
+                Err(_) if entrance == Entrance::LocalProxy => Rule::Apache,
+                rule => rule.map_err(|_| {
+                    status(Code::ProxyTimeout, "another broker of the topic does not answer")
+                })?,
+            },
+            _ => known.unwrap_or_default(),
+        };
+        let others_count = match (settings, rule) {
+            (None, _) => true,
+            (Some(settings), Rule::Apache) => {
+                rule::keep_apache(broker, &settings).await.map_err(refused)?;
+                entrance != Entrance::LocalProxy
+            }
+            (Some(settings), Rule::Early) => {
+                route.is_some()
+                    && (rule::begin_to_spread(broker, settings).await
+                        || entrance == Entrance::Proxy)
+            }
+        };
+        Ok(Self {
+            rule,
+            among: route.filter(|_| others_count).map(|route| (own, route)),
+            is_placed,
+        })
+    }
+
+    /// The broker that should store the messages; `None` for this one.
+    pub fn other_broker(&self, group: Option<&str>) -> Option<BrokerName> {
+        let (own, route) = self.among.as_ref().filter(|_| !self.is_placed)?;
+        let key = group.map_or_else(|| rand::random::<u64>().to_string(), str::to_owned);
+        let chosen = match self.rule {
+            Rule::Apache => route.queue_for(&key)?.0,
+            Rule::Early => route.writable_broker_for(&key)?,
+        };
+        (chosen != own).then(|| chosen.clone())
+    }
+
+    /// The queue of a message group on this broker.
+    pub fn queue(&self, group: &str, topic: &TopicConfig) -> i32 {
+        let queues = topic.write_queue_nums.max(1);
+        if self.rule == Rule::Early {
+            return (string_hash(group) % queues).abs();
+        }
+        let in_route = self.among.as_ref().and_then(|(own, route)| {
+            route.queue_for(group).filter(|(broker, queue)| *broker == own && *queue < queues)
+        });
+        in_route.map_or_else(|| jump_hash(group, queues), |(_, queue)| queue)
+    }
+
+    /// Notes the rule in the properties of a message with a message group.
+    pub fn mark(&self, properties: &mut String, topic: &TopicConfig) {
+        if self.rule == Rule::Apache {
+            push_property(properties, rule::MARK, &topic.topic_name);
+        }
+    }
 }

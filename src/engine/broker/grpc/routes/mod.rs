@@ -2,11 +2,16 @@
 
 pub mod names;
 
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+
 use self::names::{topic_and_group, topic_name};
 use super::caller::Call;
+use super::forward::rule::Rule;
 use super::status::{ok, refused, status};
 use crate::engine::broker::acl::Actions;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::parts::registration::routes::own_route;
 use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::{
     PERM_READ, PERM_WRITE, TopicConfig, TopicType,
@@ -20,7 +25,7 @@ use crate::engine::protocol::grpc::service::{
 };
 use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
 use crate::engine::protocol::name_rules::check_topic;
-use crate::engine::protocol::names::{BrokerName, retry_topic};
+use crate::engine::protocol::names::retry_topic;
 use crate::engine::protocol::version::Language;
 use crate::engine::util::generics::SortIndirect;
 
@@ -89,6 +94,8 @@ impl Route {
             }
             (Err(_), None) => return Err(status(Code::ProxyTimeout, "no name server answers")),
         };
+        let accepted = accepted_types(message_type(call, &name, own.as_deref(), &route).await);
+        let route = for_local_proxy(call, own.as_ref(), route).await?;
         let (config, is_alone) = (call.broker.config(), route.broker_datas.len() == 1);
         // The SDKs that are built on gRPC's C core would send a whole list as `:authority`, which is
         // invalid there.
@@ -117,7 +124,7 @@ impl Route {
             let name = broker.broker_name.to_string();
             Some((data.clone(), BrokerPlace { name, id: 0, endpoints }))
         });
-        let accepted = accepted_types(own.as_deref().and_then(TopicConfig::message_type));
+
         Ok(Self { topic, accepted, queues: queues.collect() })
     }
 
@@ -140,23 +147,54 @@ impl Route {
     }
 }
 
-/// The route of a topic that no name server knows, because the broker has none.
-fn own_route(config: &BrokerConfig, topic: &TopicConfig) -> TopicRouteData {
-    let broker_name = BrokerName::from(config.broker_name.as_str());
-    let queues = QueueData {
-        broker_name: broker_name.clone(),
-        perm: topic.perm,
-        read_queue_nums: topic.read_queue_nums,
-        topic_sys_flag: topic.topic_sys_flag,
-        write_queue_nums: topic.write_queue_nums,
-    };
-    let broker_addrs = [(0, config.broker_address())].into();
-    let broker = BrokerData { broker_addrs, broker_name, ..BrokerData::default() };
-    TopicRouteData {
-        broker_datas: vec![broker],
-        queue_datas: vec![queues],
-        ..TopicRouteData::default()
+/// The type of a topic. If no broker tells it, the one that stores a message checks it.
+async fn message_type(
+    call: &Call,
+    topic: &str,
+    own: Option<&TopicConfig>,
+    route: &TopicRouteData,
+) -> Option<TopicType> {
+    if let Some(own) = own {
+        return own.message_type();
     }
+    let account = call.broker.acl.as_ref().and_then(|acl| acl.own_credentials());
+    let others = &call.broker.registration.others;
+    others.topic(route.broker_datas.first()?, topic, account).await.ok()??.message_type()
+}
+
+/// On `grpcServerPort`, gives a route the order and the ports that it has at Apache's local proxy. SDKs
+/// choose the broker of a message group by this order.
+async fn for_local_proxy(
+    call: &Call,
+    own: Option<&Arc<TopicConfig>>,
+    route: Arc<TopicRouteData>,
+) -> Result<Arc<TopicRouteData>, Status> {
+    let (broker, port) = (&call.broker, call.broker.config().grpc_server_port);
+    if call.origin.hops > 0 || port == 0 || (own.is_some() && route.broker_datas.len() == 1) {
+        return Ok(route);
+    }
+    let rule = match own.filter(|own| matches!(own.message_type(), None | Some(TopicType::Fifo))) {
+        Some(own) => call.sessions.rules.here(broker, own).await.map_err(refused)?,
+        None => None,
+    };
+    let mut changed = TopicRouteData::clone(&route);
+    if rule != Some(Rule::Early) {
+        changed.order_like_apache();
+    }
+    if call.origin.ends.local.port() == port && broker.group.get().is_none() {
+        let (route, others) = (&*route, &broker.registration.others);
+        let masters = changed
+            .broker_datas
+            .iter_mut()
+            .filter_map(|data| data.broker_addrs.values_mut().next());
+        let masters: Vec<_> = masters
+            .map(|address| async move {
+                *address = others.grpc_address(route, address, port).await;
+            })
+            .collect();
+        join_all(masters).await;
+    }
+    Ok(changed.into())
 }
 
 /// The types that clients may send. A topic without a type accepts all but priorities.

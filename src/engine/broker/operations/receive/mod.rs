@@ -61,6 +61,8 @@ pub struct Wish {
     pub invisible_ms: i64,
     /// Whether the messages of a message group come in order; `None` for the setting of the group.
     pub in_order: Option<bool>,
+    /// Whether a new group begins with the oldest message, and not with recent ones.
+    pub starts_at_first: bool,
     pub recipient: Recipient,
     /// End of the wait for a message.
     pub deadline: Instant,
@@ -134,6 +136,7 @@ pub async fn receive(
         retries: broker.pops.of(&retry_topic(subscription.group), subscription.group),
         inherited: inherited(broker, subscription),
         only: subscription.only,
+        starts_at_first: wish.starts_at_first,
         max: wish.max.clamp(1, MAX_MESSAGES),
         invisible_ms: wish.invisible_ms.clamp(0, LONGEST_INVISIBLE_MS),
         selection: if in_order { Selection::InOrder } else { Selection::Any },
@@ -277,6 +280,7 @@ struct Request {
     group: Arc<SubscriptionGroupConfig>,
     filter: MessageFilter,
     only: Option<QueueId>,
+    starts_at_first: bool,
     max: i32,
     invisible_ms: i64,
     selection: Selection,
@@ -353,7 +357,8 @@ impl Request {
     fn subscribe(&self, progress: &Arc<Progress>) {
         let (broker, topic) = (&self.broker, &progress.topic);
         // Queues that are added later start at their first message.
-        let is_new = *topic != self.retries.topic
+        let is_new = !self.starts_at_first
+            && *topic != self.retries.topic
             && broker.offsets.of_group(&progress.group, topic).is_empty();
         let mut has_started = false;
         for id in self.queues(progress) {

@@ -193,6 +193,7 @@ impl Take<'_> {
         }
         cursor.read_to(read.next);
         taken.bytes = read.bytes;
+        let of_other_queues = taken.messages.len();
         // The offset in a record has no checksum.
         for (offset, key, step) in read.steps.into_iter().filter(|(at, ..)| *at < read.next) {
             let record = match step {
@@ -209,11 +210,19 @@ impl Take<'_> {
             };
             let deliveries = cursor.deliveries(offset);
             let (messages, invisible_ms, recipient) = match deliveries > self.most_retries.max(0) {
+                true if cursor.is_acknowledged(offset) => {
+                    cursor.close(offset);
+                    continue;
+                }
                 true => (&mut taken.dead, BURIAL_MS, Recipient::default()),
                 false => (&mut taken.messages, self.invisible_ms, self.recipient.clone()),
             };
             cursor.deliver((offset, key), self.now, invisible_ms, recipient);
             messages.push(Message { queue: id, offset, record, earlier_deliveries: deliveries });
+        }
+        if self.selection == Selection::InOrder {
+            let delivered = taken.messages[of_other_queues..].iter().map(|message| message.offset);
+            cursor.keep_order(&Vec::from_iter(delivered));
         }
     }
 }

@@ -6,6 +6,8 @@
 //! - Every message before `next` that is not open is acknowledged, is a dead letter, was deleted, or
 //!   was rejected by the filter of the group.
 //! - Every open message is before `next`.
+//! - A message that was delivered in order stays open while an earlier one with its key is open, even if it
+//!   is acknowledged. It is repeated with that one, so that its effect is the later one.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -42,6 +44,19 @@ pub struct Open {
     /// future. It is saved without them, or each load would subtract them again.
     #[serde(skip)]
     moved_ms: i64,
+    #[serde(skip)]
+    order: Order,
+}
+
+/// What an acknowledgement does with an open message. It is not saved: a loaded message is repeated.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum Order {
+    #[default]
+    Free,
+    /// It was delivered in order.
+    Kept,
+    /// It is acknowledged, and waits for an earlier message.
+    Acknowledged,
 }
 
 /// The consumer that receives messages.
@@ -103,6 +118,16 @@ pub struct Plan {
     moves: u64,
 }
 
+impl Plan {
+    /// Leaves an open message for a later plan.
+    fn leave(&mut self, open: &Open, selection: Selection) {
+        self.next_visible = self.next_visible.into_iter().chain([open.visible]).min();
+        if selection == Selection::InOrder {
+            self.blocked.insert(open.order_key);
+        }
+    }
+}
+
 /// A difference between two states of a cursor, as it is saved.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Change {
@@ -153,7 +178,7 @@ impl Cursor {
 
     /// Number of messages that were delivered and not acknowledged.
     pub fn in_flight(&self) -> usize {
-        self.open.values().filter(|open| open.deliveries > 0).count()
+        self.open.values().filter(|open| open.is_in_flight()).count()
     }
 
     /// A lower bound of the time at which an open message becomes visible.
@@ -163,7 +188,7 @@ impl Cursor {
 
     /// When the first delivered message without an owner becomes visible again.
     pub fn first_expiry(&self) -> Option<TimestampMs> {
-        let expiring = |open: &&Open| open.deliveries > 0 && open.recipient.owner.is_none();
+        let expiring = |open: &&Open| open.is_in_flight() && open.recipient.owner.is_none();
         self.open.values().filter(expiring).map(|open| open.visible).min()
     }
 
@@ -182,25 +207,25 @@ impl Cursor {
             plan.next_visible = self.earliest();
             return plan;
         }
-        let mut earliest = TimestampMs(i64::MAX);
-        for (offset, open) in &mut self.open {
+        self.earliest = TimestampMs(i64::MAX);
+        let is_wanted =
+            |open: &Open| !matches!(selection, Selection::OnlyKey(key) if key != open.order_key);
+        for open in self.open.values_mut() {
             open.renew(now, recipient, is_online);
-            earliest = earliest.min(open.visible);
-            match selection {
-                Selection::OnlyKey(key) if key != open.order_key => continue,
-                Selection::InOrder if plan.blocked.contains(&open.order_key) => continue,
-                _ => {}
-            }
-            if open.visible <= now && plan.again.len() < max {
-                plan.again.push(*offset);
-                continue;
-            }
-            plan.next_visible = plan.next_visible.into_iter().chain([open.visible]).min();
-            if selection == Selection::InOrder {
-                plan.blocked.insert(open.order_key);
+            self.earliest = self.earliest.min(open.visible);
+            if open.visible > now && is_wanted(open) {
+                plan.leave(open, selection);
             }
         }
-        self.earliest = earliest;
+        for (offset, open) in
+            self.open.iter().filter(|(_, open)| open.visible <= now && is_wanted(open))
+        {
+            match plan.again.len() < max {
+                _ if plan.blocked.contains(&open.order_key) => {}
+                true => plan.again.push(*offset),
+                false => plan.leave(open, selection),
+            }
+        }
         plan
     }
 
@@ -228,8 +253,29 @@ impl Cursor {
         let deliveries = self.deliveries(offset).saturating_add(1);
         self.set(
             offset,
-            Open { popped: now, visible, deliveries, order_key, recipient, moved_ms: 0 },
+            Open { popped: now, visible, deliveries, order_key, recipient, ..Open::default() },
         );
+    }
+
+    /// Notes that the messages at the sorted `offsets` were just delivered together, in order. The others with
+    /// their keys count as new again, as with Apache.
+    pub fn keep_order(&mut self, offsets: &[QueueOffset]) {
+        let mut keys = HashSet::new();
+        let mut left = Vec::new();
+        for (offset, open) in &mut self.open {
+            if offsets.binary_search(offset).is_ok() {
+                open.order = Order::Kept;
+                keys.insert(open.order_key);
+            } else if open.deliveries > 0 && keys.contains(&open.order_key) {
+                left.push((*offset, open.order_key));
+            }
+        }
+        left.into_iter().for_each(|(offset, key)| self.postpone(offset, key));
+    }
+
+    /// Whether the open message at `offset` is only repeated because of an earlier one.
+    pub fn is_acknowledged(&self, offset: QueueOffset) -> bool {
+        self.open.get(&offset).is_some_and(|open| open.order == Order::Acknowledged)
     }
 
     /// Keeps the new message at `offset` open without delivering it.
@@ -264,7 +310,8 @@ impl Cursor {
     /// The open message of `delivery`. `None` if the message is acknowledged already.
     fn find(&self, delivery: Delivery, now: TimestampMs) -> Result<Option<&Open>, Stale> {
         let Delivery { offset, popped, expires } = delivery;
-        let Some(open) = self.open.get(&offset) else {
+        let Some(open) = self.open.get(&offset).filter(|open| open.order != Order::Acknowledged)
+        else {
             return if offset < self.next && now < expires { Ok(None) } else { Err(Stale) };
         };
         let is_held = open.recipient.owner.is_some() || now < open.visible;
@@ -273,9 +320,32 @@ impl Cursor {
 
     /// Acknowledges the message of `delivery`.
     pub fn acknowledge(&mut self, delivery: Delivery, now: TimestampMs) -> Result<(), Stale> {
-        if self.find(delivery, now)?.is_some() {
+        let Some(open) = self.find(delivery, now)? else { return Ok(()) };
+        if open.order == Order::Free {
             self.close(delivery.offset);
+            return Ok(());
         }
+        let (order_key, deliveries, popped) = (open.order_key, open.deliveries, open.popped);
+        let recipient = Recipient { owner: None, attempt: open.recipient.attempt.clone() };
+        self.set(
+            delivery.offset,
+            Open {
+                order_key,
+                deliveries,
+                popped,
+                recipient,
+                order: Order::Acknowledged,
+                ..Open::default()
+            },
+        );
+        let of_key = self
+            .open
+            .iter()
+            .filter(|(_, open)| open.order_key == order_key && open.order != Order::Free);
+        let done: Vec<_> = of_key
+            .map_while(|(offset, open)| (open.order == Order::Acknowledged).then_some(*offset))
+            .collect();
+        done.into_iter().for_each(|offset| self.close(offset));
         Ok(())
     }
 
@@ -293,6 +363,7 @@ impl Cursor {
             visible: TimestampMs(now.0.saturating_add(invisible_ms.max(0))),
             deliveries: (open.deliveries - i32::from(invisible_ms < 0)).max(0),
             order_key: open.order_key,
+            order: open.order,
             ..Open::default()
         };
         self.set(delivery.offset, changed);
@@ -377,6 +448,10 @@ impl Cursor {
 }
 
 impl Open {
+    fn is_in_flight(&self) -> bool {
+        self.deliveries > 0 && self.order != Order::Acknowledged
+    }
+
     /// A copy with both times on the clock of the delivery.
     fn to_save(&self) -> Self {
         let visible = TimestampMs(self.visible.0.saturating_add(self.moved_ms));
@@ -392,7 +467,9 @@ impl Open {
     ) {
         let Recipient { owner, attempt } = &self.recipient;
         if attempt.is_some() && *attempt == recipient.attempt {
-            self.visible = now;
+            // The answer was lost, so the delivery does not count.
+            (self.visible, self.deliveries, self.recipient.attempt) =
+                (now, (self.deliveries - 1).max(0), None);
         } else if self.visible <= now
             && now.since(self.popped) < LONGEST_RENEWAL_MS
             && owner.as_ref().is_some_and(is_online)

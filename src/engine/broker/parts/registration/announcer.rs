@@ -65,9 +65,16 @@ impl Announcer<'_> {
         registration.runtime.get_or_init(Handle::current);
         // If this task is aborted, the set is dropped, which aborts all tasks in it.
         let (mut tasks, mut kept) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
+        let mut changes = config.changes();
         let mut list = NameServerList::new(&config.current());
         loop {
-            let addresses = list.next().await;
+            let addresses = tokio::select! {
+                addresses = list.next() => addresses,
+                Ok(()) = changes.changed() => {
+                    list = NameServerList::new(&config.current());
+                    continue;
+                }
+            };
             registration.take_list(&addresses);
             for (gone, task) in kept.extract_if(|kept, _| !addresses.contains(kept)) {
                 task.abort();

@@ -11,13 +11,15 @@
 
 pub mod announcer;
 pub mod name_server_list;
-mod routes;
+mod others;
+pub(in crate::engine::broker) mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use self::others::Others;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -97,6 +99,7 @@ pub struct Registration {
     /// Topics that are registered without write permission.
     read_only: Mutex<BTreeSet<TopicName>>,
     routes: LastKnown<RouteKey, TopicRouteData>,
+    pub(in crate::engine::broker) others: Others,
 }
 
 /// A topic, and for the route of one client its address and the one at which it reaches the broker.
@@ -105,6 +108,7 @@ type RouteKey = (TopicName, Option<(IpAddr, SocketAddr)>);
 impl Registration {
     /// Sends nothing yet. `wake` triggers registrations. With `tls`, connections are encrypted.
     pub fn new(config: &BrokerConfig, wake: Wake, tls: Option<Arc<ClientTls>>) -> Self {
+        let others = Others::new(tls.clone());
         let client = Client::secured(Arc::new(NameServerEnd(wake.clone())), None, tls);
         let (servers, master, runtime) =
             (Mutex::default(), watch::Sender::default(), OnceLock::new());
@@ -118,6 +122,7 @@ impl Registration {
             runtime,
             read_only: Mutex::default(),
             routes: LastKnown::default(),
+            others,
         }
     }
 

@@ -7,9 +7,12 @@ use futures_util::future::{BoxFuture, join, select_ok};
 
 use super::announcer::Announcer;
 use super::timeout_of;
-use crate::engine::protocol::bodies::route::TopicRouteData;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::headers::route::{FOR_CLIENT, GetRouteInfoHeader};
 use crate::engine::protocol::name_rules::check_topic;
+use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::passing::last_known::{Answer, NoAnswer, decoded};
@@ -17,6 +20,25 @@ use crate::engine::util::addresses::Ends;
 
 /// Time without an answer after which the next name server is asked too.
 const NEXT_SERVER: Duration = Duration::from_millis(200);
+
+/// The route of a topic that no name server knows, because the broker has none.
+pub fn own_route(config: &BrokerConfig, topic: &TopicConfig) -> TopicRouteData {
+    let broker_name = BrokerName::from(config.broker_name.as_str());
+    let queues = QueueData {
+        broker_name: broker_name.clone(),
+        perm: topic.perm,
+        read_queue_nums: topic.read_queue_nums,
+        topic_sys_flag: topic.topic_sys_flag,
+        write_queue_nums: topic.write_queue_nums,
+    };
+    let broker_addrs = [(0, config.broker_address())].into();
+    let broker = BrokerData { broker_addrs, broker_name, ..BrokerData::default() };
+    TopicRouteData {
+        broker_datas: vec![broker],
+        queue_datas: vec![queues],
+        ..TopicRouteData::default()
+    }
+}
 
 impl Announcer<'_> {
     /// Asks for the route of `topic`. `None` if no name server names one.
@@ -56,6 +78,7 @@ impl Announcer<'_> {
 
     /// Forgets the unused routes, if they can be fetched again.
     pub fn expire_routes(&self) {
+        self.registration.others.expire();
         let servers = self.registration.status();
         if servers.is_empty() || servers.values().any(|knows| *knows) {
             self.registration.routes.expire();

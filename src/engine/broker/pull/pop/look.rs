@@ -57,7 +57,20 @@ pub async fn peek(
         return Err(Reply::refuse(ResponseCode::PullNotFound, "NO_MESSAGE_IN_QUEUE"));
     }
     let header = PopMessageReply { rest_num, ..PopMessageReply::default() };
-    Ok(Reply { body: body.into(), ..Reply::with_header(&header) })
+    Ok(Reply { body: body.into(), remark: Some("FOUND".into()), ..Reply::with_header(&header) })
+}
+
+/// The number of messages that the group has not received yet, in the queues where it has begun.
+pub(super) fn unread(
+    broker: &Broker,
+    Subscription { topic, group, only, .. }: Subscription<'_>,
+) -> i64 {
+    let progress = broker.pops.of(topic, group);
+    let rest = |id| {
+        let next = progress.update(&broker.offsets, id, |cursor| cursor.next())?;
+        Some(broker.store.max_offset(topic, id).since(next).max(0))
+    };
+    Backlog::of(broker, &progress).queues(only).filter_map(rest).sum()
 }
 
 /// The messages of a topic that a group has yet to receive.

@@ -69,6 +69,7 @@ async fn deliver(
         max: header.max_msg_nums,
         invisible_ms: header.invisible_time,
         in_order: header.order,
+        starts_at_first: header.init_mode == 0,
         recipient: Recipient {
             owner: header.renewed_for.as_deref().map(ClientId::from),
             attempt: header.attempt_id.as_deref().map(Into::into),
@@ -80,10 +81,13 @@ async fn deliver(
         Reply::refuse(ResponseCode::POLLING_TIMEOUT, "no message within the polling time")
     })?;
     let messages = receipt.hand_over();
-    let header = reply_header(&receipt, &messages);
+    let header = PopMessageReply {
+        rest_num: look::unread(broker, subscription),
+        ..reply_header(&receipt, &messages)
+    };
     let fields = |sink: &mut dyn FieldSink| header.write(Spelling::Long, sink);
     let records: Vec<Bytes> = messages.iter().map(Message::counted_record).collect();
-    let head = Head::answer(request, ResponseCode::Success, None);
+    let head = Head::answer(request, ResponseCode::Success, Some("FOUND"));
     let len = records.iter().map(Bytes::len).sum();
     connection.write_with_slices(|out| head.write(out, Some(&fields), len), records);
     connection.log_answer(request, ResponseCode::Success);

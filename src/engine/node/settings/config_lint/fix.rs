@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::{CheckedFile, meant, read};
+use super::{CheckedFile, Kind, meant};
 use crate::engine::broker::config::added::BrokerSettings;
-use crate::engine::node::StartError;
+use crate::engine::node::{StartError, settings};
 use crate::engine::store::inspect::StoreSizes;
 use crate::engine::store::{OsDisk, StoreConfig, UNIT_LEN};
-use crate::engine::util::config_keys::When;
+use crate::engine::util::config_keys::{SetError, When, apache};
 use crate::engine::util::text_file::Replacement;
 
 /// A correction of one line.
@@ -42,12 +42,20 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Creates the plan for `file`.
+    /// Creates the plan for `file`. Only the files of brokers are corrected.
     ///
     /// # Errors
     /// The file cannot be read.
     pub fn of(file: &Path) -> Result<Self, StartError> {
-        Ok(Self::for_file(&read(file)?))
+        let text = settings::read_file(file)?;
+        if Kind::of(file, text.as_str()).is_some() {
+            return Ok(Self {
+                file: file.to_owned(),
+                text: text.rewritten(text.as_str()),
+                corrections: Vec::new(),
+            });
+        }
+        Ok(Self::for_file(&CheckedFile::new(file, text)))
     }
 
     fn for_file(file: &CheckedFile) -> Self {
@@ -55,9 +63,9 @@ impl Plan {
         let mut corrections = Vec::new();
         for property in &file.properties {
             let key = property.key.as_str();
-            let is_unknown = BrokerSettings::key_names().all(|known| known != key);
+
             // If the file also sets the correct key, the misspelt line stays.
-            let right = meant(key).filter(|right| is_unknown && file.given(right).is_none());
+            let right = meant(key).filter(|right| file.given(right).is_none());
             let at = property.line.saturating_sub(1);
             let (Some(right), Some(line)) = (right, lines.get(at).cloned()) else { continue };
             // Keys that are written with escapes are not corrected.
@@ -100,6 +108,9 @@ impl Plan {
 
 /// Describes the value of `key` before and after the correction, and when it takes effect.
 fn effect(file: &CheckedFile, key: &str, value: &str) -> String {
+    if BrokerSettings::key_names().all(|own| own != key) {
+        return "none: rmq ignores this key".to_owned();
+    }
     let before = file.in_force(key);
     let mut after = file.config.clone();
     if after.set(key, value).is_err() {
@@ -120,7 +131,10 @@ fn effect(file: &CheckedFile, key: &str, value: &str) -> String {
 /// Returns why a correction is refused: the value is invalid or does not fit the existing store.
 fn refusal(file: &CheckedFile, key: &str, value: &str) -> Option<String> {
     let mut config = file.config.clone();
-    if config.set(key, value).is_err() {
+    if let Some(setting) = apache::BROKER.unsupported([(key, value)].into_iter()).pop() {
+        return Some(setting.to_string());
+    }
+    if matches!(config.set(key, value), Err(SetError::Invalid { .. })) {
         return Some(format!("`{value}` is not a valid value of {key}"));
     }
     let store = config.store_config();

@@ -1,22 +1,26 @@
-//! Checks configuration files of brokers without starting a broker: unknown keys, invalid values,
+//! Checks configuration files without starting a server: unknown keys, invalid values,
 //! contradictions, and conflicts between brokers.
 
 mod conflicts;
 pub mod fix;
+mod kinds;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use self::kinds::Kind;
 use super::broker_options::FIXED_PLACES;
 use crate::engine::broker::config::added::BrokerSettings;
-use crate::engine::broker::config::unsupported::check_settings;
+use crate::engine::broker::config::startable::check_files;
 use crate::engine::doctor::rule::Severity;
-use crate::engine::namesrv::config::NamesrvConfig;
+use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
+use crate::engine::node::proxy::process::is_of_proxies;
 use crate::engine::node::{StartError, settings};
+use crate::engine::store::was_served;
 use crate::engine::util::config_keys::protection;
-use crate::engine::util::config_keys::{Key, SetError, When};
+use crate::engine::util::config_keys::{Key, SetError, When, apache};
 use crate::engine::util::nearest::nearest;
 use crate::engine::util::properties::{self, Property};
 use crate::engine::util::text::reading::Text;
@@ -57,17 +61,19 @@ pub struct CheckedFile {
 /// # Errors
 /// A file cannot be read.
 pub fn lint(files: &[PathBuf]) -> Result<Vec<Problem>, StartError> {
-    let checked: Vec<CheckedFile> =
-        files.iter().map(|file| read(file)).collect::<Result<_, _>>()?;
-    let mut problems: Vec<Problem> =
-        checked.iter().flat_map(|file| file.problems.clone()).collect();
+    let (mut checked, mut problems) = (Vec::new(), Vec::new());
+    for path in files {
+        let text = settings::read_file(path)?;
+        if let Some(kind) = Kind::of(path, text.as_str()) {
+            problems.extend(kind.problems(path, text.as_str()));
+            continue;
+        }
+        let mut file = CheckedFile::new(path, text);
+        problems.append(&mut file.problems);
+        checked.push(file);
+    }
     problems.extend(conflicts::problems(&checked));
     Ok(problems)
-}
-
-/// Reads and checks one file.
-fn read(path: &Path) -> Result<CheckedFile, StartError> {
-    Ok(CheckedFile::new(path, settings::read_file(path)?))
 }
 
 impl CheckedFile {
@@ -110,7 +116,9 @@ impl CheckedFile {
 
     fn check(&mut self) {
         let mut seen: BTreeMap<String, usize> = BTreeMap::new();
-        let known: Vec<_> = BrokerSettings::key_names().collect();
+        let known: Vec<_> = broker_keys().collect();
+        let root = self.given("storePathRootDir").map_or(self.config.root(), Path::new);
+        let was_served = was_served(root);
         for (Property { key, value, line }, trap) in
             properties::parse_with_traps(self.text.as_str())
         {
@@ -133,28 +141,48 @@ impl CheckedFile {
                 self.note((Severity::Warning, "repeated-key"), place, found, fix);
             }
             let is_last = self.line_of(&key) == Some(line);
-            if let Err(error) = check_settings([(&*key, &*value)].into_iter())
-                && is_last
+            if is_last
+                && let Some(setting) =
+                    apache::BROKER.unsupported([(&*key, &*value)].into_iter()).pop()
             {
-                let found = "the broker does not start: rmq lacks this feature";
-                self.note((Severity::Error, "missing-feature"), place, found, error.way_out);
+                let (severity, found) = match was_served && !setting.is_vital() {
+                    true => (
+                        Severity::Warning,
+                        "rmq lacks this feature, and starts only with this store",
+                    ),
+                    false => (Severity::Error, "the broker does not start: rmq lacks this feature"),
+                };
+                self.note((severity, "missing-feature"), place, found, setting.way_out);
                 continue;
             }
             match self.config.set(&key, &value) {
                 Ok(()) => self.check_effect(place),
                 Err(SetError::Invalid { key, .. }) => self.report_invalid(place, &value, key),
+                Err(SetError::Unknown) if known.contains(&&*key) => self.check_effect(place),
                 Err(SetError::Unknown) => self.report_unknown(place),
             }
         }
         self.check_paths();
         self.settle();
+        if let Err(error) = check_files(&self.config) {
+            let found = format!("the broker does not start: {error}");
+            self.note(
+                (Severity::Error, "cannot-start"),
+                (None, ""),
+                found,
+                "correct the setting, or the file that it names",
+            );
+        }
     }
 
     /// Reports a valid setting that rmq ignores.
     fn check_effect(&mut self, place: (Option<usize>, &str)) {
-        let key = BrokerSettings::key(place.1);
-        if let Some(key) = key.filter(|key| key.when == When::Never) {
-            let found = format!("this setting has no effect in rmq: {}", key.doc);
+        let why = match BrokerSettings::key(place.1) {
+            Some(key) => (key.when == When::Never).then_some(key.doc),
+            None => apache::BROKER.why_unused(place.1),
+        };
+        if let Some(why) = why {
+            let found = format!("this setting has no effect in rmq: {why}");
             self.note((Severity::Note, "no-effect"), place, found, "none needed");
         }
     }
@@ -178,9 +206,9 @@ impl CheckedFile {
             let fix = "remove the line, or set storePathRootDir";
             return self.note((Severity::Warning, "unknown-key"), place, found, fix);
         }
-        if NamesrvConfig::key(key).is_some() {
-            let found = "it is a key of name servers: a broker ignores it";
-            let fix = "move the line to the file of the name server";
+        if let Some((one, many)) = other_owner(key) {
+            let found = format!("it is a key of {many}: a broker ignores it");
+            let fix = format!("move the line to the file of the {one}");
             return self.note((Severity::Error, "unknown-key"), place, found, fix);
         }
         if key.contains(['＝', '：']) {
@@ -245,8 +273,29 @@ impl CheckedFile {
     }
 }
 
-/// Returns the key of brokers that is most similar to `key`. `None` for keys of name servers, which
-/// are not misspelt.
+/// The keys of brokers, in rmq and in Apache.
+fn broker_keys() -> impl Iterator<Item = &'static str> {
+    BrokerSettings::key_names().chain(apache::BROKER.names())
+}
+
+fn is_of_name_servers(key: &str) -> bool {
+    NamesrvConfig::key_names()
+        .chain(AddedKeys::key_names())
+        .chain(apache::NAMESRV.names())
+        .any(|known| known == key)
+}
+
+/// The other kind of server that has `key`, in the singular and the plural.
+fn other_owner(key: &str) -> Option<(&'static str, &'static str)> {
+    match () {
+        () if is_of_name_servers(key) => Some(("name server", "name servers")),
+        () if is_of_proxies(key) => Some(("proxy", "proxies")),
+        () => None,
+    }
+}
+
+/// Returns the key of brokers that is most similar to `key`. `None` for a real key of any server.
 fn meant(key: &str) -> Option<&'static str> {
-    if NamesrvConfig::key(key).is_some() { None } else { nearest(key, BrokerSettings::key_names()) }
+    let is_real = broker_keys().any(|known| known == key) || other_owner(key).is_some();
+    if is_real { None } else { nearest(key, broker_keys()) }
 }

@@ -1,0 +1,108 @@
+//! Asks other brokers what routes do not say, and remembers their last answers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use hyper::HeaderMap;
+use tokio::time::timeout;
+
+use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::headers::topics::TopicHeader;
+use crate::engine::protocol::names::{BrokerName, TopicName};
+use crate::engine::protocol::request::signature::Credentials;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::client::Client;
+use crate::engine::remoting::frame::Request;
+use crate::engine::remoting::passing::last_known::{Answer, LastKnown, NoAnswer, decoded};
+use crate::engine::remoting::passing::link::Link;
+use crate::engine::remoting::tls::ClientTls;
+
+const PATIENCE: Duration = Duration::from_millis(1500);
+
+pub struct Others {
+    tls: Option<Arc<ClientTls>>,
+    topics: LastKnown<(BrokerName, TopicName), TopicConfig>,
+    /// By the address in routes.
+    grpc_addresses: LastKnown<String, String>,
+}
+
+impl Others {
+    pub fn new(tls: Option<Arc<ClientTls>>) -> Self {
+        Self { tls, topics: LastKnown::default(), grpc_addresses: LastKnown::default() }
+    }
+
+    /// The settings of `topic` on `broker`. `None` if the broker answers, but does not show them to this one.
+    pub async fn topic(
+        &self,
+        broker: &BrokerData,
+        topic: &str,
+        account: Option<Credentials>,
+    ) -> Answer<TopicConfig> {
+        let fetch = || {
+            let (client, addresses) =
+                (Client::between_nodes(account, self.tls.clone()), broker.broker_addrs.clone());
+            let request =
+                Request::new(RequestCode::GetTopicConfig, &TopicHeader { topic: topic.into() });
+            async move {
+                for address in addresses.values() {
+                    if let Ok(answer) = client.call(address, &request, PATIENCE).await {
+                        return decoded(&answer).or(Ok(None));
+                    }
+                }
+                Err(NoAnswer)
+            }
+            .boxed()
+        };
+        self.topics.get((broker.broker_name.clone(), topic.into()), None, fetch).await
+    }
+
+    /// Where the broker at `address` in `route` speaks gRPC. Apache does so only on the port of its proxy, and
+    /// its local proxies all have the same one. `port` is that of this broker, or 0.
+    pub async fn grpc_address(&self, route: &TopicRouteData, address: &str, port: u16) -> String {
+        let is_there = |broker: &&BrokerData| {
+            broker.broker_addrs.values().any(|other| host(other) == host(address))
+        };
+        // On a shared host, the port may belong to another broker.
+        if port == 0 || route.broker_datas.iter().filter(is_there).count() > 1 {
+            return address.to_owned();
+        }
+        let fetch = || {
+            first_with_grpc(
+                [format!("{}:{port}", host(address)), address.to_owned()],
+                self.tls.clone(),
+            )
+            .boxed()
+        };
+        let known = self.grpc_addresses.get(address.to_owned(), None, fetch).await;
+        known.ok().flatten().map_or_else(|| address.to_owned(), Arc::unwrap_or_clone)
+    }
+
+    /// Forgets the answers that were not used for a while.
+    pub fn expire(&self) {
+        self.topics.expire();
+        self.grpc_addresses.expire();
+    }
+}
+
+fn host(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
+}
+
+async fn first_with_grpc(addresses: [String; 2], tls: Option<Arc<ClientTls>>) -> Answer<String> {
+    for address in addresses {
+        // Servers answer a call without a client id, and do nothing.
+        let call = async {
+            Link::open(&address, tls.clone())
+                .await?
+                .pass("Heartbeat", HeaderMap::new(), Bytes::new())
+                .await
+        };
+        if matches!(timeout(PATIENCE, call).await, Ok(Ok(_))) {
+            return Ok(Some(Arc::new(address)));
+        }
+    }
+    Err(NoAnswer)
+}

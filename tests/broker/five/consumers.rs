@@ -1,0 +1,185 @@
+//! Checks what remoting clients get, with the values that Apache 5.5.1 gives.
+
+use rmq::engine::protocol::headers::messages::pop::PopMessageReply;
+use rmq::engine::protocol::message::received::decode_records;
+use rmq::engine::remoting::frame::Request;
+use serde_json::json;
+
+use super::{HOUR, bodies, field, json, properties, request};
+use crate::broker::replication::start_namesrv;
+use crate::broker::support::{Peer, Raw, TestBroker, consumer};
+use crate::support::waiting::Wait;
+
+const SEND: &str = "topic=T producerGroup=P defaultTopic=TBW102 queueId=0";
+
+async fn start() -> (tempfile::TempDir, TestBroker, Peer) {
+    let root = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(root.path(), "").await;
+    broker.broker.topics.create_if_absent("T", 3, 6, 0);
+    let peer = Peer::new(&broker.address);
+    (root, broker, peer)
+}
+
+/// Returns the offset and the number of earlier deliveries of each message, and its acknowledgement.
+async fn pop_in_order(peer: &Peer, attempt: &str) -> (Vec<(i64, i32)>, Vec<Request>) {
+    let names = "consumerGroup=G topic=T queueId=0";
+    let answer = peer.call(request(200_050, &format!("{names} maxMsgNums=3 invisibleTime={HOUR} order=true initMode=0 attemptId={attempt}"))).await;
+    decode_records(answer.body_bytes())
+        .0
+        .iter()
+        .map(|message| {
+            let mut ack = request(200_051, &format!("{names} offset={}", message.queue_offset));
+            ack.fields.set(
+                "extraInfo",
+                answer
+                    .header::<PopMessageReply>()
+                    .unwrap()
+                    .handle_of(message, "broker-a")
+                    .to_string(),
+            );
+            ((message.queue_offset.0, message.reconsume_times), ack)
+        })
+        .unzip()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ordered_group_repeats_everything_from_the_first_unacknowledged_message() {
+    let root = tempfile::tempdir().unwrap();
+    let (broker, clock) = TestBroker::start_gated(root.path(), "").await;
+    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    for _ in 0..4 {
+        broker.store("T", 0, b"x", &properties("__SHARDINGKEY=account"));
+    }
+    broker.dispatched();
+    clock.skip(HOUR);
+    let peer = Peer::new(&broker.address);
+    pop_in_order(&peer, "a").await;
+    let (got, mut acks) = pop_in_order(&peer, "a").await;
+    assert_eq!(got, [(0, 0), (1, 0), (2, 0)]);
+    acks.remove(1);
+    for ack in acks {
+        assert_eq!(peer.call(ack).await.code, 0);
+    }
+    assert_eq!(pop_in_order(&peer, "b").await.0, []);
+    clock.skip(HOUR + 1);
+    let (got, acks) = pop_in_order(&peer, "c").await;
+    assert_eq!(got, [(1, 1), (2, 1), (3, 0)]);
+    for ack in acks.into_iter().rev() {
+        assert_eq!(peer.call(ack).await.code, 0);
+    }
+    assert_eq!(
+        field(&peer.call(request(14, "consumerGroup=G topic=T queueId=0")).await, "offset")
+            .unwrap(),
+        "4"
+    );
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn filters_compare_parts_of_texts() {
+    let (_root, broker, peer) = start().await;
+    for text in ["sku=red-shoe", "sku=dark-red", "sku=blue", "contains=x"] {
+        broker.store("T", 0, b"x", &properties(text));
+    }
+    broker.dispatched();
+    for (filter, expected) in [
+        ("sku CONTAINS 'red'", &[0, 1][..]),
+        ("sku startswith 'red'", &[0]),
+        ("sku ENDSWITH 'red'", &[1]),
+        ("sku NOT CONTAINS 'red'", &[2]),
+        ("contains = 'x'", &[3]),
+    ] {
+        let mut pull = request(
+            11,
+            "topic=T consumerGroup=G queueId=0 queueOffset=0 maxMsgNums=9 sysFlag=4 expressionType=SQL92",
+        );
+        pull.fields.set("subscription", filter);
+        let got = decode_records(peer.call(pull).await.body_bytes()).0;
+        assert_eq!(
+            Vec::from_iter(got.iter().map(|message| message.queue_offset.0)),
+            expected,
+            "{filter}"
+        );
+    }
+    broker.broker.stop().await;
+}
+
+/// Apache stores such a batch as one unreadable message.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_of_the_cpp_client_is_taken_apart() {
+    let (_root, broker, peer) = start().await;
+    let entry =
+        |body: u8| [[23, 0, 0, 0, 1].map(i32::to_be_bytes).as_flattened(), &[body, 0, 0]].concat();
+    assert_eq!(
+        peer.call(
+            request(10, &format!("{SEND} batch=1")).with_body([entry(b'a'), entry(b'b')].concat())
+        )
+        .await
+        .code,
+        0
+    );
+    assert_eq!(bodies(&broker, "T"), ["a", "b"]);
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn producers_of_version_5_get_a_transaction_id() {
+    let (_root, broker, _) = start().await;
+    let mut raw = Raw::connect(&broker.address).await;
+    for (version, expected) in [(407, None), (515, Some("AB01"))] {
+        let fields = json!({"topic": "T", "producerGroup": "P", "defaultTopic": "TBW102", "queueId": "0", "properties": properties("UNIQ_KEY=AB01")});
+        let head = json!({"code": 10, "language": "JAVA", "version": version, "opaque": 1, "flag": 0, "extFields": fields}).to_string();
+        let len = head.len() as u32;
+        raw.write(
+            &[[len + 5, len].map(u32::to_be_bytes).as_flattened(), head.as_bytes(), b"x"].concat(),
+        )
+        .await;
+        let answer = raw.frame().await;
+        assert_eq!((answer.code, field(&answer, "transactionId").as_deref()), (0, expected));
+    }
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_of_topics_is_deleted_whole_or_not_at_all() {
+    let (_root, broker, peer) = start().await;
+    for (other, is_deleted) in [("TBW102", false), ("Absent", true)] {
+        let answer = peer
+            .call(request(5002, "").with_body(json!({"topicList": ["T", other]}).to_string()))
+            .await;
+        assert_eq!(
+            (answer.code == 0, broker.broker.topics.get("T").is_none()),
+            (is_deleted, is_deleted)
+        );
+    }
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_follows_a_new_name_server_and_divides_the_queues_of_its_route() {
+    let ((_root, broker, peer), namesrv) = (start().await, start_namesrv().await);
+    assert_eq!(
+        peer.call(request(25, "").with_body(format!("namesrvAddr={}", namesrv.local_addr())))
+            .await
+            .code,
+        0
+    );
+    let (names, mut wait) = (Peer::new(&namesrv.local_addr().to_string()), Wait::begin());
+    while names.call(request(105, "topic=T")).await.code != 0 {
+        wait.sleep("the broker has registered").await;
+    }
+    let other = Peer::new(&broker.address);
+    peer.heartbeat(&consumer("a", "G", &["T"])).await;
+    other.heartbeat(&consumer("b", "G", &["T"])).await;
+    for (strategy, expected) in [("AVG", 2), ("AVG_BY_CIRCLE", 1)] {
+        let body = json!({"topic": "T", "consumerGroup": "G", "clientId": "b", "strategyName": strategy, "messageModel": "CLUSTERING"});
+        let answer = json(&other.call(request(400, "").with_body(body.to_string())).await);
+        let queues = answer["messageQueueAssignments"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|one| one["messageQueue"]["queueId"].clone());
+        assert_eq!(Vec::from_iter(queues), [expected]);
+    }
+    broker.broker.stop().await;
+}
