@@ -79,6 +79,11 @@ pub trait LocalLog: Send + Sync + 'static {
         None
     }
 
+    /// The offset from which the log itself cannot tell whether its bytes have changed before this start.
+    fn unverified_from(&self) -> Option<PhysicalOffset> {
+        None
+    }
+
     /// Reports that the bytes of a piece do not have its checksum, so that they get repaired.
     fn suspect(&self, _start: PhysicalOffset, _len: u32, _checksum: u32) {}
 
@@ -120,6 +125,10 @@ pub trait LocalSettings: Send + Sync + 'static {
 }
 
 impl LocalLog for GroupLog {
+    fn unverified_from(&self) -> Option<PhysicalOffset> {
+        self.recovered_from
+    }
+
     fn suspect(&self, start: PhysicalOffset, len: u32, checksum: u32) {
         GroupLog::suspect(self, start, len, checksum);
     }

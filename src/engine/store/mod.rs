@@ -243,6 +243,7 @@ impl Store {
             index: self.index.clone(),
             disk: self.disk.clone(),
             inherited: Mutex::new(self.log.written()),
+            recovered_from: (!self.report.clean).then_some(self.report.scanned_from),
             term: Mutex::default(),
         }))
     }

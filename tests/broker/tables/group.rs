@@ -224,3 +224,25 @@ async fn sends_that_a_follower_passes_on_keep_their_order() {
     assert!(stored.is_sorted_by_key(|(_, number)| *number), "{stored:?}");
     stop(&mut nodes).await;
 }
+
+/// After a crash, the newest records have no checksums yet, and only the journal knows their bytes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_has_changed_before_its_checksum_was_saved_is_repaired() {
+    const LOG: &str = "commitlog/00000000000000000000";
+    let mut nodes = start("").await;
+    nodes[0].confirm(topic("T", 1)).await;
+    let mut message = send("T");
+    message.fields.set("properties", "colour\u{1}green");
+    nodes[0].confirm(message).await;
+    spread_from(&nodes, 0).await;
+    nodes[1].stop().await;
+    let mut log = fs::read(nodes[1].path(LOG)).unwrap();
+    let at = log.windows(5).position(|text| text == b"green").unwrap();
+    log[at] ^= 1;
+    fs::write(nodes[1].path(LOG), log).unwrap();
+    fs::remove_file(nodes[1].path("checkpoint")).unwrap();
+    fs::write(nodes[1].path("abort"), "").unwrap();
+    nodes[1].start().await;
+    until("the record is repaired", || fs::read(nodes[1].path(LOG)).unwrap()[at] == b'g').await;
+    stop(&mut nodes).await;
+}

@@ -72,18 +72,22 @@ fn fit_journal_to_log(storage: &Storage, journal: &mut Journal) -> io::Result<()
     Ok(())
 }
 
-/// The last entry up to which the commit log has all pieces. Committed bytes are not compared: the store
-/// checks and repairs them.
+/// The last entry up to which the commit log has all pieces. Committed pieces stay, and the store repairs
+/// them. They are compared only where it has no checksums of its own.
 fn last_stored(storage: &Storage, journal: &Journal) -> io::Result<Option<LogId>> {
-    let trusted = storage.committed_end().max(journal.applied().1).min(storage.log.end());
-    let mut last = journal.last_before(trusted)?.map(|(id, _)| id).or(journal.removed());
+    let committed = storage.committed_end().max(journal.applied().1).min(storage.log.end());
+    let from = storage.log.unverified_from().map_or(committed, |from| from.min(committed));
+    let mut last = journal.last_before(from)?.map(|(id, _)| id).or(journal.removed());
     while last != journal.last() {
         let next = last.map_or(0, |last| last.index + 1);
         for entry in journal.read(next..u64::MAX, 1 << 20)? {
             if let Some(piece) = piece_of(&entry)
                 && storage.log.read(piece.start, piece.len).is_none_or(|own| !piece.describes(&own))
             {
-                return Ok(last);
+                if piece.start.plus(piece.len.into()) > committed {
+                    return Ok(last);
+                }
+                storage.log.suspect(piece.start, piece.len, piece.checksum);
             }
             last = Some(entry.log_id);
         }

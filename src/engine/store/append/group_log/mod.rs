@@ -73,6 +73,8 @@ pub struct GroupLog {
     pub(in crate::engine::store) disk: Arc<dyn Disk>,
     /// End of the bytes of the previous process, which may have acknowledged them just before it ended.
     pub(in crate::engine::store) inherited: Mutex<PhysicalOffset>,
+    /// After a crash: the offset from which checksums may have been computed from what the log had then.
+    pub(crate) recovered_from: Option<PhysicalOffset>,
     /// The latest term. Locked before the writer.
     pub(in crate::engine::store) term: Mutex<u64>,
 }
