@@ -30,7 +30,8 @@ def run(program, brokers, command, classes, jobs):
     waiting, results = iter(classes), {}
 
     def work(_):
-        with subprocess.Popen([*command, "-Dport=9876", "OwnTests"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=nodes.WORK) as jvm:
+        with subprocess.Popen([*command, "-Dport=9876", "OwnTests"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
+                              text=True, cwd=nodes.WORK) as jvm:
             for name in waiting:
                 print(name, file=jvm.stdin, flush=True)
                 while line := jvm.stdout.readline().strip():

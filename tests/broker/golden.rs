@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use bytes::BytesMut;
+use rmq::engine::broker::config::added::AddedKeys;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::groups::connections::{ConsumerConnection, ProducerConnection};
 use rmq::engine::protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
@@ -257,6 +258,7 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
     ] {
         assert_eq!(ours.remove(key).as_deref(), Some(default), "{key}");
     }
+    ours.retain(|key, _| AddedKeys::key_names().all(|added| added != key));
     let caches = ["userCache", "aclCache", "statefulAuth"];
     ours.retain(|key, _| !caches.iter().any(|cache| key.starts_with(cache)));
     ours.remove("rocketmqHome");

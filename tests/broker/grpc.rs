@@ -108,7 +108,8 @@ async fn calls_without_what_they_need_are_refused() {
     let answer = client.call("ReceiveMessage", receive, Some(Duration::from_secs(2))).await;
     let parts: Vec<ReceiveMessageResponse> = answer.unwrap();
     let Some(Received::Status(status)) = parts[0].content.clone() else { panic!("{parts:?}") };
-    assert_eq!(code(Some(status)), Code::IllegalPollingTime);
+    // SDKs before 5.0.3 do not know ILLEGAL_POLLING_TIME, and this one names no version.
+    assert_eq!(code(Some(status)), Code::BadRequest);
 
     let entry = |handle: &str| AckMessageEntry {
         message_id: "01".to_owned(),

@@ -30,6 +30,7 @@ const SEEN_ELSEWHERE: &[(&str, &str)] = &[
     ("enableTopicMessageTypeCheck", include_str!("five/grpc.rs")),
     ("filterSupportRetry", include_str!("filters.rs")),
     ("metricsLabel", include_str!("monitor.rs")),
+    ("namesrvAddr", include_str!("five/consumers.rs")),
     ("monitorEnable", include_str!("monitor.rs")),
     ("osPageCacheBusyTimeOutMills", include_str!("flow_control.rs")),
     ("preferredLeaderId", include_str!("../processes/group_members.rs")),

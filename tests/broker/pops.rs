@@ -287,8 +287,8 @@ async fn a_client_learns_how_its_group_receives_messages() {
         let body = ReceiveModeBody { consumer_group: "G".into(), mode, topic: topic.into() };
         peer.call(Request::bare(RequestCode::SetReceiveMode).with_body(body.encode()))
     };
-    // The members pull, and divide the queues themselves.
-    assert_eq!(query().await.code, 3);
+    // The group pulls, and has no members among which to divide the queues.
+    assert_eq!(query().await.code, 206);
     assert_eq!(set("Unknown", ReceiveMode::Pop).await.code, 1);
     assert_eq!(set("T", ReceiveMode::Pop).await.code, 0);
     // Other changes of the group keep the mode.

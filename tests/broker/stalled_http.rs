@@ -152,7 +152,7 @@ async fn the_oldest_stalled_connections_make_room_for_new_ones() {
     commands.frame().await.unwrap().unwrap();
     let mut stalled = Vec::new();
     for _ in 0..1024 + 100 {
-        stalled.push(sent(&broker, b"P").await);
+        stalled.push(sent(&broker, b"PRI").await);
     }
     let is_closed = |stream: &&TcpStream| {
         !stream

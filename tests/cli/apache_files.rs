@@ -1,5 +1,6 @@
 //! Gives the configuration files of Apache to `rmq doctor config` and to the servers.
 
+use std::collections::BTreeMap;
 use std::fs;
 
 use serde_json::Value;
@@ -25,7 +26,10 @@ fn findings(world: &World, name: &str, text: &str) -> Vec<String> {
 fn file_of<'a>(name: &str, settings: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     match name.ends_with(".json") {
         true => Value::from_iter(settings).to_string(),
-        false => settings.map(|(key, value)| format!("{key}={value}\n")).collect(),
+        false => BTreeMap::from_iter(settings)
+            .iter()
+            .map(|(key, value)| format!("{key}={value}\n"))
+            .collect(),
     }
 }
 

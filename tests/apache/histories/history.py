@@ -149,6 +149,8 @@ class History:
         if port == "proxy":
             fields |= {"bname": "broker-a", "n": "broker-a"}
         answers, seconds = self.both(lambda side: self.call(side, port, code, fields, body))
+        if answers[0].remark == "timed out":
+            raise Diverged
         seen = [self.decode(code, answer) for answer in answers]
         for one in seen:
             if one["code"] == 0:

@@ -30,6 +30,8 @@ class Popping(Messages):
         fields = self.names | {"queueId": self.pick(-1, 0), "maxMsgNums": self.pick(1, 3, 32), "invisibleTime": 600_000, "pollTime": self.pick(0, 0, 0, 0, 4000),
                                "bornTime": int(time.time() * 1000), "initMode": self.start, "expType": self.wanted[0], "exp": self.wanted[1],
                                "order": self.in_order}
+        # Apache drops a request that reaches it half a second after its time.
+        fields["bornTime"] += 0 if fields["pollTime"] else 60_000
         limits = {"maxMsgNums": [33], "queueId": [1], "topic": [self.unknown]}
         answers = self.ask(200050, fields, limits=limits, note=self.note, changes=True, waits=True, circumstance=self.circumstance)
         left, right = ([record["offset"] for record in records(answer.body)] for answer in answers)
@@ -41,7 +43,7 @@ class Popping(Messages):
 
     def circumstance(self, answers):
         tags, wanted = {record["properties"].get("TAGS") for record in records(answers[0].body)}, self.subscription(*self.wanted)["tagsSet"]
-        if answers[0].code == 210:
+        if answers[0].code:
             return " empty"
         return "" if not tags or self.wanted[1] == "*" else " same hash" if wanted and tags - set(wanted) else " filtered"
 

@@ -17,7 +17,7 @@ use serde_json::json;
 use tonic_prost::ProstCodec;
 
 use super::request;
-use crate::broker::grpc_client::{Client, code, message, path, resource};
+use crate::broker::grpc_client::{Client, message, path, resource};
 use crate::broker::support::{Peer, TestBroker};
 use crate::support::waiting::PATIENCE;
 
@@ -176,8 +176,8 @@ async fn a_namespace_without_its_own_topic_uses_the_plain_topic_and_group() {
     broker.broker.stop().await;
 }
 
-/// The answer to the settings of a consumer of the group G.
-async fn introduce(client: &Client, settings: Settings) -> (Code, impl Sized) {
+/// Sends the settings of a consumer of the group G, and returns the open stream.
+async fn introduce(client: &Client, settings: Settings) -> Result<impl Sized, tonic::Status> {
     let pub_sub =
         Some(Role::Subscription(Subscription { group: resource("G"), ..Subscription::default() }));
     let command = Some(Command::Settings(Settings { pub_sub, ..settings }));
@@ -186,7 +186,7 @@ async fn introduce(client: &Client, settings: Settings) -> (Code, impl Sized) {
     );
     let codec = ProstCodec::<TelemetryCommand, TelemetryCommand>::default();
     let mut answers = client.grpc().streaming(request, path("Telemetry"), codec).await.unwrap();
-    (code(answers.get_mut().message().await.unwrap().unwrap().status), answers)
+    answers.get_mut().message().await.map(|_| answers)
 }
 
 /// Such a client sets its deadline to the time to wait plus its timeout. Here the wait is zero.
@@ -200,8 +200,7 @@ async fn a_receive_without_a_polling_time_leaves_half_of_the_timeout_of_the_clie
         request_timeout: (2 * PATIENCE).try_into().ok(),
         ..Settings::default()
     };
-    let (status, _stream) = introduce(&client, settings).await;
-    assert_eq!(status, Code::Ok);
+    let _stream = introduce(&client, settings).await.unwrap();
     let received =
         tokio::time::timeout(PATIENCE / 2, receive(&client, resource("T"), resource("G"))).await;
     assert_eq!(received, Ok(Vec::new()));
@@ -213,11 +212,11 @@ async fn a_lite_consumer_is_refused() {
     const LITE_PUSH_CONSUMER: i32 = 5;
     let root = tempfile::tempdir().unwrap();
     let (broker, client) = start(root.path(), "").await;
-    let (status, _stream) = introduce(
+    let answer = introduce(
         &client,
         Settings { client_type: Some(LITE_PUSH_CONSUMER), ..Settings::default() },
     )
     .await;
-    assert_eq!(status, Code::UnrecognizedClientType);
+    assert!(answer.is_err_and(|status| status.message().contains("lite topics")));
     broker.broker.stop().await;
 }

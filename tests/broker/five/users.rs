@@ -56,7 +56,7 @@ pub async fn add_user(address: &str, name: &str, entries: &str) {
 }
 
 async fn may_get(user: &Peer, topic: &str) -> bool {
-    user.call(request(30, &format!("topic={topic} queueId=0"))).await.code == 0
+    user.call(request(31, &format!("topic={topic} queueId=0"))).await.code == 0
 }
 
 async fn refusal(root: &Path, settings: &str) -> String {

@@ -12,11 +12,12 @@ use tokio::net::TcpStream;
 const TEXT_START: &[u8] = b"PROXY ";
 const BINARY_START: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 const MAX_TEXT_LEN: usize = 107;
-/// Pause while too few bytes have arrived to tell.
-const PAUSE: Duration = Duration::from_millis(20);
+/// Longest pause while too few bytes have arrived to tell. A peek does not wait for more.
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// Takes the header from `stream`, if there is one. Returns the address of the client, if it names one.
 pub async fn announced_client(stream: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
+    let mut pause = Duration::from_millis(5);
     loop {
         let mut start = [0; TEXT_START.len()];
         let len = stream.peek(&mut start).await?;
@@ -24,8 +25,9 @@ pub async fn announced_client(stream: &mut TcpStream) -> io::Result<Option<Socke
             TEXT_START => return read_text(stream).await,
             [b'\r', ..] => return read_binary(stream).await,
             start if len == 0 || !TEXT_START.starts_with(start) => return Ok(None),
-            _ => tokio::time::sleep(PAUSE).await,
+            _ => tokio::time::sleep(pause).await,
         }
+        pause = LONGEST_PAUSE.min(pause * 2);
     }
 }
 
