@@ -21,7 +21,8 @@ def usable(jar):
     with zipfile.ZipFile(jar) as files:
         classes = {name.removesuffix(".class"): files.read(name) for name in files.namelist() if name.endswith(".class") and not re.search("/base/[^/]*$", name)}
     inside = [name.split("$")[0].encode() for name, code in classes.items() if re.search(rb"(Broker|Namesrv)Controller|BrokerContainer", code)]
-    return sorted(name.replace("/", ".") for name, code in classes.items() if name.endswith("IT") and not any(other in code for other in inside))
+    return sorted(name.replace("/", ".") for name, code in classes.items() if name.endswith("IT") and b"Lorg/junit/Test;" in code
+                  and not any(other in code for other in inside))
 
 
 def run(program, brokers, command, classes, jobs):

@@ -46,10 +46,12 @@ def main():
     names = nodes.name_server(9876, HERE)
     brokers = [nodes.broker(names, 10911, is_local and 8081, host, brokerName=name) for name, host in (("broker-a", HERE), ("broker-b", THERE))]
     brokers[1].machine = there
-    order = [node.start(before) for node in (names, *brokers, *([] if is_local else [nodes.proxy(names, 8081, HERE)]))]
+    order = [node.start(before) for node in (names, *brokers)]
     create(HERE)
     create(THERE)
     assert nodes.until(60, lambda: has_both(names), 1)
+    # Apache's proxy ends if no broker has registered.
+    order += [] if is_local else [nodes.proxy(names, 8081, HERE).start(before)]
     command = nodes.compiled(nodes.CACHE / f"clients-{nodes.FIVE}", nodes.HERE / "Load.java")
     load = subprocess.Popen([*command, "Load", str(names), f"{HERE}:8081"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 

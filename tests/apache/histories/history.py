@@ -173,7 +173,9 @@ class History:
         found = list(differences(".code", left.get("code"), right.get("code")))
         reasons = [str(one.get("reason"))[:150] for one in seen if found]
         found = found or list(differences("", left, right))
-        if seconds and abs(seconds[0] - seconds[1]) > SLACK:
+        # An earlier answer only differs if it says that nothing has come.
+        is_in_vain = right.get("code") in (19, 210, "MESSAGE_NOT_FOUND")
+        if seconds and (seconds[1] - seconds[0] > SLACK or is_in_vain and seconds[0] - seconds[1] > SLACK):
             found.append((".seconds", *map(round, seconds)))
         for path, *values in found:
             line = f"{5 if self.is_five else 4} {5 if self.client in NEW_CLIENTS else 4} {port} {request} [{note}] {path[1:]}: " + " -> ".join(map(short, values))
