@@ -64,6 +64,7 @@ public class Load {
         Tally tally = new Tally();
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
         consumer.setNamesrvAddr(names);
+        consumer.setMqClientApiTimeout(30_000);
         consumer.setClientRebalance(group.equals("pull"));
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe("Normal", "*");
@@ -108,6 +109,7 @@ public class Load {
         Tally pull = listen(args[0], "pull"), pop = listen(args[0], "pop"), fifo = inOrder(args[1]);
         DefaultMQProducer producer = new DefaultMQProducer("load");
         producer.setNamesrvAddr(args[0]);
+        producer.setMqClientApiTimeout(30_000);
         producer.start();
         repeat(() -> {
             if (isEnding) return;

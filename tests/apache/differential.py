@@ -7,10 +7,10 @@ import random
 import re
 import sys
 import time
+import tomllib
 from concurrent.futures import ThreadPoolExecutor
 
 import nodes
-import tomllib
 from histories import administration, calls, messages, popping
 from histories.history import Diverged, Side
 

@@ -2,7 +2,7 @@
 import base64
 import queue
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import grpc
 from google.protobuf.json_format import MessageToDict, ParseDict
@@ -30,7 +30,7 @@ def comparable(value):
 
 
 def in_seconds(seconds):
-    return datetime.fromtimestamp(int(time.time()) + seconds, timezone.utc).isoformat()
+    return datetime.fromtimestamp(int(time.time()) + seconds, UTC).isoformat()
 
 
 class Calls(History):
