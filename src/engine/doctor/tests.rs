@@ -450,3 +450,16 @@ fn damage_is_reported_until_and_after_its_repair() {
     finds(&with("repairedBytes", "120"), "damage-repaired", Severity::Warning, "a:1");
     finds(&with("tablesUnsaved", "topics.json"), "tables-damaged", Severity::Error, "a:1");
 }
+
+#[test]
+fn a_broker_that_checks_rights_is_advised_to_check_lists_too() {
+    let with = |checks: &str, is_strict: &str| {
+        let mut facts = healthy();
+        told(&mut facts, 1).config.insert("authorizationEnabled".into(), checks.into());
+        told(&mut facts, 1).config.insert("strictAuthorization".into(), is_strict.into());
+        facts
+    };
+    finds(&with("true", "false"), "lists-open", Severity::Note, "a:1");
+    assert_eq!(found(&with("true", "true")), []);
+    assert_eq!(found(&with("false", "false")), []);
+}
