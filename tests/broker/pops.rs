@@ -309,7 +309,7 @@ async fn a_client_learns_how_its_group_receives_messages() {
     let settings = SubscriptionGroupConfig::decode(peer.call(group).await.body()).unwrap();
     assert!(settings.pop_topics.contains("T"));
     assert_eq!(set("T", ReceiveMode::Pull).await.code, 0);
-    assert_eq!(query().await.code, 3);
+    assert_eq!(query().await.code, 206);
     broker.broker.stop().await;
 }
 

@@ -4,11 +4,13 @@ use rmq::engine::protocol::headers::messages::pop::PopMessageReply;
 use rmq::engine::protocol::message::received::decode_records;
 use rmq::engine::remoting::frame::Request;
 use serde_json::json;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::TcpListener;
 
 use super::{HOUR, bodies, field, json, properties, request};
 use crate::broker::replication::start_namesrv;
 use crate::broker::support::{Peer, Raw, TestBroker, consumer};
-use crate::support::waiting::Wait;
+use crate::support::waiting::{PATIENCE, Wait};
 
 const SEND: &str = "topic=T producerGroup=P defaultTopic=TBW102 queueId=0";
 
@@ -180,6 +182,38 @@ async fn a_broker_follows_a_new_name_server_and_divides_the_queues_of_its_route(
             .iter()
             .map(|one| one["messageQueue"]["queueId"].clone());
         assert_eq!(Vec::from_iter(queues), [expected]);
+    }
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_broker_asks_a_new_address_server() {
+    let (_root, broker, peer) = start().await;
+    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let domain = format!("rmqAddressServerDomain={}", server.local_addr().unwrap());
+    let keys = [&domain, "rmqAddressServerSubGroup=blue", "fetchNamesrvAddrByAddressServer=true"];
+    assert_eq!(peer.call(request(25, "").with_body(keys.join("\n"))).await.code, 0);
+    let (stream, _) = tokio::time::timeout(PATIENCE, server.accept()).await.unwrap().unwrap();
+    let asked = BufReader::new(stream).lines().next_line().await.unwrap().unwrap();
+    assert!(asked.contains("/rocketmq/blue"), "{asked}");
+    drop(server);
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_broker_reverses_its_priorities() {
+    let (_root, broker, peer) = start().await;
+    let topic = "topic=P readQueueNums=2 writeQueueNums=2 perm=6 topicFilterType=SINGLE_TAG attributes=+message.type=PRIORITY";
+    assert_eq!(peer.call(request(17, topic)).await.code, 0);
+    for queue in [0, 0, 1, 1] {
+        broker.store("P", queue, b"x", "");
+    }
+    broker.dispatched();
+    let pop = format!("consumerGroup=G topic=P queueId=-1 maxMsgNums=1 invisibleTime={HOUR}");
+    for (key, queue) in [("priorityOrderAsc=false", 0), ("priorityOrderAsc=true", 1)] {
+        assert_eq!(peer.call(request(25, "").with_body(key)).await.code, 0);
+        let got = decode_records(peer.call(request(200_050, &pop)).await.body_bytes()).0;
+        assert_eq!(got[0].queue_id.0, queue, "{key}");
     }
     broker.broker.stop().await;
 }
