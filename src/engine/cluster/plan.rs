@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 use super::ClusterError;
 use super::seats::Seat;
-use super::spec::{PORT_STEP, PlanError, Spec, Topology, is_broker_key, is_namesrv_key};
+use super::spec::{PORT_STEP, PlanError, Spec, Topology};
+use crate::engine::node::settings::{is_broker_key, is_namesrv_key};
 use crate::engine::node::{CONSOLE_PORT, NodeRecord, Role, run_dir};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::remoting::client::Client;

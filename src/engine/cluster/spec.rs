@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
+use crate::engine::node::settings::{is_broker_key, is_namesrv_key};
 use crate::engine::remoting::tls::TlsSettings;
-use crate::engine::util::config_keys::{SetError, apache};
+use crate::engine::util::config_keys::SetError;
 use crate::engine::util::nearest::nearest;
 
 /// Default port of the first broker (`config.md` 6.3).
@@ -277,19 +278,6 @@ impl Spec {
             }
         }
     }
-}
-
-/// Whether name servers know a key.
-pub(super) fn is_namesrv_key(key: &str) -> bool {
-    NamesrvConfig::key_names()
-        .chain(AddedKeys::key_names())
-        .chain(apache::NAMESRV.names())
-        .any(|known| known == key)
-}
-
-/// Whether brokers know a key.
-pub(super) fn is_broker_key(key: &str) -> bool {
-    BrokerSettings::key_names().chain(apache::BROKER.names()).any(|known| known == key)
 }
 
 fn check_name(name: &str) -> Result<(), PlanError> {

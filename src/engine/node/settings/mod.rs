@@ -13,7 +13,7 @@ use super::StartError;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
-use crate::engine::util::config_keys::apache::Keys;
+use crate::engine::util::config_keys::apache::{self, Keys};
 use crate::engine::util::config_keys::protection;
 use crate::engine::util::config_keys::{Key, SetError};
 use crate::engine::util::nearest::nearest;
@@ -254,6 +254,22 @@ pub(crate) fn check_broker_value(name: &str, value: &str) -> Result<(), SetError
 /// Like [`broker_keys`], for name servers.
 pub fn namesrv_keys() -> Vec<&'static str> {
     NamesrvConfig::KEYS.iter().chain(AddedKeys::KEYS).map(|key| key.name).collect()
+}
+
+/// All keys that a broker accepts, including those of Apache that have no effect in rmq.
+fn accepted_broker_keys() -> impl Iterator<Item = &'static str> {
+    BrokerSettings::key_names().chain(apache::BROKER.names())
+}
+
+/// Whether a broker accepts `key`, with or without an effect.
+pub(crate) fn is_broker_key(key: &str) -> bool {
+    accepted_broker_keys().any(|known| known == key)
+}
+
+/// Whether a name server accepts `key`, with or without an effect.
+pub(crate) fn is_namesrv_key(key: &str) -> bool {
+    NamesrvConfig::key_names().chain(AddedKeys::key_names()).any(|known| known == key)
+        || apache::NAMESRV.has(key)
 }
 
 /// The values of the key `name`, if it has a fixed set of them.

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use super::{Problem, broker_keys, is_of_name_servers};
+use super::Problem;
 use crate::engine::broker::acl::Acl;
 use crate::engine::doctor::rule::Severity;
 use crate::engine::node::namesrv::NamesrvOptions;
 use crate::engine::node::proxy::process::ProxyOptions;
-use crate::engine::node::settings::Warning;
+use crate::engine::node::settings::{Warning, is_broker_key, is_namesrv_key};
 use crate::engine::remoting::tls::ServerTls;
 use crate::engine::util::properties;
 
@@ -26,7 +26,7 @@ impl Kind {
         let settings = properties::parse(text);
         let has =
             |is_such: &dyn Fn(&str) -> bool| settings.iter().any(|setting| is_such(&setting.key));
-        let is_of_brokers = |key: &str| broker_keys().any(|known| known == key);
+
         match (name.rsplit('.').next(), text.trim_start().chars().next()) {
             (Some("json"), _) | (_, Some('{')) => Some(Self::Proxy),
             _ if has(&|key| ["accounts", "globalWhiteRemoteAddresses"].contains(&key)) => {
@@ -36,12 +36,11 @@ impl Kind {
             (Some("yml" | "yaml" | "xml" | "sh"), _) => Some(Self::Other),
             _ if name.contains("namesrv") => Some(Self::NameServer),
             _ if name.contains("broker")
-                || has(&|key| is_of_brokers(key) && !is_of_name_servers(key)) =>
+                || has(&|key| is_broker_key(key) && !is_namesrv_key(key)) =>
             {
                 None
             }
-            _ => has(&|key| is_of_name_servers(key) && !is_of_brokers(key))
-                .then_some(Self::NameServer),
+            _ => has(&|key| is_namesrv_key(key) && !is_broker_key(key)).then_some(Self::NameServer),
         }
     }
 

@@ -12,10 +12,10 @@ use serde::Serialize;
 
 use self::kinds::Kind;
 use super::broker_options::FIXED_PLACES;
+use super::{accepted_broker_keys, is_broker_key, is_namesrv_key};
 use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::broker::config::startable::check_files;
 use crate::engine::doctor::rule::Severity;
-use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
 use crate::engine::node::proxy::process::is_of_proxies;
 use crate::engine::node::{StartError, settings};
 use crate::engine::store::was_served;
@@ -116,7 +116,7 @@ impl CheckedFile {
 
     fn check(&mut self) {
         let mut seen: BTreeMap<String, usize> = BTreeMap::new();
-        let known: Vec<_> = broker_keys().collect();
+        let known: Vec<_> = accepted_broker_keys().collect();
         let root = self.given("storePathRootDir").map_or(self.config.root(), Path::new);
         let was_served = was_served(root);
         for (Property { key, value, line }, trap) in
@@ -273,29 +273,16 @@ impl CheckedFile {
     }
 }
 
-/// The keys of brokers, in rmq and in Apache.
-fn broker_keys() -> impl Iterator<Item = &'static str> {
-    BrokerSettings::key_names().chain(apache::BROKER.names())
-}
-
-fn is_of_name_servers(key: &str) -> bool {
-    NamesrvConfig::key_names()
-        .chain(AddedKeys::key_names())
-        .chain(apache::NAMESRV.names())
-        .any(|known| known == key)
-}
-
 /// The other kind of server that has `key`, in the singular and the plural.
 fn other_owner(key: &str) -> Option<(&'static str, &'static str)> {
-    match () {
-        () if is_of_name_servers(key) => Some(("name server", "name servers")),
-        () if is_of_proxies(key) => Some(("proxy", "proxies")),
-        () => None,
+    if is_namesrv_key(key) {
+        return Some(("name server", "name servers"));
     }
+    is_of_proxies(key).then_some(("proxy", "proxies"))
 }
 
 /// Returns the key of brokers that is most similar to `key`. `None` for a real key of any server.
 fn meant(key: &str) -> Option<&'static str> {
-    let is_real = broker_keys().any(|known| known == key) || other_owner(key).is_some();
-    if is_real { None } else { nearest(key, broker_keys()) }
+    let is_real = is_broker_key(key) || other_owner(key).is_some();
+    if is_real { None } else { nearest(key, accepted_broker_keys()) }
 }
