@@ -276,7 +276,7 @@ async fn neither_a_client_id_nor_a_header_gives_the_rights_of_a_white_listed_add
     assert_eq!(broker.stored("T", 0).len(), 1);
 }
 
-/// Guava gives the buckets 032761046117 for eight queues.
+/// The expected queues come from `Hashing.consistentHash` of Guava, which Apache's proxy calls.
 #[tokio::test(flavor = "multi_thread")]
 async fn message_groups_are_spread_over_all_brokers_as_by_the_proxy_of_apache() {
     let pair = Pair::of_masters().await;

@@ -9,7 +9,7 @@ use super::users::{ON, add_user, as_user};
 use crate::broker::support::{Peer, Raw, TestBroker};
 
 const TEXT: &[u8] = b"PROXY TCP4 192.0.2.7 192.0.2.1 4000 10911\r\n";
-/// The same addresses, and an empty extension.
+/// A header of version 2 with the addresses of [`TEXT`], followed by an empty extension.
 const BINARY: &[u8] =
     b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0f\xc0\0\x02\x07\xc0\0\x02\x01\x0f\xa0\x2a\x9f\x04\0\0";
 

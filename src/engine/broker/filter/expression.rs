@@ -69,7 +69,7 @@ pub(super) enum Node {
         list: Box<[Box<str>]>,
         negated: bool,
     },
-    /// Is false without a text to search or to search in, even if it is `negated`.
+    /// CONTAINS, STARTSWITH or ENDSWITH. False if `part` is empty or `value` is no text, even with NOT.
     Contains {
         value: Box<Node>,
         part: Box<str>,

@@ -169,7 +169,7 @@ pub fn apply(
     Ok((applied, warnings))
 }
 
-/// Like [`apply`], for a server that also accepts the keys that only `apache` uses.
+/// Like [`apply`], but gives no warning for the keys of Apache that have no effect in rmq.
 pub(super) fn apply_all(
     given: Vec<Given>,
     own: impl Iterator<Item = &'static str>,

@@ -24,7 +24,7 @@ use crate::engine::store::{Store, StoreError};
 
 /// Apache's proxy gives this property to every message, and version 0.1.0 only to those of transactions.
 pub const MARK: &str = property::PRODUCER_GROUP;
-/// Topic attribute: the rule is [`Rule::Apache`], and the messages need no further look.
+/// Topic attribute: the rule is [`Rule::Apache`], and need not be inferred from the messages.
 const APACHE: &str = "rmq.placement";
 /// Topic attribute of [`Rule::Early`]: the brokers choose the broker, and no longer the SDK.
 const SPREAD: &str = "rmq.message.groups";
@@ -39,7 +39,7 @@ pub enum Rule {
     Early,
 }
 
-/// The rules that the messages of topics have shown. Each holds while the settings of its topic do.
+/// Caches the inferred rule of each topic, until its settings change or it is deleted.
 #[derive(Default)]
 pub struct Rules(Mutex<HashMap<TopicName, (Weak<TopicConfig>, Rule)>>);
 
@@ -69,7 +69,8 @@ impl Rules {
     }
 }
 
-/// The rule that the newest messages show. Blocks.
+/// Infers the rule from the newest message that has a message group: with [`MARK`], it is Apache's. If the
+/// samples have no such message but older ones exist, the mark on other messages decides. Blocks.
 fn of_messages(store: &Store, topic: &TopicConfig) -> Result<Option<Rule>, StoreError> {
     let (name, mut newest, mut has_more, mut is_of_apache) =
         (&topic.topic_name, None, false, false);
@@ -119,7 +120,7 @@ pub async fn elsewhere(
     Ok(Rule::Apache)
 }
 
-/// Makes [`Rule::Apache`] final, because other messages can hide those with a message group.
+/// Saves [`Rule::Apache`] in the topic. Later samples may contain no message with a message group.
 pub async fn keep_apache(broker: &Arc<Broker>, topic: &TopicConfig) -> Result<(), Refusal> {
     if topic.attributes.contains_key(APACHE) {
         return Ok(());

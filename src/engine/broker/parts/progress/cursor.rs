@@ -7,7 +7,7 @@
 //!   was rejected by the filter of the group.
 //! - Every open message is before `next`.
 //! - A message that was delivered in order stays open while an earlier one with its key is open, even if it
-//!   is acknowledged. It is repeated with that one, so that its effect is the later one.
+//!   is acknowledged. It is repeated with the earlier one, so that the consumer handles them in order.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -257,8 +257,8 @@ impl Cursor {
         );
     }
 
-    /// Notes that the messages at the sorted `offsets` were just delivered together, in order. The others with
-    /// their keys count as new again, as with Apache.
+    /// Notes that the messages at the sorted `offsets` were just delivered together, in order. Later open
+    /// messages of the same message groups get a delivery count of 0 again, as with Apache.
     pub fn keep_order(&mut self, offsets: &[QueueOffset]) {
         let mut keys = HashSet::new();
         let mut left = Vec::new();

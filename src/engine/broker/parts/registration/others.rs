@@ -1,4 +1,4 @@
-//! Asks other brokers what routes do not say, and remembers their last answers.
+//! Asks other brokers for the settings of topics and for their gRPC ports, and caches the answers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,8 +59,8 @@ impl Others {
         self.topics.get((broker.broker_name.clone(), topic.into()), None, fetch).await
     }
 
-    /// Where the broker at `address` in `route` speaks gRPC. Apache does so only on the port of its proxy, and
-    /// its local proxies all have the same one. `port` is that of this broker, or 0.
+    /// Where the broker at `address` in `route` speaks gRPC. Apache does so only on the port of its local
+    /// proxy, which is the same on all machines. `port` is the `grpcServerPort` of this broker, or 0.
     pub async fn grpc_address(&self, route: &TopicRouteData, address: &str, port: u16) -> String {
         let is_there = |broker: &&BrokerData| {
             broker.broker_addrs.values().any(|other| host(other) == host(address))

@@ -15,7 +15,7 @@ pub enum Kind {
     NameServer,
     Proxy,
     Accounts,
-    /// No server reads it, such as `tools.yml` and the settings of Java's logs.
+    /// A file that no server of rmq reads, such as `tools.yml` and the settings of Java's logs.
     Other,
 }
 
