@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use bytes::BytesMut;
-use rmq::engine::broker::config::added::AddedKeys;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::groups::connections::{ConsumerConnection, ProducerConnection};
 use rmq::engine::protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
@@ -255,10 +254,22 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
         ("authenticationEnabled", "false"),
         ("authorizationEnabled", "false"),
         ("migrateAuthFromV1Enabled", "false"),
+        ("strictAuthorization", "false"),
+        ("enableMessageBodyEmptyCheck", "true"),
+        ("grpcClientConsumerLongPollingBatchSize", "32"),
+        ("grpcClientConsumerMaxLongPollingTimeoutMillis", "20000"),
+        ("grpcClientConsumerMinLongPollingTimeoutMillis", "5000"),
+        ("grpcClientProducerBackoffInitialMillis", "10"),
+        ("grpcClientProducerBackoffMaxMillis", "1000"),
+        ("grpcClientProducerBackoffMultiplier", "2"),
+        ("grpcClientProducerMaxAttempts", "3"),
+        ("maxMessageGroupSize", "64"),
+        ("maxUserPropertySize", "16384"),
+        ("minInvisibleTimeMillsForRecv", "10000"),
+        ("userPropertyMaxNum", "128"),
     ] {
         assert_eq!(ours.remove(key).as_deref(), Some(default), "{key}");
     }
-    ours.retain(|key, _| AddedKeys::key_names().all(|added| added != key));
     let caches = ["userCache", "aclCache", "statefulAuth"];
     ours.retain(|key, _| !caches.iter().any(|cache| key.starts_with(cache)));
     ours.remove("rocketmqHome");

@@ -105,11 +105,16 @@ async fn calls_without_what_they_need_are_refused() {
         auto_renew: true,
         ..ReceiveMessageRequest::default()
     };
-    let answer = client.call("ReceiveMessage", receive, Some(Duration::from_secs(2))).await;
-    let parts: Vec<ReceiveMessageResponse> = answer.unwrap();
-    let Some(Received::Status(status)) = parts[0].content.clone() else { panic!("{parts:?}") };
-    // SDKs before 5.0.3 do not know ILLEGAL_POLLING_TIME, and this one names no version.
-    assert_eq!(code(Some(status)), Code::BadRequest);
+    // SDKs before 5.0.3 do not know ILLEGAL_POLLING_TIME. `client` names no version, and counts as one.
+    let mut newer = Client::connect(&broker, Some("newer")).await;
+    newer.headers.push(("x-mq-client-version", "5.1.0"));
+    for (client, expected) in [(&client, Code::BadRequest), (&newer, Code::IllegalPollingTime)] {
+        let answer =
+            client.call("ReceiveMessage", receive.clone(), Some(Duration::from_secs(2))).await;
+        let parts: Vec<ReceiveMessageResponse> = answer.unwrap();
+        let Some(Received::Status(status)) = parts[0].content.clone() else { panic!("{parts:?}") };
+        assert_eq!(code(Some(status)), expected);
+    }
 
     let entry = |handle: &str| AckMessageEntry {
         message_id: "01".to_owned(),
