@@ -143,10 +143,10 @@ async fn each_switch_has_its_own_effect_and_its_own_white_list() {
         (String::new(), [false, false, false]),
         ("authorizationEnabled=false".to_owned(), [false, false, true]),
         ("authenticationEnabled=false".to_owned(), [false, true, false]),
-        (format!("authorizationWhitelist=30,{send}"), [false, false, true]),
-        (format!("authenticationWhitelist=30, {send}"), [false, true, false]),
-        (format!("authenticationWhitelist=30,{send}\nauthorizationWhitelist=30,{send}"), [true; 3]),
-        ("authenticationWhitelist=31\nauthorizationWhitelist=31".to_owned(), [false; 3]),
+        (format!("authorizationWhitelist=31,{send}"), [false, false, true]),
+        (format!("authenticationWhitelist=31, {send}"), [false, true, false]),
+        (format!("authenticationWhitelist=31,{send}\nauthorizationWhitelist=31,{send}"), [true; 3]),
+        ("authenticationWhitelist=30\nauthorizationWhitelist=30".to_owned(), [false; 3]),
     ] {
         broker = broker.restart(dir.path(), &format!("{ON}{settings}")).await;
         for (user, expected) in

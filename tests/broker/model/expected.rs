@@ -266,3 +266,10 @@ impl Claim {
         };
     }
 }
+
+/// The queue that Apache's proxy gives to the message group `key` in a topic with that many `queues`.
+pub fn queue_of_key(key: u8, queues: i32) -> QueueId {
+    /// For each key, all results of Guava's `Hashing.consistentHash` for up to 1,024 queues.
+    const CHOSEN: [&[i32]; 2] = [&[0, 2, 10, 46], &[0, 1, 3, 15, 28, 35, 37, 133, 571, 972]];
+    QueueId(*CHOSEN[usize::from(key)].iter().rfind(|queue| **queue < queues).unwrap())
+}

@@ -30,10 +30,9 @@ use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::util::clock::TimestampMs;
-use rmq::engine::util::java_hash::string_hash;
 
 use super::Finding;
-use super::expected::{Expected, Fate, Message};
+use super::expected::{Expected, Fate, Message, queue_of_key};
 use super::machine::{Clock, Machine};
 use super::members::{Change, Members, Ports};
 use super::steps::{GROUPS, Group, Kind, MemberStep, Step, Stop, TOPICS, WANTED_TAG};
@@ -395,6 +394,8 @@ impl History {
         add("TAGS", message.tag);
         add("UNIQ_KEY", &number.to_string());
         add("__SHARDINGKEY", &message.key.to_string());
+        // Without it, the broker takes the topic for one of version 0.1.0, and chooses other queues.
+        add("PGROUP", "P");
         let fate = match kind {
             Kind::Grpc => return self.send_grpc(message).await,
             Kind::Plain | Kind::Batch => Fate::Due(TimestampMs(0), TimestampMs(0)),
@@ -411,7 +412,6 @@ impl History {
             }
             Kind::Half => {
                 add("TRAN_MSG", "true");
-                add("PGROUP", "P");
                 Fate::Undecided
             }
         };
@@ -453,7 +453,7 @@ impl History {
 
     async fn send_grpc(&mut self, mut message: Message) -> Result<(), Finding> {
         let (number, key) = (self.expected.0.len(), message.key.to_string());
-        message.queue = QueueId(string_hash(&key) % self.queues[message.topic]);
+        message.queue = queue_of_key(message.key, self.queues[message.topic]);
         let mut sent = grpc_client::message(message.topic);
         sent.body = body_of(number).into();
         let system = sent.system_properties.as_mut().unwrap();
