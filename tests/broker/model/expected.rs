@@ -47,6 +47,8 @@ pub struct Message {
     pub is_deferred: bool,
     /// How many further copies it may have: one for each crash, if it is deferred.
     repeats: usize,
+    /// The unacknowledged messages with its key that the ordered group got before it in the same answer.
+    behind: Vec<usize>,
     claims: BTreeMap<Group, Claim>,
 }
 
@@ -71,8 +73,13 @@ impl Message {
             is_cleaned: false,
             is_deferred: false,
             repeats: 0,
+            behind: Vec::new(),
             claims,
         }
+    }
+
+    fn is_ordered_with(&self, other: &Self) -> bool {
+        (self.topic, self.queue, self.key) == (other.topic, other.queue, other.key)
     }
 
     fn is_owed(&self, group: Group) -> bool {
@@ -189,7 +196,12 @@ impl Expected {
                 return Err(format!("{group:?} got {number} {wrong}: {message:?}"));
             }
         }
-        for &number in numbers {
+        for (index, &number) in numbers.iter().enumerate() {
+            if group == Group::Ordered {
+                let earlier = numbers[..index].iter().copied();
+                self.0[number].behind =
+                    earlier.filter(|n| self.0[*n].is_ordered_with(&self.0[number])).collect();
+            }
             if self.0[number].is_owed(group) {
                 self.0[number].set(group, Claim::Held(invisible_until));
             }
@@ -200,7 +212,7 @@ impl Expected {
     /// An earlier message with the same key that is neither finished nor in `before`.
     fn overtaken(&self, message: &Message, before: &[usize]) -> Option<usize> {
         self.0.iter().enumerate().position(|(number, other)| {
-            (other.topic, other.queue, other.key) == (message.topic, message.queue, message.key)
+            other.is_ordered_with(message)
                 && other.is_owed(Group::Ordered)
                 && !before.contains(&number)
                 && other.copies.last().is_some_and(|at| Some(at) < message.copies.first())
@@ -208,9 +220,14 @@ impl Expected {
     }
 
     pub fn acknowledged(&mut self, group: Group, number: usize) {
+        if group == Group::Ordered {
+            self.0.iter_mut().for_each(|later| later.behind.retain(|earlier| *earlier != number));
+        }
         let message = &mut self.0[number];
+        // It is repeated if one of the earlier messages is, so that the consumer handles them in order.
+        let waits = group == Group::Ordered && !message.behind.is_empty();
         // After a crash, another copy of a delayed message can still arrive.
-        let claim = if message.repeats > 0 { Claim::Free } else { Claim::Done };
+        let claim = if waits || message.repeats > 0 { Claim::Free } else { Claim::Done };
         message.set(group, claim);
     }
 
