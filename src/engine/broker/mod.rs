@@ -49,7 +49,6 @@ use self::parts::progress::Pops;
 use self::parts::progress::journal::Journal;
 use self::parts::registration::Registration;
 use self::parts::registration::announcer::Announcer;
-use self::parts::room::Room;
 use self::parts::transactions::Transactions;
 use self::parts::waiting::lanes::BlockingLanes;
 use self::parts::waiting::long_poll::LongPolls;
@@ -57,6 +56,7 @@ use self::stats::Stats;
 use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::names::QueueId;
+use crate::engine::remoting::limits::room::Room;
 use crate::engine::replication::acknowledged::Acknowledged;
 use crate::engine::store::Store;
 

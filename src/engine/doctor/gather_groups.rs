@@ -11,6 +11,7 @@ use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use crate::engine::protocol::bodies::stats::ConsumeStats;
 use crate::engine::protocol::names::{ClientId, GroupName};
 use crate::engine::util::generics::CollectSorted;
 
@@ -61,7 +62,9 @@ async fn fill(
     let reported: Vec<_> = group.queues.keys().cloned().collect();
     let parts = missing.of(&group.group, &reported, found.as_ref().map(|(online, _)| online)).await;
     // A broker that does not answer is a finding of its own.
-    group.queues.extend(parts.into_iter().flatten().flat_map(|stats| stats.offset_table));
+    group.queues.extend(
+        parts.into_iter().flatten().flat_map(|stats| ConsumeStats::from(stats).offset_table),
+    );
     if let Some((online, address)) = found {
         group.members = members(admin, &group, &online, address).await;
         group.online = Some(online);

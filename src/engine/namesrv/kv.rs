@@ -13,9 +13,9 @@ use parking_lot::{Mutex, RwLock};
 
 use super::NameServer;
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::decode_file;
 use crate::engine::protocol::bodies::json::fastjson;
 use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::bodies::json::other_keys::OtherKeys;
 use crate::engine::protocol::bodies::lists::{KvConfigFile, KvTable};
 use crate::engine::protocol::headers::kv::{
     GetKvConfigReply, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
@@ -24,6 +24,7 @@ use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::text::unknown_keys::UnknownKeys;
 use crate::engine::util::text_file;
 
 /// Namespace for ordered topics. The key is the topic, the value its number of queues on each
@@ -39,7 +40,7 @@ const MAX_FILE_LEN: usize = 8 * 1024 * 1024;
 #[derive(Debug)]
 pub struct KvConfig {
     path: PathBuf,
-    other_keys: OtherKeys,
+    unknown_keys: UnknownKeys,
     /// Size of the file in bytes.
     len: AtomicUsize,
     current: RwLock<Arc<KvConfigFile>>,
@@ -51,14 +52,13 @@ impl KvConfig {
     /// Loads the file at `path`. If there is none, the configuration is empty.
     pub fn load(path: PathBuf) -> io::Result<Self> {
         let file = text_file::load(&path, |text| {
-            OtherKeys::decode::<KvConfigFile>(text, &["configTable"], &path)
-                .map(|file| (file, text.len()))
+            decode_file::<KvConfigFile>(text, &path).map(|file| (file, text.len()))
         })?;
-        let ((file, other_keys), len) = file.unwrap_or_default();
+        let ((file, unknown_keys), len) = file.unwrap_or_default();
         let current = RwLock::new(Arc::new(file));
         Ok(Self {
             path,
-            other_keys,
+            unknown_keys,
             len: AtomicUsize::new(len),
             current,
             changing: Mutex::default(),
@@ -81,7 +81,7 @@ impl KvConfig {
         let mut next = KvConfigFile::clone(&self.current.read());
         change(&mut next);
         let text = fastjson::write(&next, Form::Compact).map_err(io::Error::other)?;
-        let text = self.other_keys.added_to(text);
+        let text = self.unknown_keys.added_to(text);
         if text.len() > MAX_FILE_LEN.max(self.len.load(Ordering::Relaxed)) {
             let full = format!("it may have {MAX_FILE_LEN} bytes, and would have {}", text.len());
             return Err(io::Error::other(full));

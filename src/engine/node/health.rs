@@ -15,6 +15,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::address_server::get;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::Request;
+use crate::engine::remoting::passing::routes::route_request;
 
 /// A topic that every broker registers at its start (`remoting.md` 4.4).
 const TOPIC_OF_EVERY_BROKER: &str = "SELF_TEST_TOPIC";
@@ -95,11 +96,7 @@ pub async fn registration_gap(
     if !who.writable || !is_master {
         return None;
     }
-    let header = GetRouteInfoHeader {
-        topic: TOPIC_OF_EVERY_BROKER.into(),
-        accept_standard_json_only: Some(true),
-    };
-    let request = Request::new(RequestCode::GetRouteInfoByTopic, &header);
+    let request = route_request(TOPIC_OF_EVERY_BROKER);
     let route: TopicRouteData = match ask(client, namesrv, &request, patience).await {
         Ok(route) => route,
         Err(problem) => return Some(problem),

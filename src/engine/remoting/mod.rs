@@ -14,6 +14,7 @@ pub mod connection;
 mod stalled;
 
 pub mod http;
+pub(crate) mod limits;
 
 pub mod server;
 

@@ -13,6 +13,7 @@ use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::groups::lag::MissingQueues;
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::protocol::bodies::stats::ConsumeStats;
 use crate::engine::protocol::names::{BrokerName, GroupName, QueueId, QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
@@ -63,7 +64,12 @@ impl Command for BrokerConsumeStats {
             for (group, mut queues) in groups {
                 let reported: Vec<_> = queues.iter().map(|(queue, _)| queue.clone()).collect();
                 let parts = missing.of(&group, &reported, None).await;
-                queues.extend(parts.into_iter().flatten().flat_map(|stats| stats.offset_table));
+                queues.extend(
+                    parts
+                        .into_iter()
+                        .flatten()
+                        .flat_map(|stats| ConsumeStats::from(stats).offset_table),
+                );
                 queues.retain(|(queue, _)| {
                     masters.iter().any(|broker| broker.name == queue.broker_name)
                 });

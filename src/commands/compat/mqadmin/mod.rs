@@ -16,6 +16,7 @@ mod five;
 mod groups;
 mod name_servers;
 mod read_messages;
+mod row;
 mod send_messages;
 pub mod table;
 mod topics;

@@ -3,6 +3,7 @@
 
 use super::call::Call;
 use super::groups::{offsets, progress};
+use super::row::{KEY, NEW_VALUE, PLACE, TOPIC, command};
 use super::{
     accounts, brokers, clients, export, find_messages, five, groups, name_servers, read_messages,
     send_messages, topics,
@@ -11,44 +12,7 @@ use crate::commands::cli::error::CommandResult;
 use crate::commands::compat::options::{Opt, flag, value};
 use crate::engine::admin::broker::Cleaning;
 
-/// A command of mqadmin.
-pub struct SubCommand {
-    /// Name of the command. Upper and lower case are the same.
-    pub name: &'static str,
-    /// Alternative name; empty if there is none.
-    pub alias: &'static str,
-    /// Description in one line.
-    pub about: &'static str,
-    /// Options of the command, without the common ones.
-    pub options: &'static [Opt],
-    /// Runs the command.
-    pub run: Run,
-}
-
-type Run = fn(&Call<'_>) -> CommandResult;
-
-pub(super) const fn command(
-    name: &'static str,
-    about: &'static str,
-    run: Run,
-    options: &'static [Opt],
-) -> SubCommand {
-    // Unit tests run no commands, and compile faster without their code.
-    let run: Run = if cfg!(test) { |_| Ok(()) } else { run };
-    SubCommand { name, alias: "", about, options, run }
-}
-
-impl SubCommand {
-    const fn alias(mut self, alias: &'static str) -> Self {
-        self.alias = alias;
-        self
-    }
-
-    fn is_called(&self, name: &str) -> bool {
-        self.name.eq_ignore_ascii_case(name)
-            || (!self.alias.is_empty() && self.alias.eq_ignore_ascii_case(name))
-    }
-}
+pub use super::row::SubCommand;
 
 /// Returns the commands of all versions.
 pub(crate) fn all() -> impl Iterator<Item = &'static SubCommand> {
@@ -61,12 +25,9 @@ pub fn find(name: &str) -> Option<&'static SubCommand> {
 }
 
 // Options that several commands have.
-pub(super) const TOPIC: Opt = value('t', "topic", "The topic").required();
 const GROUP: Opt = value('g', "group", "The group").required();
 const GROUP_NAME: Opt = value('g', "groupName", "The group").required();
 const CLUSTER_NAME: Opt = value('c', "clusterName", "The cluster").required();
-pub(super) const KEY: Opt = value('k', "key", "The key").required();
-pub(super) const NEW_VALUE: Opt = value('v', "value", "Its new value").required();
 const BROKER_NAME: Opt = value('b', "brokerName", "The broker's name").required();
 const NAMESPACE: Opt = value('s', "namespace", "The namespace").required();
 const EXPORT_PATH: Opt = value('f', "filePath", "The folder of the file (/tmp/rocketmq/export)");
@@ -81,8 +42,6 @@ const END: Opt =
     value('e', "endTimestamp ", "Up to this time: milliseconds, or yyyy-MM-dd#HH:mm:ss:SSS");
 const CHARSET: Opt = value('c', "charsetName ", "Character set of the bodies (UTF-8)");
 const TAGS: Opt = value('s', "subExpression ", "Tags, for example TagA || TagB");
-pub(super) const PLACE: Opt =
-    value('c', "cluster", "Only this cluster; for a light queue, its parent topic");
 const BODY_FORMAT: Opt =
     value('f', "bodyFormat", "Also print the body, which has this character set");
 const SINCE: Opt =

@@ -260,13 +260,13 @@ pub fn clusters(call: &Call<'_>) -> CommandResult {
 pub fn route(call: &Call<'_>) -> CommandResult {
     let topic = TopicName::from(call.required('t')?);
     call.with_admin(async |admin| {
-        let route = admin.topic_route(&topic).await?;
+        let route = admin.full_route(&topic).await?;
         if call.has('l') {
-            print_route(call, &route);
+            print_route(call, &route.into());
         } else if call.is_5() {
-            call.line(format_args!("{}", pretty_json_5(&admin.route_of_5(&topic).await?)));
+            call.line(format_args!("{}", pretty_json_5(&route)));
         } else {
-            let text = route.encode_as(Form::Pretty);
+            let text = TopicRouteData::from(route).encode_as(Form::Pretty);
             call.line(format_args!("{}", String::from_utf8_lossy(&text)));
         }
         Ok(())

@@ -5,10 +5,12 @@ use std::time::Duration;
 use super::lag::MissingQueues;
 use super::members::RunningReport;
 use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::admin::topics::reports::{Part, total};
 use crate::engine::admin::topics::topic::failed;
 use crate::engine::admin::view::{GroupProgress, ProgressRow};
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result, none_on, unreadable_body};
+use crate::engine::protocol::bodies::five::reports::GroupStats;
 use crate::engine::protocol::bodies::groups::connections::{
     ConsumerConnection, ProducerConnection,
 };
@@ -24,9 +26,6 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
-/// The answer of a broker about the progress of a group.
-type Part = std::result::Result<ConsumeStats, Outcome>;
-
 impl Admin {
     /// Returns the progress of `group` in the queues of `topic`, or of all its topics.
     ///
@@ -37,6 +36,19 @@ impl Admin {
         group: &GroupName,
         topic: Option<&TopicName>,
     ) -> Result<GroupProgress> {
+        let (stats, failures) = self.group_stats(group, topic).await?;
+        let (consume_tps, mut queues) = (stats.consume_tps, Vec::from_iter(progress_rows(stats)));
+        queues.sort_by_cached_key(ProgressRow::queue);
+        let diff_total = queues.iter().map(|queue| queue.diff).fold(0, i64::saturating_add);
+        Ok(GroupProgress { group: group.clone(), consume_tps, diff_total, queues, failures })
+    }
+
+    /// Like [`Admin::group_progress`], with all figures, and the brokers that failed.
+    pub(crate) async fn group_stats(
+        &self,
+        group: &GroupName,
+        topic: Option<&TopicName>,
+    ) -> Result<(GroupStats, Vec<Outcome>)> {
         let route = match self.topic_route(&retry_topic(group)).await {
             // A pull consumer has no retry topic, and on Apache 5 neither has a group that pops.
             unknown @ Err(ClientError::NoRoute { .. }) => unknown,
@@ -50,25 +62,7 @@ impl Admin {
         if let Some(topic) = topic {
             parts = self.parts_of_topic(group, topic, parts).await;
         }
-        let mut progress = GroupProgress {
-            group: group.clone(),
-            consume_tps: 0.0,
-            diff_total: 0,
-            queues: Vec::new(),
-            failures: Vec::new(),
-        };
-        for part in parts {
-            match part {
-                Ok(stats) => {
-                    progress.consume_tps += stats.consume_tps;
-                    progress.diff_total = progress.diff_total.saturating_add(stats.total_diff());
-                    progress.queues.extend(progress_rows(stats));
-                }
-                Err(outcome) => progress.failures.push(outcome),
-            }
-        }
-        progress.queues.sort_by_cached_key(ProgressRow::queue);
-        Ok(progress)
+        Ok(total(parts))
     }
 
     /// Asks all brokers for the progress of `group`. `route` is that of its retry topic; only the
@@ -82,7 +76,7 @@ impl Admin {
             self.cluster_info().await?.broker_addr_table.into_values().collect();
         let missing = MissingQueues::new(self, brokers.len());
         let asked = route.map_or(&brokers, |route| &route.broker_datas).clone();
-        let mut parts = self.progress_on_each(brokers, group, None).await;
+        let mut parts = self.group_stats_on(brokers, group, None).await;
         let has_group = |name: &Option<BrokerName>| {
             route.is_none_or(|route| {
                 route.broker_datas.iter().any(|b| Some(&b.broker_name) == name.as_ref())
@@ -112,42 +106,13 @@ impl Admin {
         let is_consumed = queues.map(|queue| &queue.topic).any(|own| own == topic);
         match self.topic_route(topic).await {
             Ok(route) if is_consumed => {
-                self.progress_on_each(route.broker_datas, group, Some(topic)).await
+                self.group_stats_on(route.broker_datas, group, Some(topic)).await
             }
             _ => {
                 parts.retain(Part::is_err);
                 parts
             }
         }
-    }
-
-    async fn progress_on_each(
-        &self,
-        brokers: Vec<BrokerData>,
-        group: &GroupName,
-        topic: Option<&TopicName>,
-    ) -> Vec<Part> {
-        let parts = for_all(brokers, |broker| {
-            let admin = self.clone();
-            let header =
-                GetConsumeStatsHeader { consumer_group: group.clone(), topic: topic.cloned() };
-            async move { admin.consume_stats(&broker, &header).await.map_err(|e| failed(&broker, &e)) }
-        });
-        parts.await
-    }
-
-    pub(super) async fn consume_stats(
-        &self,
-        broker: &BrokerData,
-        header: &GetConsumeStatsHeader,
-    ) -> Result<ConsumeStats> {
-        let name = &broker.broker_name;
-        let no_broker = || ClientError::NoBroker { broker: name.clone() };
-        let address = broker.any_addr().ok_or_else(no_broker)?;
-        let request = Request::new(RequestCode::GetConsumeStats, header);
-        // The broker reads its commit log for the answer. Apache's tools also wait three times as
-        // long as usual.
-        self.body_of(address, Some(name), &request, self.timeout() * 3).await
     }
 
     /// Returns the members of `group` that are online, and its subscriptions. Returns `None` if no
@@ -168,7 +133,7 @@ impl Admin {
         if let Ok(Some(online)) = self.members_on(group, &brokers).await {
             return Ok(Some(online));
         }
-        let parts = self.progress_on_each(brokers, group, None).await;
+        let parts = self.group_stats_on(brokers, group, None).await;
         let has_offsets = parts.iter().flatten().any(|stats| !stats.offset_table.is_empty());
         if has_offsets { Ok(None) } else { Err(no_route) }
     }
@@ -280,7 +245,7 @@ impl Admin {
     }
 }
 
-fn progress_rows(stats: ConsumeStats) -> impl Iterator<Item = ProgressRow> {
+fn progress_rows(stats: GroupStats) -> impl Iterator<Item = ProgressRow> {
     stats.offset_table.into_iter().map(|(queue, offsets)| ProgressRow {
         topic: queue.topic,
         broker_name: queue.broker_name,

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::admin::topics::reports::Part;
 use crate::engine::admin::topics::topic::failed;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::route::BrokerData;
@@ -40,7 +41,7 @@ impl MissingQueues {
         group: &GroupName,
         reported: &[MessageQueue],
         online: Option<&ConsumerConnection>,
-    ) -> Vec<Result<ConsumeStats, Outcome>> {
+    ) -> Vec<Part> {
         let mut places = HashMap::<_, HashSet<_>>::new();
         for queue in reported {
             places.entry(&queue.topic).or_default().insert(&queue.broker_name);
@@ -54,14 +55,9 @@ impl MissingQueues {
             if known.len() >= self.brokers {
                 continue;
             }
-            let header =
-                GetConsumeStatsHeader { consumer_group: group.clone(), topic: Some(topic.clone()) };
-            for broker in self.brokers_of(topic).await {
-                if !known.contains(&broker.broker_name) {
-                    let stats = self.admin.consume_stats(&broker, &header).await;
-                    missing.push(stats.map_err(|error| failed(&broker, &error)));
-                }
-            }
+            let mut brokers = self.brokers_of(topic).await;
+            brokers.retain(|broker| !known.contains(&broker.broker_name));
+            missing.extend(self.admin.group_stats_on(brokers, group, Some(topic)).await);
         }
         missing
     }

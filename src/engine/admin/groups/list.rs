@@ -117,7 +117,7 @@ impl Admin {
         });
         online.iter().for_each(|online| add_members(&mut row, online));
         for part in missing.of(&group, &reported, online.as_ref()).await {
-            match part {
+            match part.map(ConsumeStats::from) {
                 Ok(stats) => row.diff_total = row.diff_total.saturating_add(stats.total_diff()),
                 Err(failed) => row.error = failed.error,
             }

@@ -10,5 +10,4 @@ mod names;
 pub mod offset;
 pub(crate) mod outlook;
 pub mod reset;
-mod reset_in_broker;
 pub(crate) mod retries;

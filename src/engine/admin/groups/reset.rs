@@ -6,14 +6,18 @@
 
 use super::offset::reset_request;
 use crate::engine::admin::Admin;
+use crate::engine::admin::servers::Target;
+use crate::engine::admin::topics::reports::topic_stats_request;
 use crate::engine::admin::view::{OffsetReset, RollbackRow, TargetRow};
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::bodies::five::reports::TopicStats;
 use crate::engine::protocol::bodies::groups::offsets::ResetOffsetBody;
-use crate::engine::protocol::bodies::route::TopicRouteData;
+use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::bodies::stats::{ConsumeStats, OffsetWrapper, TopicStatsTable};
 use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
 use crate::engine::protocol::headers::topics::TopicHeader;
 use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
+use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::Language;
@@ -35,47 +39,88 @@ pub struct Reset {
     pub cpp: bool,
 }
 
+/// Who is asked to move the group.
+#[derive(Clone, Copy)]
+pub(crate) enum Mover {
+    Members,
+    /// As in RocketMQ 5, also without members: in `queue` or in all, to `offset` or to the time of the
+    /// reset. A broker of RocketMQ 4 tells the members instead.
+    Broker {
+        queue: Option<QueueId>,
+        offset: Option<QueueOffset>,
+    },
+}
+
 impl Admin {
     /// Moves a group to another position in a topic. Members that are online are told by their
     /// brokers (request code 222). If no member is online, the new offsets are stored (request code
     /// 15).
     pub async fn offsets_reset(&self, reset: &Reset) -> Result<OffsetReset> {
         let route = self.topic_route(&reset.topic).await?;
-        match self.reset_members(reset, &route).await {
-            Ok(targets) => Ok(OffsetReset::Told(targets)),
-            Err(ClientError::Broker { code: ResponseCode::ConsumerNotOnline, .. }) => {
-                Ok(OffsetReset::Stored(self.reset_stored(reset, &route).await?))
-            }
-            Err(error) => Err(error),
-        }
+        self.reset_on(&route.broker_datas, reset, Mover::Members).await
     }
 
-    async fn reset_members(&self, reset: &Reset, route: &TopicRouteData) -> Result<Vec<TargetRow>> {
-        let language = if reset.cpp { Language::Cpp } else { Language::Java };
-        let request = reset_request(&reset.group, &reset.topic, reset.time, reset.force);
-        let request = Request { language, ..request };
+    /// Moves a group on `brokers`. If they can only move members and none is online, stores the offsets.
+    pub(crate) async fn reset_on(
+        &self,
+        brokers: &[BrokerData],
+        reset: &Reset,
+        mover: Mover,
+    ) -> Result<OffsetReset> {
         let mut rows = Vec::new();
-        for broker in &route.broker_datas {
-            let Some(address) = broker.any_addr() else { continue };
-            let name = Some(&broker.broker_name);
-            let body: ResetOffsetBody =
-                self.body_of(address, name, &request, self.timeout()).await?;
-            rows.extend(body.offset_table.0.into_iter().map(|(queue, offset)| TargetRow {
-                broker_name: queue.broker_name,
-                queue_id: queue.queue_id,
-                offset,
-            }));
+        for address in brokers.iter().filter_map(BrokerData::any_addr) {
+            match self.reset_at(address, reset, mover).await {
+                Err(ClientError::Broker { code: ResponseCode::ConsumerNotOnline, .. }) => {
+                    return Ok(OffsetReset::Stored(self.reset_stored(reset, brokers).await?));
+                }
+                moved => rows.extend(moved?),
+            }
         }
-        Ok(rows)
+        Ok(OffsetReset::Told(rows))
+    }
+
+    /// Moves a group on the broker at `address`.
+    pub(crate) async fn reset_at(
+        &self,
+        address: &str,
+        reset: &Reset,
+        mover: Mover,
+    ) -> Result<Vec<TargetRow>> {
+        let mut request = reset_request(&reset.group, &reset.topic, reset.time, reset.force);
+        match mover {
+            Mover::Members if reset.cpp => request.language = Language::Cpp,
+            Mover::Members => {}
+            Mover::Broker { queue, offset } => {
+                request.fields.set("queueId", queue.unwrap_or(QueueId(-1)).to_string());
+                request.fields.set("offset", offset.unwrap_or(QueueOffset(-1)).to_string());
+            }
+        }
+        let body: ResetOffsetBody = self.body_of(address, None, &request, self.timeout()).await?;
+        let rows = body.offset_table.into_iter().map(|(queue, offset)| TargetRow {
+            broker_name: queue.broker_name,
+            queue_id: queue.queue_id,
+            offset,
+        });
+        Ok(rows.collect())
+    }
+
+    /// Whether the broker at `address` resets single queues. Other brokers ignore the queue in the
+    /// request, and reset all.
+    pub(crate) async fn resets_single_queues(&self, address: &str) -> Result<bool> {
+        let is_of_5 = self.figures_of_5(address).await?.contains_key("brokerActive");
+        let rows = self.broker_configs(&Target::Broker(address.to_owned())).await?;
+        let mut settings = rows.iter().flat_map(|row| &row.config);
+        let is_off = settings.any(|(key, on)| key == "useServerSideResetOffset" && on == "false");
+        Ok(is_of_5 && !is_off && rows.iter().all(|row| row.error.is_none()))
     }
 
     async fn reset_stored(
         &self,
         reset: &Reset,
-        route: &TopicRouteData,
+        brokers: &[BrokerData],
     ) -> Result<Vec<RollbackRow>> {
-        let mut rows = Vec::new();
-        for broker in &route.broker_datas {
+        let (route, mut rows) = (self.topic_route(&reset.topic).await?, Vec::new());
+        for broker in brokers {
             let Some(address) = broker.any_addr() else { continue };
             let queues = route.queue_datas.iter().find(|q| q.broker_name == broker.broker_name);
             let queues = queues.map_or(0, |queues| queues.read_queue_nums);
@@ -94,18 +139,15 @@ impl Admin {
         address: &str,
         queues: i32,
     ) -> Result<Vec<(MessageQueue, OffsetWrapper)>> {
-        let header = GetConsumeStatsHeader { consumer_group: reset.group.clone(), topic: None };
-        let request = Request::new(RequestCode::GetConsumeStats, &header);
-        let stats: ConsumeStats = self.body_of(address, None, &request, self.timeout()).await?;
+        let stats = self.group_stats_at(address, &reset.group).await?;
         let of_topic = |queue: &MessageQueue| queue.topic == reset.topic;
         let known: Vec<_> =
             stats.offset_table.0.into_iter().filter(|(queue, _)| of_topic(queue)).collect();
         if !known.is_empty() {
             return Ok(known);
         }
-        let header = TopicHeader { topic: reset.topic.clone() };
-        let request = Request::new(RequestCode::GetTopicStatsInfo, &header);
-        let table: TopicStatsTable = self.body_of(address, None, &request, self.timeout()).await?;
+        let request = topic_stats_request(&reset.topic);
+        let table: TopicStats = self.body_of(address, None, &request, self.timeout()).await?;
         let is_readable = |queue: &MessageQueue| (0..queues).contains(&queue.queue_id.0);
         let ends = table.offset_table.0.into_iter().filter(|(queue, _)| is_readable(queue));
         Ok(ends

@@ -2,7 +2,9 @@
 
 use super::{BrokerAt, brokers_in};
 use crate::engine::admin::Admin;
+use crate::engine::admin::topics::reports::{group_stats_request, topic_stats_request};
 use crate::engine::client::error::{Result, none_on};
+use crate::engine::protocol::bodies::five::reports::{FullRoute, GroupStats, TopicStats};
 use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::route::{ClusterInfo, TopicRouteData};
 use crate::engine::protocol::bodies::stats::{ConsumeStats, TopicStatsTable};
@@ -13,6 +15,7 @@ use crate::engine::protocol::names::{GroupName, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::remoting::passing::routes::route_request;
 
 impl Admin {
     /// Returns the addresses of the name servers: the configured ones, or those from the address
@@ -42,11 +45,9 @@ impl Admin {
         address: &str,
         topic: &TopicName,
     ) -> Result<Option<TopicRouteData>> {
-        let header =
-            GetRouteInfoHeader { topic: topic.clone(), accept_standard_json_only: Some(true) };
-        let request = Request::new(RequestCode::GetRouteInfoByTopic, &header);
-        let outcome = self.body_of(address, None, &request, self.timeout()).await;
-        none_on(ResponseCode::TopicNotExist, outcome)
+        let route =
+            self.body_of::<FullRoute>(address, None, &route_request(topic), self.timeout()).await;
+        none_on(ResponseCode::TopicNotExist, route.map(Into::into))
     }
 
     /// Returns the first and last offsets of the queues of `topic` on the broker at `address`
@@ -56,16 +57,14 @@ impl Admin {
         address: &str,
         topic: &TopicName,
     ) -> Result<Option<TopicStatsTable>> {
-        let header = TopicHeader { topic: topic.clone() };
-        let request = Request::new(RequestCode::GetTopicStatsInfo, &header);
-        let outcome = self.body_of(address, None, &request, self.timeout()).await;
-        none_on(ResponseCode::TopicNotExist, outcome)
+        let request = topic_stats_request(topic);
+        let stats = self.body_of::<TopicStats>(address, None, &request, self.timeout()).await;
+        none_on(ResponseCode::TopicNotExist, stats.map(Into::into))
     }
 
     /// Returns the progress of `group` on the broker at `address` (request code 208).
     pub async fn group_stats_at(&self, address: &str, group: &GroupName) -> Result<ConsumeStats> {
-        let header = GetConsumeStatsHeader { consumer_group: group.clone(), topic: None };
-        let request = Request::new(RequestCode::GetConsumeStats, &header);
-        self.body_of(address, None, &request, self.timeout()).await
+        let request = group_stats_request(group, None);
+        self.body_of::<GroupStats>(address, None, &request, self.timeout()).await.map(Into::into)
     }
 }

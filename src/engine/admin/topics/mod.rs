@@ -3,7 +3,7 @@
 pub mod change;
 pub(crate) mod kind;
 pub(crate) mod lite;
-mod reports;
+pub(crate) mod reports;
 pub(crate) mod search;
 pub(crate) mod static_plan;
 mod static_topic;

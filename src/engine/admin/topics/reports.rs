@@ -1,15 +1,17 @@
-//! Reads the route and the queues of a topic as the tools of RocketMQ 5 do: with their further figures,
-//! and from a choice of brokers.
+//! Asks for the route of a topic, for the ends of its queues, and for the progress of groups in them.
+
+use std::time::Duration;
 
 use super::topic::failed;
 use crate::engine::admin::servers::maintenance::with_field;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::client::session::route::fetch_full_route;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::lite::LIGHT_QUEUE_PREFIX;
 use crate::engine::protocol::bodies::five::reports::{
-    ConsumeStats5, FIELDS_OF_5, Route5, TopicStats5,
+    FIELDS_OF_5, FullRoute, GroupStats, TopicStats,
 };
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
@@ -21,11 +23,9 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
 impl Admin {
-    /// Like [`Admin::topic_route`], with the fields of RocketMQ 5.
-    pub(crate) async fn route_of_5(&self, topic: &TopicName) -> Result<Route5> {
-        let header =
-            GetRouteInfoHeader { topic: topic.clone(), accept_standard_json_only: Some(true) };
-        self.body_of_namesrv(&Request::new(RequestCode::GetRouteInfoByTopic, &header)).await
+    /// Like [`Admin::topic_route`], with all fields of the answer.
+    pub(crate) async fn full_route(&self, topic: &TopicName) -> Result<FullRoute> {
+        fetch_full_route(&self.session().namesrv, topic).await
     }
 
     /// Returns the brokers that have `topic`. `place` is a cluster to which they must belong. For a
@@ -55,52 +55,72 @@ impl Admin {
         &self,
         brokers: Vec<BrokerData>,
         topic: &TopicName,
-    ) -> (TopicStats5, Vec<Outcome>) {
-        let header = TopicHeader { topic: topic.clone() };
-        let request = Request::new(RequestCode::GetTopicStatsInfo, &header);
-        self.sum_of(brokers, request, |sum: &mut TopicStats5, part| {
+    ) -> (TopicStats, Vec<Outcome>) {
+        let parts = self.parts_from(brokers, topic_stats_request(topic), self.timeout()).await;
+        summed(parts, |sum: &mut TopicStats, part| {
             sum.topic_put_tps += part.topic_put_tps;
             sum.offset_table.extend(part.offset_table);
         })
-        .await
     }
 
-    /// Returns the progress of `group` on `brokers`, and the brokers that failed.
-    pub(crate) async fn progress_of_5(
+    /// Returns the progress of `group` on each of `brokers`, in `topic` or in all its topics.
+    pub(crate) async fn group_stats_on(
         &self,
         brokers: Vec<BrokerData>,
         group: &GroupName,
         topic: Option<&TopicName>,
-    ) -> (ConsumeStats5, Vec<Outcome>) {
-        let header = GetConsumeStatsHeader { consumer_group: group.clone(), topic: topic.cloned() };
-        let request = Request::new(RequestCode::GetConsumeStats, &header);
-        self.sum_of(brokers, request, |sum: &mut ConsumeStats5, part| {
-            sum.consume_tps += part.consume_tps;
-            sum.offset_table.extend(part.offset_table);
-        })
-        .await
+    ) -> Vec<Part> {
+        // The broker reads its commit log for the answer. Apache's tools also wait three times as
+        // long as usual.
+        self.parts_from(brokers, group_stats_request(group, topic), self.timeout() * 3).await
     }
 
-    async fn sum_of<B: Body + Default + Send + 'static>(
+    async fn parts_from<B: Body + Send + 'static>(
         &self,
         brokers: Vec<BrokerData>,
         request: Request,
-        add: impl Fn(&mut B, B),
-    ) -> (B, Vec<Outcome>) {
-        let request = with_field(request, FIELDS_OF_5, true);
+        timeout: Duration,
+    ) -> Vec<Part<B>> {
         let parts = for_all(brokers, |broker| {
             let (admin, request) = (self.clone(), request.clone());
             async move {
-                let address = broker.any_addr().unwrap_or_default();
-                // The broker reads its commit log for the answer.
-                let part = admin.body_of(address, None, &request, admin.timeout() * 3).await;
+                let name = &broker.broker_name;
+                let part = match broker.any_addr() {
+                    Some(address) => admin.body_of(address, Some(name), &request, timeout).await,
+                    None => Err(ClientError::NoBroker { broker: name.clone() }),
+                };
                 part.map_err(|error| failed(&broker, &error))
             }
         });
-        let (mut sum, mut failures) = (B::default(), Vec::new());
-        for part in parts.await {
-            part.map_or_else(|failure| failures.push(failure), |part| add(&mut sum, part));
-        }
-        (sum, failures)
+        parts.await
     }
+}
+
+/// The answer of one broker.
+pub(crate) type Part<B = GroupStats> = Result<B, Outcome>;
+
+/// The progress of a group on all brokers, and the brokers that failed.
+pub(crate) fn total(parts: Vec<Part>) -> (GroupStats, Vec<Outcome>) {
+    summed(parts, |sum, part| {
+        sum.consume_tps += part.consume_tps;
+        sum.offset_table.extend(part.offset_table);
+    })
+}
+
+fn summed<B: Default>(parts: Vec<Part<B>>, add: fn(&mut B, B)) -> (B, Vec<Outcome>) {
+    let (mut sum, mut failures) = (B::default(), Vec::new());
+    for part in parts {
+        part.map_or_else(|failure| failures.push(failure), |part| add(&mut sum, part));
+    }
+    (sum, failures)
+}
+
+pub(crate) fn topic_stats_request(topic: &TopicName) -> Request {
+    let header = TopicHeader { topic: topic.clone() };
+    with_field(Request::new(RequestCode::GetTopicStatsInfo, &header), FIELDS_OF_5, true)
+}
+
+pub(crate) fn group_stats_request(group: &GroupName, topic: Option<&TopicName>) -> Request {
+    let header = GetConsumeStatsHeader { consumer_group: group.clone(), topic: topic.cloned() };
+    with_field(Request::new(RequestCode::GetConsumeStats, &header), FIELDS_OF_5, true)
 }

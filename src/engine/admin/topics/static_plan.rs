@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::engine::protocol::bodies::five::reports::Progress5;
+use crate::engine::protocol::bodies::five::reports::QueueProgress;
 use crate::engine::protocol::bodies::five::static_topic::{
     ChangeKind, GLOBAL_SCOPE, MappedTopic, Mapping, Segment, StaticTopic, UNDECIDED,
 };
@@ -264,7 +264,10 @@ impl StaticTopic {
 
     /// Returns the progress of a group in the logical queues, given that in the segments. Brokers store
     /// the logical offset of a group, and report -1 for segments that it has not read.
-    pub(crate) fn logical_progress(&self, progress: &QueueMap<Progress5>) -> QueueMap<Progress5> {
+    pub(crate) fn logical_progress(
+        &self,
+        progress: &QueueMap<QueueProgress>,
+    ) -> QueueMap<QueueProgress> {
         let of_chain = |(id, chain): (i32, &[Segment])| {
             let newest_first = || {
                 let segments = chain.iter().rev();
@@ -273,7 +276,7 @@ impl StaticTopic {
             let (last, end) = newest_first().find(|(segment, _)| segment.logic_offset >= 0)?;
             let (_, read) = newest_first().find(|(_, read)| read.consumer_offset.0 >= 0)?;
             let broker_offset = last.logical(end.broker_offset);
-            let row = Progress5 { broker_offset, pull_offset: read.consumer_offset, ..*read };
+            let row = QueueProgress { broker_offset, pull_offset: read.consumer_offset, ..*read };
             Some((self.logical_queue(id), row))
         };
         self.chains().filter_map(of_chain).collect()

@@ -35,7 +35,7 @@ impl Admin {
     /// Like [`Admin::static_topic`]; `None` if the route is not that of a static topic.
     pub(crate) async fn topic_if_static(&self, topic: &TopicName) -> Result<Option<StaticTopic>> {
         let mappings =
-            self.route_of_5(topic).await.map(|route| route.topic_queue_mapping_by_broker);
+            self.full_route(topic).await.map(|route| route.topic_queue_mapping_by_broker);
         match mappings {
             Ok(Some(mappings)) if !mappings.is_empty() => self.static_topic(topic).await.map(Some),
             _ => Ok(None),

@@ -123,22 +123,17 @@ impl Admin {
     /// only failures.
     pub async fn topic_status(&self, topic: &TopicName) -> Result<TopicStatus> {
         let route = self.topic_route(topic).await?;
-        let parts = for_all(route.broker_datas, |broker| {
-            let (admin, topic) = (self.clone(), topic.clone());
-            async move { admin.queues_of(&broker, &topic).await.map_err(|e| failed(&broker, &e)) }
-        });
-        let mut status =
-            TopicStatus { topic: topic.clone(), queues: Vec::new(), failures: Vec::new() };
-        for part in parts.await {
-            match part {
-                Ok(queues) => status.queues.extend(queues),
-                Err(outcome) => status.failures.push(outcome),
-            }
-        }
-        status
-            .queues
-            .order_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
-        Ok(status)
+        let (stats, failures) = self.topic_stats_on(route.broker_datas, topic).await;
+        let mut queues =
+            Vec::from_iter(stats.offset_table.into_iter().map(|(queue, ends)| QueueRow {
+                broker_name: queue.broker_name,
+                queue_id: queue.queue_id,
+                min_offset: ends.min_offset,
+                max_offset: ends.max_offset,
+                last_updated: Some(ends.last_update_timestamp).filter(|at| at.0 > 0),
+            }));
+        queues.order_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
+        Ok(TopicStatus { topic: topic.clone(), queues, failures })
     }
 
     /// Returns entries of a consume queue on the broker at `address` (request code 321), or `None`
@@ -156,27 +151,6 @@ impl Admin {
         }
         let body = ConsumeQueueBody::decode(answer.body());
         Ok(Some(body.map_err(unreadable_body(code, address))?))
-    }
-
-    async fn queues_of(&self, broker: &BrokerData, topic: &TopicName) -> Result<Vec<QueueRow>> {
-        let name = &broker.broker_name;
-        let no_broker = || ClientError::NoBroker { broker: name.clone() };
-        let address = broker.any_addr().ok_or_else(no_broker)?;
-        let header = TopicHeader { topic: topic.clone() };
-        let request = Request::new(RequestCode::GetTopicStatsInfo, &header);
-        let table: TopicStatsTable =
-            self.body_of(address, Some(name), &request, self.timeout()).await?;
-        Ok(table
-            .offset_table
-            .into_iter()
-            .map(|(queue, ends)| QueueRow {
-                broker_name: queue.broker_name,
-                queue_id: queue.queue_id,
-                min_offset: ends.min_offset,
-                max_offset: ends.max_offset,
-                last_updated: Some(ends.last_update_timestamp).filter(|at| at.0 > 0),
-            })
-            .collect())
     }
 }
 

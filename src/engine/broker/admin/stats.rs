@@ -10,7 +10,7 @@ use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::pull::query::await_dispatch;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::reports::{
-    ConsumeStats5, FIELDS_OF_5, Progress5, TopicStats5,
+    FIELDS_OF_5, GroupStats, QueueProgress, TopicStats,
 };
 use crate::engine::protocol::bodies::lists::GroupList;
 use crate::engine::protocol::bodies::stats::{
@@ -55,7 +55,7 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     }
     let puts = broker.stats.figures(&broker.config().broker_cluster_name, "TOPIC_PUT_NUMS", &topic);
     let topic_put_tps = puts.map_or(0.0, |puts| puts.stats_minute.tps);
-    Ok(Reply::with_body(TopicStats5 { offset_table, topic_put_tps }.encode()))
+    Ok(Reply::with_body(TopicStats { offset_table, topic_put_tps }.encode()))
 }
 
 /// GET_CONSUME_STATS (208).
@@ -81,9 +81,12 @@ pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
         let progress = broker.pops.get(&queue.topic, &group);
         let open = progress.map_or(0, |progress| progress.in_flight_in(queue.queue_id));
         let pull_offset = consumer_offset.plus(open as i64);
-        (queue.clone(), Progress5 { broker_offset, consumer_offset, last_timestamp, pull_offset })
+        (
+            queue.clone(),
+            QueueProgress { broker_offset, consumer_offset, last_timestamp, pull_offset },
+        )
     });
-    let stats = ConsumeStats5 { consume_tps: stats.consume_tps, offset_table: rows.collect() };
+    let stats = GroupStats { consume_tps: stats.consume_tps, offset_table: rows.collect() };
     Ok(Reply::with_body(stats.encode()))
 }
 

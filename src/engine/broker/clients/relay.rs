@@ -15,8 +15,10 @@ use crate::engine::protocol::headers::clients::{
 use crate::engine::protocol::message::record::parse_offset_message_id;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::version::Language;
 use crate::engine::remoting::connection::{CallError, Connection};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::remoting::passing::upstream::{answer_with, request_in};
 use crate::engine::util::generics::spawn;
 
 pub use crate::engine::remoting::passing::upstream::verbatim;
@@ -28,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub fn running_info(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
     let forwarding = || {
         let header: ConsumerRunningInfoHeader = request.header()?;
-        let asked = forwarded(&request, RequestCode::GetConsumerRunningInfo)?;
+        let asked = forwarded(&request)?;
         forward(broker, connection, &request, (&header.consumer_group, &header.client_id), asked)
     };
     if let Err(refusal) = forwarding() {
@@ -59,7 +61,7 @@ fn forward_message(
         Reply::refuse(ResponseCode::SystemError, remark)
     })?;
     Caller::of(&broker.acl, connection, request).check_record(&message, Actions::SUB)?;
-    let mut asked = forwarded(request, RequestCode::ConsumeMessageDirectly)?;
+    let mut asked = forwarded(request)?;
     asked.fields.set("brokerName", broker.config().broker_name.as_str());
     asked.body = message;
     // Like Apache, writes `null` in the remark if the request names no client.
@@ -68,9 +70,8 @@ fn forward_message(
 }
 
 /// The request for the client, with all fields and the body of the original one.
-fn forwarded(request: &Frame, code: RequestCode) -> Result<Request, Reply> {
-    let fields = request.fields().to_list()?;
-    Ok(Request { fields, ..Request::bare(code).with_body(request.body().to_vec()) })
+fn forwarded(request: &Frame) -> Result<Request, Reply> {
+    Ok(Request { language: Language::Java, ..request_in(request)? })
 }
 
 /// Sends `asked` to the client. The client's answer is forwarded unchanged when it arrives.
@@ -86,22 +87,18 @@ fn forward(
         Reply::refuse(ResponseCode::SystemError, remark)
     })?;
     let room = broker.relayed.take(request.wire_len()).ok_or_else(|| busy(OVERLOAD))?;
-    let (connection, group, client) = (connection.clone(), group.to_owned(), client.to_owned());
-    let request = request.for_answer();
-    spawn(async move {
-        let reply = match member.connection.call(&asked, PATIENCE).await {
-            Ok(answer) => verbatim(&answer),
-            Err(error @ CallError::Timeout { .. }) => {
+    let (group, client) = (group.to_owned(), client.to_owned());
+    answer_with(connection, request, room, async move {
+        member.connection.call(&asked, PATIENCE).await.map(Some).map_err(|error| match error {
+            CallError::Timeout { .. } => {
                 let remark = format!("consumer <{group}> <{client}> Timeout: {error}");
                 Reply::refuse(ResponseCode::ConsumeMsgTimeout, remark)
             }
-            Err(error) => {
+            _ => {
                 let remark = format!("invoke consumer <{group}> <{client}> Exception: {error}");
                 Reply::refuse(ResponseCode::SystemError, remark)
             }
-        };
-        connection.reply(&request, &reply);
-        drop(room);
+        })
     });
     Ok(())
 }

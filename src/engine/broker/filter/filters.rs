@@ -25,10 +25,10 @@ use crate::engine::protocol::bodies::groups::consumer_filter::{
 };
 use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SubscriptionData};
 use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::bodies::json::other_keys::OtherKeys;
 use crate::engine::protocol::names::{GroupName, TopicName, check_len};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::text::unknown_keys::UnknownKeys;
 
 /// At startup, the groups in the file count as offline since this many milliseconds.
 const DEAD_AT_START_MS: i64 = 30_000;
@@ -57,7 +57,7 @@ type Table = HashMap<GroupName, HashMap<TopicName, Arc<GroupFilter>>>;
 /// The filters of all groups.
 pub struct Filters {
     pub(in crate::engine::broker) file: TableFile,
-    other_keys: OtherKeys,
+    unknown_keys: UnknownKeys,
     bloom: Bloom,
     table: RwLock<Table>,
     /// Whether the table has changes that are not in the file.
@@ -92,7 +92,7 @@ impl Filters {
     /// all filters are dropped.
     pub fn open(config: &BrokerConfig, now: TimestampMs) -> io::Result<Self> {
         let mut file = TableFile::of(config, "consumerFilter.json");
-        let (saved, other_keys) = file.load_json::<ConsumerFilterFile>(&["filterDataByTopic"])?;
+        let (saved, unknown_keys) = file.load_json::<ConsumerFilterFile>()?;
         let bloom = Bloom::new(config);
         let mut table = Table::new();
         let topics = saved.filter_data_by_topic;
@@ -121,7 +121,7 @@ impl Filters {
         }
         Ok(Self {
             file,
-            other_keys,
+            unknown_keys,
             bloom,
             table: RwLock::new(table),
             changed: AtomicBool::new(false),
@@ -263,7 +263,7 @@ impl Filters {
         if !self.changed.swap(false, Ordering::AcqRel) && self.file.is_saved() {
             return;
         }
-        let text = self.other_keys.added_to(self.to_file().encode_as(Form::Pretty));
+        let text = self.unknown_keys.added_to(self.to_file().encode_as(Form::Pretty));
         drop(self.file.save(&text));
     }
 

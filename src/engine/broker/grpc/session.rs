@@ -21,13 +21,9 @@ use crate::engine::protocol::names::ClientId;
 use crate::engine::protocol::version::Language;
 use crate::engine::remoting::connection::{Connection, NoRequests};
 use crate::engine::remoting::frame::Frame;
+use crate::engine::remoting::limits;
 use crate::engine::remoting::passing::link::{Links, Telemetry};
 
-/// Most commands that wait for a client to read them.
-const MAX_COMMANDS: usize = 64;
-
-/// A client that makes no calls for this long is forgotten, like a client without heartbeats.
-const SILENCE: Duration = Duration::from_secs(120);
 /// The same for a client without a telemetry stream: its process has probably ended, and others wait for
 /// the messages that it has received. Clients make a call every 10 s.
 const SILENCE_ALONE: Duration = Duration::from_secs(30);
@@ -108,7 +104,7 @@ impl Session {
 
     /// Whether the client has made no call for so long at `now` that it must be gone.
     pub fn is_silent(&self, now: Instant) -> bool {
-        let limit = if self.telemetry.lock().is_some() { SILENCE } else { SILENCE_ALONE };
+        let limit = if self.telemetry.lock().is_some() { limits::SILENCE } else { SILENCE_ALONE };
         now.saturating_duration_since(*self.seen.lock()) > limit
     }
 
@@ -184,7 +180,7 @@ impl Session {
 
 /// A new telemetry stream.
 pub fn telemetry() -> (Telemetry, mpsc::Receiver<Result<TelemetryCommand, tonic::Status>>) {
-    mpsc::channel(MAX_COMMANDS)
+    mpsc::channel(limits::MAX_COMMANDS)
 }
 
 #[cfg(test)]

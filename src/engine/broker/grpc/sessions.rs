@@ -10,11 +10,10 @@ use parking_lot::Mutex;
 use super::forward::rule::Rules;
 use super::session::{Session, Unclaimed};
 use crate::engine::protocol::names::ClientId;
+use crate::engine::remoting::limits;
 
 /// Time between two checks for clients that are gone.
 const EXPIRY: Duration = Duration::from_secs(10);
-/// Most clients that are remembered.
-const MAX_SESSIONS: usize = 100_000;
 
 /// The id of a client, and its IP address if that decides about its rights.
 pub type Identity = (ClientId, Option<IpAddr>);
@@ -43,7 +42,7 @@ impl Sessions {
             known.touch();
             return Some(known.clone());
         }
-        if sessions.len() >= MAX_SESSIONS {
+        if sessions.len() >= limits::MAX_SESSIONS {
             return None;
         }
         let session = new();

@@ -29,10 +29,8 @@ use crate::engine::protocol::grpc::service::{
 };
 use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
 use crate::engine::remoting::frame::Reply;
+use crate::engine::remoting::limits;
 use crate::engine::util::clock::TimestampMs;
-
-/// Most topics in the settings of a client that are looked up at the name servers.
-const MAX_LOOKUPS: usize = 1000;
 
 /// Completes the settings of a client, and registers it.
 pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Status> {
@@ -148,8 +146,8 @@ async fn groups_of(call: &Call, settings: &Settings) -> Result<HeartbeatData, St
 }
 
 fn check_lookups<'t>(topics: impl Iterator<Item = &'t Resource>) -> Result<(), Status> {
-    if topics.filter(|topic| !topic.resource_namespace.is_empty()).count() > MAX_LOOKUPS {
-        let reason = format!("a client may use {MAX_LOOKUPS} topics of a namespace");
+    if topics.filter(|topic| !topic.resource_namespace.is_empty()).count() > limits::MAX_LOOKUPS {
+        let reason = format!("a client may use {} topics of a namespace", limits::MAX_LOOKUPS);
         return Err(status(Code::BadRequest, reason));
     }
     Ok(())

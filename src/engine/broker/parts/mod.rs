@@ -7,7 +7,7 @@ pub mod membership;
 pub mod online;
 pub mod progress;
 pub mod registration;
-pub mod room;
+
 pub mod schedule;
 pub mod transactions;
 pub mod waiting;

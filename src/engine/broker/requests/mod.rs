@@ -10,8 +10,8 @@ mod relay;
 pub mod router;
 pub(super) mod stable;
 
-pub use super::parts::room;
 pub use super::parts::waiting::busy;
+pub use crate::engine::remoting::limits::room;
 
 /// The threads for requests that may access files.
 pub mod blocking {

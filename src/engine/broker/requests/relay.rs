@@ -21,7 +21,6 @@ use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::caller::Refusal;
 use crate::engine::broker::operations::presence;
 use crate::engine::broker::parts::membership::{GroupPlace, Master};
-use crate::engine::broker::parts::room::{Room, Taken};
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::broker::peers::group::master::{
     BEGIN_RELAY, END_RELAY, MOVE_RELAY, RELAYING_MEMBER,
@@ -31,11 +30,10 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::remoting::passing::upstream::{MAX_UNSENT, Upstream, answer_of, is_poll};
+use crate::engine::remoting::limits::room::{Room, Taken};
+use crate::engine::remoting::passing::upstream::{LastHeartbeat, Upstream, is_poll, refuse};
 use crate::engine::util::generics::{SortIndirect, spawn};
 
-/// Longest heartbeat that is remembered, in bytes.
-const MAX_HEARTBEAT: usize = 256 << 10;
 /// A connection that reaches no leader for this long is reset, so that the client tries another member.
 const NO_LEADER: Duration = Duration::from_secs(5);
 /// Age from which a request that does not wait for messages is not repeated: its client has given up.
@@ -65,10 +63,8 @@ impl Asked {
 struct Inbox {
     /// Whether this member serves the requests itself.
     is_local: bool,
-    heartbeat: Option<Frame>,
+    heartbeat: LastHeartbeat,
     requests: Vec<Asked>,
-    /// Encoded answers of the client to questions of the leader.
-    answers: Vec<u8>,
 }
 
 /// A connection on `groupListenPort`, shared by its router and its relay.
@@ -88,15 +84,7 @@ impl Client {
     /// Takes `frames` for the relay, with memory from `room`. Returns false if this member serves them.
     pub fn take(&self, room: &Room, frames: &mut Vec<Frame>) -> bool {
         let mut inbox = self.inbox.lock();
-        for frame in frames.iter() {
-            match frame.request_code() {
-                RequestCode::HeartBeat => {
-                    inbox.heartbeat = (frame.wire_len() <= MAX_HEARTBEAT).then(|| frame.detached());
-                }
-                RequestCode::UnregisterClient => inbox.heartbeat = None,
-                _ => {}
-            }
-        }
+        frames.iter().for_each(|frame| inbox.heartbeat.note(frame));
         if inbox.is_local {
             return false;
         }
@@ -110,9 +98,7 @@ impl Client {
                     since: Instant::now(),
                     _room,
                 }),
-                // Java clients take any refusal of this query for a group without an offset.
-                None if frame.request_code() == RequestCode::QueryConsumerOffset => {}
-                None => self.connection.reply(&frame, &busy(OVERLOAD)),
+                None => refuse(&self.connection, &frame, &busy(OVERLOAD)),
             }
         }
         self.news.notify_one();
@@ -206,7 +192,7 @@ impl Relay {
     async fn repeat_heartbeat_here(&self) {
         let heartbeat = {
             let inbox = self.client.inbox.lock();
-            inbox.heartbeat.clone().filter(|_| !inbox.is_local)
+            inbox.heartbeat.0.clone().filter(|_| !inbox.is_local)
         };
         let (Some(heartbeat), connection) = (heartbeat, self.client.connection.clone()) else {
             return;
@@ -269,18 +255,14 @@ impl Relay {
             begin.fields.set(CLIENT_ADDRESS, self.client.connection.peer().to_string());
             begin.fields.set(RELAYING_MEMBER, self.group.member.storage.member.to_string());
             let (tls, begin) = (self.broker.registration.tls(), self.group.keys.sign(&begin));
-            let mut upstream = Upstream::open(address, tls, &begin).await?;
+            let client = self.client.connection.clone();
+            let (mut upstream, answer) = Upstream::open(client, address, tls, &begin).await?;
             // Until the leader has agreed, it would check requests with the address of this member.
-            let answer = upstream.next_answer(&self.client.connection).await?;
             if answer.response_code() != ResponseCode::Success {
                 return Err(io::Error::other(answer.remark.unwrap_or_default()));
             }
-            // Pulls must not overtake the subscriptions that they rely on.
             let heartbeat = self.client.inbox.lock().heartbeat.clone();
-            if let Some(heartbeat) = heartbeat.filter(|heartbeat| !heartbeat.is_oneway()) {
-                upstream.push(&heartbeat);
-                upstream.next_answer(&self.client.connection).await?;
-            }
+            upstream.repeat(heartbeat).await?;
             Ok(upstream)
         };
         let connected: io::Result<Upstream> = tokio::select! {
@@ -311,11 +293,8 @@ impl Relay {
         let (mut is_replaced, mut ends_at, mut last_use) = (false, None, Instant::now());
         loop {
             let has_left = client.connection.is_closed();
-            if !is_replaced && (has_left || upstream.unsent.len() < MAX_UNSENT) {
-                let mut inbox = client.inbox.lock();
-                upstream.unsent.extend(std::mem::take(&mut inbox.answers));
-                let requests = std::mem::take(&mut inbox.requests);
-                drop(inbox);
+            if !is_replaced && (has_left || upstream.has_room()) {
+                let requests = std::mem::take(&mut client.inbox.lock().requests);
                 requests.into_iter().for_each(|asked| self.send(&mut upstream, asked));
             }
             if has_left {
@@ -323,23 +302,23 @@ impl Relay {
                 return if *leaves.borrow() {
                     Ok(())
                 } else {
-                    say_goodbye(upstream, END_RELAY).await
+                    upstream.close(Some(RequestCode::Unknown(END_RELAY))).await
                 };
             }
             if is_replaced || *leaves.borrow() {
                 let ends_at = *ends_at.get_or_insert_with(|| Instant::now() + LAST_ANSWERS);
-                let is_done = self.open.values().all(|(_, asked)| asked.is_poll())
-                    && upstream.unsent.is_empty();
+                let is_done =
+                    self.open.values().all(|(_, asked)| asked.is_poll()) && upstream.has_sent_all();
                 if is_done && !is_replaced && last_use.elapsed() >= QUIET {
                     self.reset();
-                    return say_goodbye(upstream, MOVE_RELAY).await;
+                    return upstream.close(Some(RequestCode::Unknown(MOVE_RELAY))).await;
                 }
                 if Instant::now() >= ends_at || (is_done && is_replaced) {
                     return Ok(());
                 }
             }
             tokio::select! {
-                transferred = upstream.transfer(&client.connection) => {
+                transferred = upstream.transfer() => {
                     transferred?;
                     last_use = Instant::now();
                 }
@@ -351,28 +330,11 @@ impl Relay {
                     None => return Ok(()),
                 },
             }
-            while let Some(frame) = upstream.next_frame()? {
-                self.pass_down(frame);
-            }
-        }
-    }
-
-    /// Passes a frame of the leader to the client.
-    fn pass_down(&mut self, frame: Frame) {
-        let client = self.client.clone();
-        if frame.is_response() {
-            if self.open.remove(&frame.opaque).is_some() {
-                client.connection.pass_on(frame);
-            }
-        } else if frame.is_oneway() {
-            client.connection.pass_on(frame);
-        } else {
-            spawn(async move {
-                if let Some(answer) = answer_of(&client.connection, &frame).await {
-                    client.inbox.lock().answers.extend(answer);
-                    client.news.notify_one();
+            while let Some(answer) = upstream.next_answer()? {
+                if self.open.remove(&answer.opaque).is_some() {
+                    client.connection.pass_on(answer);
                 }
-            });
+            }
         }
     }
 
@@ -392,10 +354,4 @@ impl Relay {
         self.client.connection.reset();
         self.is_reset = true;
     }
-}
-
-/// Sends the last requests of a client, and then `code`, which tells the leader why the connection ends.
-async fn say_goodbye(mut upstream: Upstream, code: i32) -> io::Result<()> {
-    upstream.unsent.extend(Request::bare(RequestCode::Unknown(code)).encode(0, true));
-    upstream.close().await
 }

@@ -48,7 +48,6 @@ use crate::engine::broker::parts::progress::Pops;
 use crate::engine::broker::parts::progress::journal::Journal;
 use crate::engine::broker::parts::registration::Registration;
 use crate::engine::broker::parts::registration::announcer::Announcer;
-use crate::engine::broker::parts::room::Room;
 use crate::engine::broker::parts::transactions::Transactions;
 use crate::engine::broker::parts::waiting::lanes::BlockingLanes;
 use crate::engine::broker::parts::waiting::long_poll::{HeldPull, LongPolls, Wakeups};
@@ -68,6 +67,8 @@ use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::remoting::connection::Router;
 use crate::engine::remoting::exporter::{self, Exporter};
+use crate::engine::remoting::limits;
+use crate::engine::remoting::limits::room::Room;
 use crate::engine::remoting::server::{Admission, Ending, OnlyHttp, Server};
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::replication::master::Master;
@@ -88,9 +89,6 @@ pub mod error {
 pub mod roles {
     pub use crate::engine::broker::peers::role_tasks::RoleTasks;
 }
-
-/// Maximum memory of requests that wait for the answer of another client, in bytes.
-const MAX_RELAYED: usize = 128 * 1024 * 1024;
 
 /// Time for which a stopping broker refuses pulls before it resets its connections. A busy consumer
 /// always has a pull on its way, and pauses only after a refusal.
@@ -296,7 +294,7 @@ impl Broker {
             acknowledged: Arc::default(),
             live_config,
             long_polls,
-            relayed: Room::new(MAX_RELAYED),
+            relayed: Room::new(limits::RELAYED),
             blocking: BlockingLanes::new(),
             message_ids: OffsetMessageIds::of(store_host),
             group: OnceLock::new(),

@@ -12,6 +12,7 @@ use parking_lot::RwLock;
 use super::namesrv::NameServers;
 use crate::engine::client::error::{ClientError, Result, unreadable_body};
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::five::reports::FullRoute;
 use crate::engine::protocol::bodies::route::{BrokerData, MASTER_ID, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, PERM_READ, PERM_WRITE};
 use crate::engine::protocol::headers::route::GetRouteInfoHeader;
@@ -20,6 +21,7 @@ use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicNam
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::remoting::passing::routes::route_request;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// Number of queues that a producer requests when its message creates the topic
@@ -130,12 +132,19 @@ fn queue_count(declared: i32) -> i32 {
 /// # Errors
 /// [`ClientError::NoRoute`] if the name server has no route for the topic.
 pub async fn fetch_route(namesrv: &NameServers, topic: &TopicName) -> Result<TopicRouteData> {
-    let code = RequestCode::GetRouteInfoByTopic;
-    let header = GetRouteInfoHeader { topic: topic.clone(), accept_standard_json_only: Some(true) };
-    let (answer, address) = namesrv.call(&Request::new(code, &header)).await?;
+    fetch_full_route(namesrv, topic).await.map(Into::into)
+}
+
+/// Like [`fetch_route`], with all fields of the answer.
+pub(crate) async fn fetch_full_route(
+    namesrv: &NameServers,
+    topic: &TopicName,
+) -> Result<FullRoute> {
+    let request = route_request(topic);
+    let ((answer, address), code) = (namesrv.call(&request).await?, request.code);
     match answer.response_code() {
         ResponseCode::Success => {
-            TopicRouteData::decode(answer.body()).map_err(unreadable_body(code, &address))
+            FullRoute::decode(answer.body()).map_err(unreadable_body(code, &address))
         }
         ResponseCode::TopicNotExist => {
             Err(ClientError::NoRoute { topic: topic.clone(), namesrv: address })

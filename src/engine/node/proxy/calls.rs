@@ -29,6 +29,7 @@ use crate::engine::protocol::grpc::definition::{
 use crate::engine::protocol::grpc::service::{
     Command, QueryAssignmentResponse, QueryRouteResponse, StatusResponse, TelemetryCommand,
 };
+use crate::engine::remoting::limits;
 use crate::engine::remoting::passing::link::{
     CLIENT_ID, Link, Links, MAX_LEN, Mirrored, SERVICE, Telemetry,
 };
@@ -37,14 +38,6 @@ use crate::engine::remoting::passing::undecoded::Undecoded;
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::generics::spawn;
 
-/// A client that makes no call for this long is forgotten. Clients make one every 10 s.
-const SILENCE: Duration = Duration::from_secs(120);
-/// Most clients that are remembered.
-const MAX_CLIENTS: usize = 100_000;
-/// Most topics in the settings of a client whose brokers learn of it before its first call for them.
-const MAX_TOPICS: usize = 1000;
-/// Most commands that wait for a client to read them.
-const MAX_COMMANDS: usize = 64;
 /// Pause after the first failed attempt. It grows with each further one.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -83,7 +76,7 @@ impl Calls {
 
     /// Forgets the clients that are gone, which closes their connections to the brokers.
     pub fn expire(&self) {
-        self.sessions.lock().retain(|_, session| session.seen.lock().elapsed() < SILENCE);
+        self.sessions.lock().retain(|_, session| session.seen.lock().elapsed() < limits::SILENCE);
     }
 
     /// Answers one call that arrived on a connection with these `ends`.
@@ -126,7 +119,7 @@ impl Calls {
         let origin = Origin { ends, hops: 1, is_placed: false, entrance: Entrance::Proxy };
         origin.write(&mut headers, &identity.0, (self.brokers.account)());
         let mut sessions = self.sessions.lock();
-        if sessions.len() >= MAX_CLIENTS && !sessions.contains_key(&identity) {
+        if sessions.len() >= limits::MAX_SESSIONS && !sessions.contains_key(&identity) {
             return Err(status(Code::TooManyRequests, "too many clients are connected"));
         }
         let (links, topics, seen) =
@@ -267,7 +260,7 @@ impl Call {
     /// Opens the stream on which the brokers and the client send each other commands.
     async fn exchange_commands(self, request: Request<Incoming>) -> Response<Body> {
         let service = tower::service_fn(move |request: tonic::Request<tonic::Streaming<_>>| {
-            let (commands, mut waiting) = mpsc::channel(MAX_COMMANDS);
+            let (commands, mut waiting) = mpsc::channel(limits::MAX_COMMANDS);
             spawn(self.clone().read_commands(request.into_inner(), commands));
             async move {
                 // Some clients send heartbeats as soon as they have the headers of the answer. So these
@@ -313,11 +306,13 @@ impl Call {
 
 fn topics_in(settings: &Settings) -> Vec<Resource> {
     match &settings.pub_sub {
-        Some(Role::Publishing(role)) => role.topics.iter().take(MAX_TOPICS).cloned().collect(),
+        Some(Role::Publishing(role)) => {
+            role.topics.iter().take(limits::MAX_LOOKUPS).cloned().collect()
+        }
         Some(Role::Subscription(role)) => role
             .subscriptions
             .iter()
-            .take(MAX_TOPICS)
+            .take(limits::MAX_LOOKUPS)
             .filter_map(|entry| entry.topic.clone())
             .collect(),
         None => Vec::new(),

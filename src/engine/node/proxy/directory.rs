@@ -17,6 +17,7 @@ use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::passing::last_known::{Answer, LastKnown, NoAnswer, decoded};
+use crate::engine::remoting::passing::routes::Routes;
 
 /// Age from which an answer is fetched again after a failed call.
 const DOUBTFUL: Duration = Duration::from_millis(200);
@@ -29,9 +30,8 @@ pub struct Place {
 }
 
 impl Place {
-    /// The first attempt goes to the master, further ones to the other members in turn.
     fn of(broker: &BrokerData, attempt: usize) -> Option<Self> {
-        let address = broker.broker_addrs.values().cycle().nth(attempt)?.clone();
+        let address = broker.address_for(attempt)?.to_owned();
         Some(Self { broker: broker.broker_name.clone(), address })
     }
 }
@@ -41,7 +41,7 @@ pub struct Directory {
     name_servers: ArcSwap<NameServers>,
     cluster: String,
     brokers: LastKnown<(), ClusterInfo>,
-    routes: LastKnown<String, TopicRouteData>,
+    routes: Routes,
     /// Whether the last request to the name servers got an answer.
     is_answered: Arc<AtomicBool>,
 }
@@ -79,15 +79,9 @@ impl Directory {
     }
 
     pub async fn route(&self, topic: &str, is_doubted: bool) -> Answer<TopicRouteData> {
-        if check_topic(topic).is_err() {
-            return Ok(None);
-        }
-        let fetch = || {
-            let header =
-                GetRouteInfoHeader { topic: topic.into(), accept_standard_json_only: Some(true) };
-            self.fetch(Request::new(RequestCode::GetRouteInfoByTopic, &header))
-        };
-        self.routes.get(topic.to_owned(), is_doubted.then_some(DOUBTFUL), fetch).await
+        self.routes
+            .of(topic, None, is_doubted.then_some(DOUBTFUL), |request| self.fetch(request))
+            .await
     }
 
     /// The broker `name`, for the attempt with this number.

@@ -16,8 +16,9 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::remoting::limits::room::Taken;
 use crate::engine::remoting::passing::upstream::{
-    BEGIN_PROXY, MAX_UNSENT, PROXIED_CLIENT, Upstream, answer_of, request_in,
+    self, BEGIN_PROXY, LastHeartbeat, PROXIED_CLIENT, Upstream,
 };
 use crate::engine::util::generics::spawn;
 
@@ -37,7 +38,7 @@ pub enum Answer {
 pub struct Passed {
     pub frame: Frame,
     pub answer: Answer,
-    pub room: Arc<OwnedSemaphorePermit>,
+    pub room: Arc<Taken>,
 }
 
 /// The sending end. When it is dropped, the connection ends after the open answers.
@@ -53,16 +54,14 @@ impl Pipe {
         brokers: Arc<Brokers>,
         client: Arc<Connection>,
         place: Place,
-        heartbeat: Option<Frame>,
+        heartbeat: LastHeartbeat,
     ) -> Self {
         let (sender, requests) = mpsc::unbounded_channel();
         let pipe =
             Self { address: place.address.clone(), requests: sender, client: client.clone() };
-        let mut task =
-            Task { client, broker: place.broker.clone(), requests, open: HashMap::new() };
+        let mut task = Task { client, requests, open: HashMap::new() };
         spawn(async move {
-            let connecting =
-                timeout(PATIENCE, connect(&brokers, &task.client, &place.address, heartbeat));
+            let connecting = timeout(PATIENCE, connect(&brokers, &task.client, &place, heartbeat));
             let ended = match connecting.await {
                 Ok(Ok(upstream)) => task.pass(upstream).await,
                 Ok(Err(error)) => Err(error),
@@ -92,38 +91,36 @@ impl Pipe {
 
 async fn connect(
     brokers: &Brokers,
-    client: &Connection,
-    address: &str,
-    heartbeat: Option<Frame>,
+    client: &Arc<Connection>,
+    Place { broker, address }: &Place,
+    heartbeat: LastHeartbeat,
 ) -> io::Result<Upstream> {
     brokers.check(address).await.map_err(io::Error::other)?;
     let mut begin = Request::bare(RequestCode::Unknown(BEGIN_PROXY));
     begin.fields.set(PROXIED_CLIENT, client.peer().to_string());
     let begin = brokers.client().signed(&begin, &mut Vec::new()).into_owned();
-    let mut upstream = Upstream::open(address, brokers.tls.clone(), &begin).await?;
     // A broker that does not know the request takes the proxy for the client.
-    upstream.next_answer(client).await?;
-    // Pulls must not overtake the subscriptions that they rely on.
-    if let Some(heartbeat) = heartbeat.filter(|heartbeat| !heartbeat.is_oneway()) {
-        upstream.push(&heartbeat);
-        upstream.next_answer(client).await?;
-    }
+    let (mut upstream, _) =
+        Upstream::open(client.clone(), address, brokers.tls.clone(), &begin).await?;
+    upstream.broker = Some(broker.clone());
+    upstream.repeat(heartbeat).await?;
     Ok(upstream)
 }
 
 /// Answers with the code after which a producer tries another broker.
 fn refuse(client: &Connection, request: &Frame, answer: &Answer, reason: &str) {
-    // Java clients take any refusal of this query for a group without an offset.
-    if !matches!(answer, Answer::Dropped)
-        && request.request_code() != RequestCode::QueryConsumerOffset
-    {
-        client.reply(request, &Reply::refuse(ResponseCode::ServiceNotAvailable, reason.to_owned()));
+    if !matches!(answer, Answer::Dropped) {
+        upstream::refuse(
+            client,
+            request,
+            &Reply::refuse(ResponseCode::ServiceNotAvailable, reason.to_owned()),
+        );
     }
 }
 
 struct Task {
     client: Arc<Connection>,
-    broker: BrokerName,
+
     requests: mpsc::UnboundedReceiver<Passed>,
     /// The requests without an answer, by their opaque numbers.
     open: HashMap<i32, (Frame, Answer)>,
@@ -131,16 +128,14 @@ struct Task {
 
 impl Task {
     async fn pass(&mut self, mut upstream: Upstream) -> io::Result<()> {
-        let (answering, mut answers) = mpsc::unbounded_channel::<Vec<u8>>();
         let mut is_wanted = true;
         while is_wanted || (!self.open.is_empty() && !self.client.is_closed()) {
-            let has_room = upstream.unsent.len() < MAX_UNSENT;
+            let has_room = upstream.has_room();
             tokio::select! {
-                transferred = timeout(STALLED, upstream.transfer(&self.client)) => match transferred {
-                    Err(_) if self.open.is_empty() && upstream.unsent.is_empty() => {}
+                transferred = timeout(STALLED, upstream.transfer()) => match transferred {
+                    Err(_) if self.open.is_empty() && upstream.has_sent_all() => {}
                     transferred => transferred??,
                 },
-                Some(answer) = answers.recv() => upstream.unsent.extend(answer),
                 passed = self.requests.recv(), if is_wanted && has_room => match passed {
                     Some(Passed { frame, answer, .. }) => {
                         upstream.push(&frame);
@@ -151,37 +146,22 @@ impl Task {
                     None => is_wanted = false,
                 },
             }
-            while let Some(frame) = upstream.next_frame()? {
-                self.pass_down(frame, &answering);
+            while let Some(answer) = upstream.next_answer()? {
+                self.pass_down(answer);
             }
         }
-        upstream.close().await
+        upstream.close(None).await
     }
 
-    /// Passes a frame of the broker to the client. Its answers to questions go to `answering`.
-    fn pass_down(&mut self, frame: Frame, answering: &mpsc::UnboundedSender<Vec<u8>>) {
-        if frame.is_response() {
-            match self.open.remove(&frame.opaque) {
-                Some((request, Answer::IfAllowed(reply)))
-                    if frame.response_code() != ResponseCode::NoPermission =>
-                {
-                    self.client.reply(&request, &reply);
-                }
-                None | Some((_, Answer::Dropped)) => {}
-                Some(_) => self.client.pass_on(frame),
+    fn pass_down(&mut self, answer: Frame) {
+        match self.open.remove(&answer.opaque) {
+            Some((request, Answer::IfAllowed(reply)))
+                if answer.response_code() != ResponseCode::NoPermission =>
+            {
+                self.client.reply(&request, &reply);
             }
-        } else if frame.request_code() == RequestCode::CheckTransactionState {
-            // The producer copies this field into its decision, which then finds the broker.
-            let Some(mut check) = request_in(&frame) else { return };
-            check.fields.set("bname", self.broker.as_str());
-            self.client.send_oneway(&check);
-        } else if frame.is_oneway() {
-            self.client.pass_on(frame);
-        } else {
-            let (client, answering) = (self.client.clone(), answering.clone());
-            spawn(async move {
-                drop(answer_of(&client, &frame).await.map(|answer| answering.send(answer)))
-            });
+            None | Some((_, Answer::Dropped)) => {}
+            Some(_) => self.client.pass_on(answer),
         }
     }
 

@@ -25,14 +25,10 @@ use crate::engine::protocol::request::table::{Execution, RequestCode};
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::remoting::http::HttpService;
+use crate::engine::remoting::limits;
+use crate::engine::remoting::limits::room::Room;
+use crate::engine::remoting::passing::upstream::{LastHeartbeat, refuse};
 use crate::engine::util::generics::spawn;
-
-/// Most bytes of requests that are not passed on yet.
-const MAX_WAITING: usize = 256 << 20;
-/// Memory of a waiting request besides its bytes.
-const OVERHEAD: usize = 256;
-/// Longest heartbeat that is remembered, in bytes.
-const MAX_HEARTBEAT: usize = 256 << 10;
 
 /// Serves a port of the proxy.
 pub struct Requests {
@@ -40,13 +36,13 @@ pub struct Requests {
     http: Arc<dyn HttpService>,
     /// `remotingAccessAddr`.
     address: Option<String>,
-    room: Arc<Semaphore>,
+    room: Room,
     clients: Mutex<HashMap<u64, mpsc::UnboundedSender<Passed>>>,
 }
 
 impl Requests {
     pub fn new(brokers: Arc<Brokers>, http: Arc<dyn HttpService>, address: Option<String>) -> Self {
-        let room = Arc::new(Semaphore::new(MAX_WAITING));
+        let room = Room::new(limits::PROXIED);
         Self { brokers, http, address, room, clients: Mutex::default() }
     }
 
@@ -66,7 +62,7 @@ impl Requests {
             connection: connection.clone(),
             address,
             pipes: HashMap::new(),
-            heartbeat: None,
+            heartbeat: LastHeartbeat::default(),
             groups: HashMap::new(),
         };
         let (sender, mut requests) = mpsc::unbounded_channel::<Passed>();
@@ -74,7 +70,7 @@ impl Requests {
             while let Some(passed) = requests.recv().await {
                 let request = passed.frame.for_answer();
                 if let Err(reply) = client.pass(passed).await {
-                    client.connection.reply(&request, &reply);
+                    refuse(&client.connection, &request, &reply);
                 }
             }
         });
@@ -93,21 +89,14 @@ impl Router for Requests {
         connection.hand_over(
             frames,
             |_| true,
-            |frame| {
-                // A frame has at most 16 MiB.
-                match self.room.clone().try_acquire_many_owned((frame.wire_len() + OVERHEAD) as u32)
-                {
-                    Ok(room) => {
-                        let (frame, room) = (frame.detached(), Arc::new(room));
-                        drop(client.send(Passed { frame, answer: Answer::Passed, room }));
-                    }
-                    // Java clients take any refusal of this query for a group without an offset.
-                    Err(_) if frame.request_code() == RequestCode::QueryConsumerOffset => {}
-                    Err(_) => {
-                        let remark =
-                            "the proxy holds too many requests that brokers have not taken";
-                        connection.reply(&frame, &Reply::refuse(ResponseCode::SystemBusy, remark));
-                    }
+            |frame| match self.room.take(frame.wire_len()) {
+                Some(room) => {
+                    let (frame, room) = (frame.detached(), Arc::new(room));
+                    drop(client.send(Passed { frame, answer: Answer::Passed, room }));
+                }
+                None => {
+                    let remark = "the proxy holds too many requests that brokers have not taken";
+                    refuse(connection, &frame, &Reply::refuse(ResponseCode::SystemBusy, remark));
                 }
             },
         );
@@ -163,8 +152,7 @@ struct Client {
     /// The address of the proxy for this client.
     address: String,
     pipes: HashMap<BrokerName, Pipe>,
-    /// The last heartbeat, with which each new pipe begins.
-    heartbeat: Option<Frame>,
+    heartbeat: LastHeartbeat,
     /// For each consumer group in it, a broker that all its members report to.
     groups: HashMap<GroupName, BrokerName>,
 }
@@ -178,12 +166,8 @@ impl Client {
                 self.pass_to_all(passed).await
             }
             code if is_of_clients(code) => {
-                match self.place(&passed.frame).await {
-                    Ok(place) => self.send(place, passed),
-                    // Java clients take any refusal of this query for a group without an offset.
-                    Err(_) if code == RequestCode::QueryConsumerOffset => {}
-                    Err(refusal) => return Err(refusal),
-                }
+                let place = self.place(&passed.frame).await?;
+                self.send(place, passed);
                 Ok(())
             }
             _ => {
@@ -258,13 +242,12 @@ impl Client {
         };
         let answering =
             places.values().max_by_key(|place| is_open(place)).ok_or_else(no_broker)?.clone();
-        self.heartbeat = None;
+        self.heartbeat.0 = None;
         for place in places.into_values() {
             let answer = if place == answering { Answer::Passed } else { Answer::Dropped };
             self.send(place, Passed { frame: frame.clone(), answer, room: passed.room.clone() });
         }
-        self.heartbeat =
-            (is_heartbeat && frame.wire_len() <= MAX_HEARTBEAT).then_some(passed.frame);
+        self.heartbeat.note(frame);
         Ok(())
     }
 

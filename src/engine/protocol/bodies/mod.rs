@@ -19,8 +19,11 @@ pub mod stats;
 pub mod topic_config;
 pub(crate) mod users;
 
+use crate::engine::protocol::bodies::json::fastjson::to_standard;
+use crate::engine::util::text::unknown_keys::UnknownKeys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::path::Path;
 
 use self::json::fastjson::{Form, read, write};
 
@@ -62,4 +65,16 @@ impl BodyError {
         let body = path.rsplit("::").next().unwrap_or(path);
         Self { body, reason: reason.to_string() }
     }
+}
+
+/// Decodes `text`, the content of the file at `path`. Also returns and logs its unknown keys.
+pub(crate) fn decode_file<T: Body>(text: &str, path: &Path) -> Result<(T, UnknownKeys), BodyError> {
+    let file = T::decode(text.as_bytes())?;
+    // The search takes several times as long as the decoding.
+    if file.encode_as(Form::Pretty) == text.as_bytes() {
+        return Ok((file, UnknownKeys::default()));
+    }
+    let json = to_standard(text.as_bytes()).unwrap_or_default();
+    let unknown = UnknownKeys::of_file(path, &json, &file.encode_as(Form::Strict));
+    Ok((file, unknown))
 }

@@ -54,6 +54,14 @@ impl BrokerData {
     pub fn any_addr(&self) -> Option<&str> {
         self.broker_addrs.values().next().map(String::as_str)
     }
+
+    /// The address for a request after `failed` attempts: the master first, then the other members in turn.
+    pub(crate) fn address_for(&self, failed: usize) -> Option<&str> {
+        self.broker_addrs
+            .values()
+            .nth(failed.checked_rem(self.broker_addrs.len())?)
+            .map(String::as_str)
+    }
 }
 
 /// Route of a topic: its queues and the brokers that hold them.

@@ -1,8 +1,12 @@
 //! Passes the calls and connections of clients on to a broker. Brokers and proxies share this.
+//!
+//! `routes` finds the broker, `link` carries gRPC calls to it, and `upstream` carries remoting requests. Their
+//! users only decide which broker is meant, and what happens when it fails.
 
 pub mod balancer;
 pub mod last_known;
 pub mod link;
 pub mod origin;
+pub mod routes;
 pub mod undecoded;
 pub mod upstream;

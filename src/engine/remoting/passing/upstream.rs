@@ -1,4 +1,6 @@
 //! A connection to a broker that carries the frames of one client as they are.
+//!
+//! The owner pushes requests and takes answers. The requests of the broker reach the client without it.
 
 use std::io;
 use std::sync::Arc;
@@ -6,20 +8,23 @@ use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
+use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::remoting::http::{self, HttpStream};
+use crate::engine::remoting::limits;
+use crate::engine::remoting::limits::room::Taken;
 use crate::engine::remoting::tls::ClientTls;
+use crate::engine::util::generics::spawn;
 
 /// Request code, the first one from a proxy: all further requests are those of the named client.
 pub const BEGIN_PROXY: i32 = 51_120;
 /// Field of [`BEGIN_PROXY`] with the address of the client.
 pub const PROXIED_CLIENT: &str = "client";
-/// Bytes that wait for the broker, above which no further requests should be pushed.
-pub const MAX_UNSENT: usize = 1 << 20;
 const READ_LEN: usize = 16 << 10;
 /// Longest wait for the end of a connection.
 const CLOSING: Duration = Duration::from_secs(1);
@@ -34,30 +39,81 @@ pub fn is_poll(request: &Frame) -> bool {
     matches!(request.request_code(), PullMessage | LitePullMessage | PopMessage | Notification)
 }
 
+/// Tells `client` that no broker gets its `request`.
+pub fn refuse(client: &Connection, request: &Frame, refusal: &Reply) {
+    // Java clients take any refusal of this query for a group without an offset.
+    if request.request_code() != RequestCode::QueryConsumerOffset {
+        client.reply(request, refusal);
+    }
+}
+
+/// The last heartbeat of a client, with which each new connection begins.
+#[derive(Clone, Default)]
+pub struct LastHeartbeat(pub Option<Frame>);
+
+impl LastHeartbeat {
+    pub fn note(&mut self, request: &Frame) {
+        match request.request_code() {
+            RequestCode::HeartBeat if request.wire_len() <= limits::MAX_HEARTBEAT => {
+                self.0 = Some(request.detached());
+            }
+            RequestCode::HeartBeat | RequestCode::UnregisterClient => self.0 = None,
+            _ => {}
+        }
+    }
+}
+
 pub struct Upstream {
+    client: Arc<Connection>,
+    /// The name of the broker, if the client cannot tell brokers apart by their addresses.
+    pub broker: Option<BrokerName>,
+    /// Questions of the broker that the client has yet to answer.
+    questions: JoinSet<Option<Vec<u8>>>,
     reader: ReadHalf<Box<dyn HttpStream>>,
     writer: WriteHalf<Box<dyn HttpStream>>,
     input: BytesMut,
-    pub unsent: BytesMut,
+    unsent: BytesMut,
     is_flushed: bool,
     /// When the broker must have sent something.
     due: Option<Instant>,
 }
 
 impl Upstream {
-    /// Connects to `address`. The broker first gets the request `first`.
+    /// Connects `client` to `address`. Also returns the answer to `begin`, which names the client.
     pub async fn open(
+        client: Arc<Connection>,
         address: &str,
         tls: Option<Arc<ClientTls>>,
-        first: &Request,
-    ) -> io::Result<Self> {
+        begin: &Request,
+    ) -> io::Result<(Self, Frame)> {
         let (reader, writer) = split(http::dial(address, tls).await?);
-        let unsent = BytesMut::from(&*first.encode(0, false));
-        Ok(Self { reader, writer, input: BytesMut::new(), unsent, is_flushed: true, due: None })
+        let (input, unsent) = (BytesMut::new(), BytesMut::from(&*begin.encode(0, false)));
+        let (broker, questions, due) = (None, JoinSet::new(), None);
+        let mut upstream = Self {
+            client,
+            broker,
+            questions,
+            reader,
+            writer,
+            input,
+            unsent,
+            is_flushed: true,
+            due,
+        };
+        let answer = upstream.only_answer().await?;
+        Ok((upstream, answer))
     }
 
-    /// Sends what is left, and ends the connection.
-    pub async fn close(mut self) -> io::Result<()> {
+    /// Registers the client. Its pulls must not overtake the subscriptions that they rely on.
+    pub async fn repeat(&mut self, heartbeat: LastHeartbeat) -> io::Result<()> {
+        let Some(heartbeat) = heartbeat.0.filter(|frame| !frame.is_oneway()) else { return Ok(()) };
+        self.push(&heartbeat);
+        self.only_answer().await.map(drop)
+    }
+
+    /// Sends what is left and the one-way request `last`, and ends the connection.
+    pub async fn close(mut self, last: Option<RequestCode>) -> io::Result<()> {
+        self.unsent.extend(last.into_iter().flat_map(|code| Request::bare(code).encode(0, true)));
         let ending = async {
             self.writer.write_all_buf(&mut self.unsent).await?;
             self.writer.shutdown().await?;
@@ -65,6 +121,14 @@ impl Upstream {
             tokio::io::copy(&mut self.reader, &mut tokio::io::sink()).await.map(drop)
         };
         tokio::time::timeout(CLOSING, ending).await?
+    }
+
+    pub fn has_room(&self) -> bool {
+        self.unsent.len() < limits::MAX_UNSENT
+    }
+
+    pub fn has_sent_all(&self) -> bool {
+        self.unsent.is_empty()
     }
 
     pub fn push(&mut self, frame: &Frame) {
@@ -77,9 +141,9 @@ impl Upstream {
         self.unsent.extend_from_slice(&bytes);
     }
 
-    /// Reads or writes once. Reads only while `client` takes its answers. Can be cancelled.
-    pub async fn transfer(&mut self, client: &Connection) -> io::Result<()> {
-        let Self { reader, writer, input, unsent, is_flushed, due } = self;
+    /// Reads or writes once. Reads only while the client takes its answers. Can be cancelled.
+    pub async fn transfer(&mut self) -> io::Result<()> {
+        let Self { reader, writer, input, unsent, is_flushed, due, client, questions, .. } = self;
         let reading = async {
             client.until_room().await;
             input.reserve(READ_LEN);
@@ -106,44 +170,81 @@ impl Upstream {
         tokio::select! {
             read = reading => read,
             written = writing, if has_work => written,
-        }
-    }
-
-    /// Waits for the answer to the only open request. Passes notifications on to `client`.
-    pub async fn next_answer(&mut self, client: &Connection) -> io::Result<Frame> {
-        loop {
-            match self.next_frame()? {
-                None => self.transfer(client).await?,
-                Some(frame) if frame.is_response() => return Ok(frame),
-                Some(frame) if frame.is_oneway() => client.pass_on(frame),
-                Some(_) => {}
+            Some(answer) = questions.join_next() => {
+                unsent.extend(answer.ok().flatten().unwrap_or_default());
+                Ok(())
             }
         }
     }
 
-    pub fn next_frame(&mut self) -> io::Result<Option<Frame>> {
-        Frame::take(&mut self.input).map_err(io::Error::other)
+    /// Waits for the answer to the only open request.
+    async fn only_answer(&mut self) -> io::Result<Frame> {
+        loop {
+            match self.next_answer()? {
+                Some(answer) => return Ok(answer),
+                None => self.transfer().await?,
+            }
+        }
+    }
+
+    /// The next answer that has arrived. Passes the requests before it on to the client.
+    pub fn next_answer(&mut self) -> io::Result<Option<Frame>> {
+        while let Some(frame) = Frame::take(&mut self.input).map_err(io::Error::other)? {
+            match &self.broker {
+                _ if frame.is_response() => return Ok(Some(frame)),
+                Some(name) if frame.request_code() == RequestCode::CheckTransactionState => {
+                    // The producer copies this field into its decision, which then finds the broker.
+                    let Ok(mut check) = request_in(&frame) else { continue };
+                    check.fields.set("bname", name.as_str());
+                    self.client.send_oneway(&check);
+                }
+                _ if frame.is_oneway() => self.client.pass_on(frame),
+                _ => {
+                    let client = self.client.clone();
+                    self.questions.spawn(async move { answer_of(&client, &frame).await });
+                }
+            }
+        }
+        Ok(None)
     }
 }
 
 /// Asks `client` a `question` of the broker. Returns the encoded answer. Without one, the broker reports
 /// its own timeout.
-pub async fn answer_of(client: &Connection, question: &Frame) -> Option<Vec<u8>> {
-    let request = request_in(question)?;
+async fn answer_of(client: &Connection, question: &Frame) -> Option<Vec<u8>> {
+    let request = request_in(question).ok()?;
     let mut encoded = Vec::new();
     verbatim(&client.call(&request, QUESTION).await.ok()?).encode(question, &mut encoded);
     Some(encoded)
 }
 
-/// The request in `frame`, to be sent on. `None` if its fields cannot be read.
-pub fn request_in(frame: &Frame) -> Option<Request> {
+/// The request in `frame`, to be sent on.
+pub fn request_in(frame: &Frame) -> Result<Request, Reply> {
     let (code, language) = (frame.request_code(), frame.language);
-    Some(Request {
+    Ok(Request {
         code,
-        fields: frame.fields().to_list().ok()?,
-        body: frame.body_bytes(),
+        fields: frame.fields().to_list()?,
+        body: frame.body().to_vec().into(),
         language,
     })
+}
+
+/// Answers `request` of `client` with what another node answers to `call`. Holds `room` until then.
+pub fn answer_with(
+    client: &Arc<Connection>,
+    request: &Frame,
+    room: Taken,
+    call: impl Future<Output = Result<Option<Frame>, Reply>> + Send + 'static,
+) {
+    let (client, request) = (client.clone(), request.for_answer());
+    spawn(async move {
+        match call.await {
+            Ok(None) => {}
+            Ok(Some(answer)) => client.reply(&request, &verbatim(&answer)),
+            Err(refusal) => client.reply(&request, &refusal),
+        }
+        drop(room);
+    });
 }
 
 /// The answer of another node, for the client that sent the request.

@@ -5,6 +5,7 @@ pub(crate) mod escaping;
 pub mod nearest;
 pub(crate) mod reading;
 pub(crate) mod search;
+pub(crate) mod unknown_keys;
 pub(crate) mod versioned;
 
 /// Log target of warnings about the files and the input of a user. Commands print them by default.

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::unknown_keys::UnknownKeys;
 use crate::engine::util::text_file;
 
 /// The key with the version.
@@ -81,7 +82,7 @@ pub(crate) fn save<T: Serialize + DeserializeOwned>(path: &Path, value: &T) -> i
     if let Ok(old) = serde_json::from_str::<Value>(&current(path)?)
         && let Ok(understood) = T::deserialize(&old)
     {
-        let mut unknown = UnknownKeys::between(&old, &to_value(&understood)?);
+        let unknown = UnknownKeys::between(&old, &to_value(&understood)?);
         unknown.report(path);
         unknown.restore(&mut new);
     }
@@ -98,84 +99,6 @@ pub(crate) fn save_large(path: &Path, value: &impl Serialize) -> io::Result<()> 
 fn current(path: &Path) -> io::Result<String> {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     check(&text).map(|()| text)
-}
-
-/// The keys of a JSON file that are lost when it is decoded and encoded again.
-#[derive(Default)]
-pub(crate) struct UnknownKeys(Vec<UnknownKey>);
-
-struct UnknownKey {
-    /// The keys of the objects around the key, from the outside.
-    parents: Vec<String>,
-    key: String,
-    value: Value,
-}
-
-impl UnknownKeys {
-    /// Finds the keys that `file` has and `understood` lacks.
-    fn between(file: &Value, understood: &Value) -> Self {
-        let mut unknown = Self::default();
-        unknown.add(file, understood, &mut Vec::new());
-        unknown
-    }
-
-    fn add(&mut self, file: &Value, understood: &Value, parents: &mut Vec<String>) {
-        let (Value::Object(file), Value::Object(understood)) = (file, understood) else { return };
-        for (key, value) in file {
-            match understood.get(key) {
-                Some(known) => {
-                    parents.push(key.clone());
-                    self.add(value, known, parents);
-                    parents.pop();
-                }
-                // Known keys are left out too if they have no content.
-                None if value.is_null() || value.as_object().is_some_and(Map::is_empty) => {}
-                None => {
-                    let (parents, key, value) = (parents.clone(), key.clone(), value.clone());
-                    self.0.push(UnknownKey { parents, key, value });
-                }
-            }
-        }
-    }
-
-    /// Finds and logs the unknown keys in `file`, the text of `path`. `understood` is this text after this
-    /// release has decoded it and encoded it again.
-    pub(crate) fn of_file(path: &Path, file: &str, understood: &[u8]) -> Self {
-        let both = serde_json::from_str(file).ok().zip(serde_json::from_slice(understood).ok());
-        let mut unknown =
-            both.map_or_else(Self::default, |(file, known)| Self::between(&file, &known));
-        // An object that is missing among the entries of a table was dropped on purpose.
-        unknown.0.retain(|key| key.parents.len() != 1 || !key.value.is_object());
-        unknown.report(path);
-        unknown
-    }
-
-    /// Returns the JSON `text` with the keys.
-    pub(crate) fn added_to(&mut self, text: Vec<u8>) -> Vec<u8> {
-        let file = (!self.0.is_empty()).then(|| serde_json::from_slice(&text).ok()).flatten();
-        let Some(mut file) = file else { return text };
-        self.restore(&mut file);
-        format!("{file:#}").into_bytes()
-    }
-
-    /// Logs the names of the keys.
-    fn report(&self, path: &Path) {
-        let mut names: Vec<&str> = self.0.iter().map(|unknown| unknown.key.as_str()).collect();
-        names.sort_unstable();
-        names.dedup();
-        if !names.is_empty() {
-            super::warn_of_unknown_keys(path, &names.join(", "));
-        }
-    }
-
-    /// Adds the keys to `file`. Forgets those whose object was removed.
-    fn restore(&mut self, file: &mut Value) {
-        self.0.retain(|UnknownKey { parents, key, value }| {
-            let parent = parents.iter().try_fold(&mut *file, |object, key| object.get_mut(key));
-            let parent = parent.and_then(Value::as_object_mut);
-            parent.map(|parent| parent.entry(key).or_insert_with(|| value.clone())).is_some()
-        });
-    }
 }
 
 #[cfg(test)]

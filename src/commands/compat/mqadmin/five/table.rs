@@ -3,7 +3,7 @@
 use super::{
     controllers, lists, lite_topics, maintenance, replication, rocksdb, static_topics, users,
 };
-use crate::commands::compat::mqadmin::table::{KEY, NEW_VALUE, PLACE, SubCommand, TOPIC, command};
+use crate::commands::compat::mqadmin::row::{KEY, NEW_VALUE, PLACE, SubCommand, TOPIC, command};
 use crate::commands::compat::options::{Opt, flag, value};
 
 // Options that several commands have.

@@ -6,7 +6,7 @@ use crate::commands::compat::mqadmin::call::Call;
 use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::Admin;
 use crate::engine::admin::groups::offset::END_OF_QUEUES;
-use crate::engine::admin::groups::reset::Reset;
+use crate::engine::admin::groups::reset::{Mover, Reset};
 use crate::engine::admin::view::{OffsetReset, RollbackRow, TargetRow};
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -78,23 +78,11 @@ async fn reset_all_queues(
     reset: &Reset,
 ) -> CommandResult<OffsetReset> {
     let place = call.get('c');
-    if place.is_none() && !call.is_5() {
-        return Ok(admin.offsets_reset(reset).await?);
-    }
-    let (brokers, mut rows) = (admin.brokers_with(&reset.topic, place).await?, Vec::new());
-    for address in brokers.iter().filter_map(|broker| broker.any_addr()) {
-        match admin.reset_in_broker(address, reset).await {
-            // A broker of RocketMQ 4 cannot move an offline group. The other way moves it everywhere.
-            Err(error)
-                if error.response_code() == Some(ResponseCode::ConsumerNotOnline)
-                    && brokers.len() == admin.brokers_with(&reset.topic, None).await?.len() =>
-            {
-                return Ok(admin.offsets_reset(reset).await?);
-            }
-            moved => rows.extend(moved?),
-        }
-    }
-    Ok(OffsetReset::Told(rows))
+    let mover = match place.is_some() || call.is_5() {
+        true => Mover::Broker { queue: None, offset: None },
+        false => Mover::Members,
+    };
+    Ok(admin.reset_on(&admin.brokers_with(&reset.topic, place).await?, reset, mover).await?)
 }
 
 fn reset_one_queue(call: &Call<'_>, reset: &Reset, times: &str) -> CommandResult {
@@ -110,7 +98,7 @@ fn reset_one_queue(call: &Call<'_>, reset: &Reset, times: &str) -> CommandResult
                 .because("it is of RocketMQ 4, or useServerSideResetOffset is not true")
                 .hint("without -b, -q and -o, the command resets all queues"));
         }
-        Ok(admin.reset_queue_in_broker(address, reset, queue, offset).await?)
+        Ok(admin.reset_at(address, reset, Mover::Broker { queue: Some(queue), offset }).await?)
     })?;
     call.line(format_args!(
         "start reset consumer offset by specified, group[{}], topic[{}], queueId[{queue}], broker[{address}], {times}",

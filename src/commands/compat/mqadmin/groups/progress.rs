@@ -9,7 +9,8 @@ use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::Target;
 use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::protocol::bodies::five::reports::{ConsumeStats5, Progress5};
+use crate::engine::admin::topics::reports::total;
+use crate::engine::protocol::bodies::five::reports::{GroupStats, QueueProgress};
 use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
 use crate::engine::protocol::version::version_name;
 use crate::engine::util::generics::CollectSorted;
@@ -86,14 +87,20 @@ async fn selected_progress(
     call: &Call<'_>,
     admin: &Admin,
     group: &GroupName,
-) -> CommandResult<(ConsumeStats5, Vec<Outcome>)> {
+) -> CommandResult<(GroupStats, Vec<Outcome>)> {
     let (mut progress, failures) = match call.get('t').map(TopicName::from) {
         Some(topic) => {
             let brokers = admin.brokers_with(&topic, call.get('c')).await?;
-            admin.progress_of_5(brokers, group, Some(&topic)).await
+            total(admin.group_stats_on(brokers, group, Some(&topic)).await)
         }
-        None => progress_in_all_topics(call, admin, group).await?,
+        None => admin.group_stats(group, None).await?,
     };
+    if let Some(cluster) = call.get('c').filter(|_| !call.has('t')) {
+        let brokers = admin.brokers_of(&Target::Cluster(cluster.into())).await?;
+        progress
+            .offset_table
+            .retain(|queue, _| brokers.iter().any(|b| b.name == queue.broker_name));
+    }
     if call.is_5() && !call.has('c') {
         let topics = progress.offset_table.keys().map(|queue| queue.topic.clone());
         for topic in topics.collect_sorted::<BTreeSet<_>>() {
@@ -105,35 +112,6 @@ async fn selected_progress(
         }
     }
     Ok((progress, failures))
-}
-
-async fn progress_in_all_topics(
-    call: &Call<'_>,
-    admin: &Admin,
-    group: &GroupName,
-) -> CommandResult<(ConsumeStats5, Vec<Outcome>)> {
-    let mut all = admin.group_progress(group, None).await?;
-    if let Some(cluster) = call.get('c') {
-        let brokers = admin.brokers_of(&Target::Cluster(cluster.into())).await?;
-        all.queues.retain(|row| brokers.iter().any(|broker| broker.name == row.broker_name));
-    }
-    let mut progress = ConsumeStats5 { consume_tps: all.consume_tps, ..ConsumeStats5::default() };
-    let mut of_5 = ConsumeStats5::default();
-    if call.is_5() {
-        let mut brokers = admin.cluster_info().await?.broker_addr_table;
-        brokers.retain(|name, _| all.queues.iter().any(|row| row.broker_name == *name));
-        (of_5, _) = admin.progress_of_5(brokers.into_values().collect(), group, None).await;
-    }
-    for row in &all.queues {
-        let at = of_5.offset_table.remove(&row.queue()).unwrap_or(Progress5 {
-            broker_offset: row.broker_offset,
-            consumer_offset: row.consumer_offset,
-            last_timestamp: row.last_consumed.unwrap_or_default(),
-            pull_offset: row.consumer_offset,
-        });
-        progress.offset_table.insert(row.queue(), at);
-    }
-    Ok((progress, all.failures))
 }
 
 /// Returns the address of the client that reads each queue. Queues of clients that do not answer

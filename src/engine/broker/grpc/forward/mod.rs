@@ -206,9 +206,7 @@ impl<'a> Search<'a> {
             route = announcer.known_route(self.topic, Some(DOUBTFUL)).await.ok()?;
         }
         let route = route?;
-        let addresses = &route.broker(name)?.broker_addrs;
-        let address =
-            addresses.values().nth((self.attempts as usize - 1) % addresses.len().max(1))?;
+        let address = route.broker(name)?.address_for(self.attempts as usize - 1)?;
         let (others, port) =
             (&announcer.registration.others, announcer.config.current().grpc_server_port);
         Some(Box::pin(others.grpc_address(&route, address, port)).await)

@@ -23,11 +23,11 @@ use crate::engine::protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR,
 };
 use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::bodies::json::other_keys::OtherKeys;
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName, check_len};
 use crate::engine::remoting::frame::MAX_FRAME_LEN;
 use crate::engine::store::Store;
 use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::text::unknown_keys::UnknownKeys;
 
 /// Once the saved table would have this size in bytes, it accepts no new offsets of groups and
 /// queues that this broker does not know. Clients may commit offsets for groups that were never
@@ -62,10 +62,6 @@ pub(in crate::engine::broker) struct MarkedTable {
     master_versions: Option<[i64; 2]>,
 }
 
-/// The keys of [`MarkedTable`].
-const KEYS: [&str; 5] =
-    ["offsetTable", "agreesWithCursors", "resets", "consumedOnSlave", "masterVersions"];
-
 impl Body for MarkedTable {}
 
 /// The committed offsets of all consumer groups.
@@ -78,7 +74,7 @@ pub struct Offsets {
     /// The groups and topics that operators have moved since the start. An empty name stands for all.
     /// Locked before `table`.
     moved: Mutex<HashSet<(GroupName, TopicName)>>,
-    other_keys: OtherKeys,
+    unknown_keys: UnknownKeys,
     table: RwLock<Table>,
     /// Approximate size of the saved table in bytes.
     len: AtomicUsize,
@@ -93,14 +89,14 @@ impl Offsets {
     /// Loads the table from `consumerOffset.json`.
     pub fn open(config: &BrokerConfig) -> io::Result<Self> {
         let mut file = TableFile::of(config, "consumerOffset.json");
-        let (saved, other_keys) = file.load_json::<MarkedTable>(&KEYS)?;
+        let (saved, unknown_keys) = file.load_json::<MarkedTable>()?;
         let MarkedTable { offset_table, agrees_with_cursors, resets, master_versions, .. } = saved;
         let offsets = Self {
             file,
             resets: Resets::default(),
             on_slave: Mutex::default(),
             moved: Mutex::default(),
-            other_keys,
+            unknown_keys,
             table: RwLock::default(),
             len: AtomicUsize::new(0),
             changed: AtomicBool::new(false),
@@ -476,7 +472,7 @@ impl Offsets {
         let mut table = self.marked();
         (table.consumed_on_slave, table.master_versions) =
             (self.consumed_on_slave(), self.master_versions());
-        let text = self.other_keys.added_to(table.encode_as(Form::Pretty));
+        let text = self.unknown_keys.added_to(table.encode_as(Form::Pretty));
         if !prepare() || self.file.save(&text).is_err() {
             self.file.note_unsaved();
         }

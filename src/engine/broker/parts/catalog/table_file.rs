@@ -26,8 +26,9 @@ use parking_lot::Mutex;
 use super::seal::Seal;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::json::other_keys::OtherKeys;
+use crate::engine::protocol::bodies::decode_file;
 use crate::engine::store::GROUP_DIR;
+use crate::engine::util::text::unknown_keys::UnknownKeys;
 use crate::engine::util::text_file::{Replacement, backup_path, set_aside, with_suffix};
 
 const SEALED: &str = ".sealed";
@@ -170,14 +171,11 @@ impl TableFile {
         Ok(found.map(|(.., value)| value))
     }
 
-    /// Like [`TableFile::load`] for a JSON object. Also returns its keys that are not `known`. Without a
+    /// Like [`TableFile::load`] for a JSON object. Also returns its unknown keys. Without a
     /// file, the table is empty.
-    pub(crate) fn load_json<T: Body + Default>(
-        &mut self,
-        known: &[&str],
-    ) -> io::Result<(T, OtherKeys)> {
+    pub(crate) fn load_json<T: Body + Default>(&mut self) -> io::Result<(T, UnknownKeys)> {
         let path = self.path.clone();
-        Ok(self.load(|text| OtherKeys::decode(text, known, &path))?.unwrap_or_default())
+        Ok(self.load(|text| decode_file(text, &path))?.unwrap_or_default())
     }
 
     /// The versions that may be used if they can be decoded, best first.

@@ -29,7 +29,7 @@ use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::names::check_len;
 use crate::engine::remoting::frame::MAX_FRAME_LEN;
-use crate::engine::util::text::versioned::UnknownKeys;
+use crate::engine::util::text::unknown_keys::UnknownKeys;
 
 /// Bytes of recent changes after which the whole table is written at once.
 const MAX_RECENT: u64 = 64 << 20;
@@ -52,7 +52,7 @@ pub struct VersionedTable<V: Settings> {
     replacing: Mutex<()>,
     changed: OnceLock<ChangeListener>,
     /// Keys in the file that another program or a newer release has written.
-    unknown: Mutex<UnknownKeys>,
+    unknown: UnknownKeys,
     /// The entries that operators have set or removed since the start.
     decided: Mutex<HashSet<String>>,
 }
@@ -103,11 +103,11 @@ impl<V: Settings> VersionedTable<V> {
             Ok(_) => (body().len(), UnknownKeys::default()),
             Err(text) => {
                 let body = body();
-                (body.len(), UnknownKeys::of_file(path, &text, &body))
+                (body.len(), UnknownKeys::of_file(path, text.as_bytes(), &body))
             }
         };
         Ok(Self {
-            unknown: Mutex::new(unknown),
+            unknown,
             file,
             decided: Mutex::default(),
             unsaved: AtomicBool::new(!is_saved),
@@ -388,7 +388,7 @@ impl<V: Settings> VersionedTable<V> {
     }
 
     fn replace(&self, table: &Snapshot<V>) -> io::Result<()> {
-        self.file.save(&self.unknown.lock().added_to(V::to_file(table).encode_as(Form::Pretty)))
+        self.file.save(&self.unknown.added_to(V::to_file(table).encode_as(Form::Pretty)))
     }
 }
 

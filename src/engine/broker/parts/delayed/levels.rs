@@ -18,18 +18,18 @@ use crate::engine::broker::parts::catalog::table_file::TableFile;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::{DelayOffsetTable, TimerProgress};
 use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::bodies::json::other_keys::OtherKeys;
 use crate::engine::protocol::delay_level::DelayLevels;
 use crate::engine::protocol::message::properties::{property, with_properties};
 use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
 use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::store::{Arrivals, Store};
+use crate::engine::util::text::unknown_keys::UnknownKeys;
 
 /// The delay levels and their delivery progress.
 pub struct Delay {
     levels: DelayLevels,
     pub(in crate::engine::broker) file: TableFile,
-    other_keys: OtherKeys,
+    unknown_keys: UnknownKeys,
     progress: Mutex<Progress>,
     /// Notified when a message arrives in the schedule topic.
     pub news: Notify,
@@ -51,10 +51,10 @@ impl Delay {
     /// Reads the delay levels from `config` and the progress from `delayOffset.json`.
     pub fn open(config: &BrokerConfig) -> io::Result<Self> {
         let mut file = TableFile::of(config, "delayOffset.json");
-        let (saved, other_keys) = file.load_json::<DelayOffsetTable>(&["offsetTable", "timer"])?;
+        let (saved, unknown_keys) = file.load_json::<DelayOffsetTable>()?;
         let levels = config.delay_levels().map_err(io::Error::other)?;
         let progress = Mutex::new(Progress { current: saved.clone(), saved });
-        Ok(Self { levels, file, other_keys, progress, news: Notify::new() })
+        Ok(Self { levels, file, unknown_keys, progress, news: Notify::new() })
     }
 
     /// The delay levels.
@@ -151,7 +151,7 @@ impl Delay {
     }
 
     pub(in crate::engine::broker) fn save(&self, table: DelayOffsetTable) {
-        let text = self.other_keys.added_to(table.encode_as(Form::Pretty));
+        let text = self.unknown_keys.added_to(table.encode_as(Form::Pretty));
         if self.file.save(&text).is_ok() {
             self.progress.lock().saved = table;
         }

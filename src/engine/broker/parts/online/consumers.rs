@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, RwLock};
 
 use super::members::{Member, Members};
-use crate::engine::broker::parts::room::{EXPRESSION_FACTOR, Room, Taken};
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::heartbeat::{
     ConsumeFromWhere, ConsumeType, ConsumerData, MessageModel, SubscriptionData,
@@ -23,11 +22,10 @@ use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::Request;
+use crate::engine::remoting::limits;
+use crate::engine::remoting::limits::room::{EXPRESSION_FACTOR, Room, Taken};
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
-/// Memory limit for the subscriptions of all online groups, in bytes: enough for half a million
-/// heartbeats with usual subscriptions.
-const MAX_SUBSCRIPTIONS: usize = 512 * 1024 * 1024;
 /// Approximate memory of a subscription without its texts, in bytes.
 const SUBSCRIPTION_LEN: usize = 256;
 
@@ -76,7 +74,7 @@ impl Default for Consumers {
 impl Consumers {
     /// With `merges`, a client that is connected several times is listed once.
     pub(in crate::engine::broker) fn new(merges: bool) -> Self {
-        let (groups, room) = (RwLock::default(), Room::new(MAX_SUBSCRIPTIONS));
+        let (groups, room) = (RwLock::default(), Room::new(limits::SUBSCRIPTIONS));
         Self { groups, room, present: Mutex::default(), changed: Mutex::default(), merges }
     }
 

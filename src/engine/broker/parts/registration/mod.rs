@@ -43,7 +43,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::remoting::passing::last_known::LastKnown;
+use crate::engine::remoting::passing::routes::Routes;
 use crate::engine::remoting::tls::ClientTls;
 use crate::engine::util::generics::{CollectSorted, boxed};
 
@@ -98,12 +98,9 @@ pub struct Registration {
     runtime: OnceLock<Handle>,
     /// Topics that are registered without write permission.
     read_only: Mutex<BTreeSet<TopicName>>,
-    routes: LastKnown<RouteKey, TopicRouteData>,
+    routes: Routes,
     pub(in crate::engine::broker) others: Others,
 }
-
-/// A topic, and for the route of one client its address and the one at which it reaches the broker.
-type RouteKey = (TopicName, Option<(IpAddr, SocketAddr)>);
 
 impl Registration {
     /// Sends nothing yet. `wake` triggers registrations. With `tls`, connections are encrypted.
@@ -121,7 +118,7 @@ impl Registration {
             ha_master,
             runtime,
             read_only: Mutex::default(),
-            routes: LastKnown::default(),
+            routes: Routes::default(),
             others,
         }
     }

@@ -16,6 +16,7 @@ use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::passing::last_known::{Answer, NoAnswer, decoded};
+use crate::engine::remoting::passing::routes::route_request;
 use crate::engine::util::addresses::Ends;
 
 /// Time without an answer after which the next name server is asked too.
@@ -43,7 +44,7 @@ pub fn own_route(config: &BrokerConfig, topic: &TopicConfig) -> TopicRouteData {
 impl Announcer<'_> {
     /// Asks for the route of `topic`. `None` if no name server names one.
     pub async fn route(&self, topic: &str) -> Option<TopicRouteData> {
-        self.fetch_route(topic, None).await.ok()?.map(Arc::unwrap_or_clone)
+        self.fetch_route(&route_request(topic)).await.ok()?.map(Arc::unwrap_or_clone)
     }
 
     /// The last known route of `topic`. If that is older than `max_age`, waits a moment for a new one.
@@ -52,20 +53,17 @@ impl Announcer<'_> {
         topic: &str,
         max_age: Option<Duration>,
     ) -> Answer<TopicRouteData> {
-        if check_topic(topic).is_err() {
-            return Ok(None);
-        }
-        let fetch = || self.fetch_route(topic, None);
-        self.registration.routes.get((topic.into(), None), max_age, fetch).await
+        self.registration
+            .routes
+            .of(topic, None, max_age, |request| self.fetch_route(&request))
+            .await
     }
 
     /// The current route of `topic`, or else the last known one, with the broker addresses that the
     /// `advertise` rules select for `client`. A client that is new during an outage gets the default addresses.
     pub async fn route_for(&self, topic: &str, client: Ends) -> Answer<TopicRouteData> {
-        let caller = (client.peer.ip(), client.local);
-        let fetch = || self.fetch_route(topic, Some(client));
-        let own =
-            self.registration.routes.get((topic.into(), Some(caller)), Some(Duration::ZERO), fetch);
+        let ask = |request| self.fetch_route(&request);
+        let own = self.registration.routes.of(topic, Some(client), Some(Duration::ZERO), ask);
         let (own, common) = join(own, self.known_route(topic, None)).await;
         // Sends must not be placed by an older route than the client has.
         if let (Ok(Some(own)), Ok(common)) = (&own, &common)
@@ -86,16 +84,7 @@ impl Announcer<'_> {
     }
 
     /// Asks the name servers that know this broker. Others have just started, and know too little.
-    fn fetch_route(
-        &self,
-        topic: &str,
-        client: Option<Ends>,
-    ) -> BoxFuture<'static, Answer<TopicRouteData>> {
-        let header = GetRouteInfoHeader { topic: topic.into(), accept_standard_json_only: None };
-        let mut request = Request::new(RequestCode::GetRouteInfoByTopic, &header);
-        if let Some(Ends { peer, local }) = client {
-            request.fields.set(FOR_CLIENT, format!("{peer} {local}"));
-        }
+    fn fetch_route(&self, request: &Request) -> BoxFuture<'static, Answer<TopicRouteData>> {
         let (servers, timeout) = (self.registration.status(), timeout_of(&self.config.current()));
         let has_servers = !servers.is_empty();
         let known = servers.into_iter().filter(|(_, knows)| *knows).zip(0..);

@@ -18,11 +18,12 @@ use tokio::sync::mpsc::error::SendError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::parts::room::{EXPRESSION_FACTOR, Room, STEP, Taken};
 use crate::engine::protocol::names::{QueueId, QueueOffset, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::remoting::limits;
+use crate::engine::remoting::limits::room::{EXPRESSION_FACTOR, Room, STEP, Taken};
 use crate::engine::store::{Arrival, Arrivals};
 
 /// A pull that found no message and waits for one.
@@ -35,10 +36,6 @@ pub struct HeldPull {
     /// Its share of the memory for held pulls ([`LongPolls::room`]).
     pub room: Taken,
 }
-
-/// Memory limit for all held pulls, in bytes: enough for half a million pulls, if their headers are
-/// as short as those of real clients.
-const MAX_HELD: usize = 512 * 1024 * 1024;
 
 /// The held pulls of every queue.
 pub struct LongPolls {
@@ -58,7 +55,7 @@ struct Queues {
 impl Default for LongPolls {
     fn default() -> Self {
         Self {
-            room: Room::new(MAX_HELD),
+            room: Room::new(limits::HELD_PULLS),
             held: AtomicUsize::new(0),
             queues: Mutex::default(),
             is_closed: AtomicBool::new(false),

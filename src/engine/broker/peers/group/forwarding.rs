@@ -17,7 +17,6 @@ use tokio::sync::mpsc;
 use crate::engine::broker::Broker;
 use crate::engine::broker::clients::relay::verbatim;
 use crate::engine::broker::parts::membership::GroupPlace;
-use crate::engine::broker::parts::room::Taken;
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::consensus::transport::{CLIENT_ADDRESS, CLIENT_REQUEST};
 use crate::engine::protocol::headers::members::ChangeMembersHeader;
@@ -26,6 +25,8 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::remoting::limits::room::Taken;
+use crate::engine::remoting::passing::upstream::answer_with;
 use crate::engine::util::generics::{boxed, spawn};
 
 /// Timeout for the answer of the leader, as the send timeout of clients.
@@ -104,18 +105,11 @@ impl GroupPlace {
             (passed_on, request.is_oneway()),
             patience,
         );
-        let (connection, request) = (connection.clone(), request.for_answer());
-        spawn(async move {
-            match passing.await {
-                Ok(None) => {}
-                Ok(Some(answer)) => connection.reply(&request, &verbatim(&answer)),
-                Err(error) => {
-                    let remark = format!("the leader of the group does not answer: {error}");
-                    connection
-                        .reply(&request, &Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
-                }
-            }
-            drop(room);
+        answer_with(connection, request, room, async {
+            passing.await.map_err(|error| {
+                let remark = format!("the leader of the group does not answer: {error}");
+                Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+            })
         });
     }
 }

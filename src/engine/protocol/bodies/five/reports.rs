@@ -1,4 +1,7 @@
-//! The answers to the requests 105, 202, 208, 307 and 354 with the fields of RocketMQ 5.
+//! The answers to the requests 105, 202, 208, 307 and 354 with all their fields.
+//!
+//! Servers of RocketMQ 4 leave some out. The public types for these answers are frozen without those
+//! fields, and are made from the types here.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +10,10 @@ use serde::{Deserialize, Serialize};
 use super::static_topic::RouteMapping;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::json::queue_map::QueueMap;
-use crate::engine::protocol::bodies::route::QueueData;
-use crate::engine::protocol::bodies::stats::TopicOffset;
+use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
+use crate::engine::protocol::bodies::stats::{
+    ConsumeStats, OffsetWrapper, TopicOffset, TopicStatsTable,
+};
 use crate::engine::protocol::names::{BrokerName, ClusterName, QueueOffset};
 use crate::engine::util::clock::TimestampMs;
 
@@ -19,8 +24,8 @@ pub const FIELDS_OF_5: &str = "fieldsOf5";
 /// Body of the answer to GET_ROUTEINFO_BY_TOPIC (105).
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Route5 {
-    pub broker_datas: Vec<Broker5>,
+pub struct FullRoute {
+    pub broker_datas: Vec<FullBroker>,
     pub filter_server_table: BTreeMap<String, Vec<String>>,
     pub order_topic_conf: Option<String>,
     pub queue_datas: Vec<QueueData>,
@@ -30,7 +35,7 @@ pub struct Route5 {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Broker5 {
+pub struct FullBroker {
     pub broker_addrs: BTreeMap<i64, String>,
     pub broker_name: BrokerName,
     pub cluster: ClusterName,
@@ -41,7 +46,7 @@ pub struct Broker5 {
 /// Body of the answer to GET_TOPIC_STATS_INFO (202).
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct TopicStats5 {
+pub struct TopicStats {
     pub offset_table: QueueMap<TopicOffset>,
     /// Messages stored per second.
     pub topic_put_tps: f64,
@@ -50,15 +55,15 @@ pub struct TopicStats5 {
 /// Body of the answer to GET_CONSUME_STATS (208).
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct ConsumeStats5 {
+pub struct GroupStats {
     pub consume_tps: f64,
-    pub offset_table: QueueMap<Progress5>,
+    pub offset_table: QueueMap<QueueProgress>,
 }
 
 /// Progress of a group in one queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Progress5 {
+pub struct QueueProgress {
     pub broker_offset: QueueOffset,
     pub consumer_offset: QueueOffset,
     pub last_timestamp: TimestampMs,
@@ -66,7 +71,7 @@ pub struct Progress5 {
     pub pull_offset: QueueOffset,
 }
 
-impl Progress5 {
+impl QueueProgress {
     /// Number of messages that are delivered and not acknowledged.
     pub fn in_flight(&self) -> i64 {
         self.pull_offset.since(self.consumer_offset.max(QueueOffset(0))).max(0)
@@ -107,8 +112,38 @@ impl QueueCheck {
     }
 }
 
-impl Body for Route5 {}
-impl Body for TopicStats5 {}
-impl Body for ConsumeStats5 {}
+impl From<FullRoute> for TopicRouteData {
+    fn from(route: FullRoute) -> Self {
+        let FullRoute { broker_datas, filter_server_table, order_topic_conf, queue_datas, .. } =
+            route;
+        let plain = |FullBroker { broker_addrs, broker_name, cluster, .. }| BrokerData {
+            broker_addrs,
+            broker_name,
+            cluster,
+        };
+        let broker_datas = broker_datas.into_iter().map(plain).collect();
+        Self { broker_datas, filter_server_table, order_topic_conf, queue_datas }
+    }
+}
+
+impl From<TopicStats> for TopicStatsTable {
+    fn from(stats: TopicStats) -> Self {
+        Self { offset_table: stats.offset_table }
+    }
+}
+
+impl From<GroupStats> for ConsumeStats {
+    fn from(GroupStats { consume_tps, offset_table }: GroupStats) -> Self {
+        let plain = |(queue, progress)| {
+            let QueueProgress { broker_offset, consumer_offset, last_timestamp, .. } = progress;
+            (queue, OffsetWrapper { broker_offset, consumer_offset, last_timestamp })
+        };
+        Self { consume_tps, offset_table: offset_table.into_iter().map(plain).collect() }
+    }
+}
+
+impl Body for FullRoute {}
+impl Body for TopicStats {}
+impl Body for GroupStats {}
 impl Body for RunningInfo5 {}
 impl Body for QueueCheck {}

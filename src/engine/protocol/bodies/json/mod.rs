@@ -1,7 +1,7 @@
 //! Reads and writes JSON in the same way as fastjson, the Java library that Apache uses.
 
 pub mod fastjson;
-pub(crate) mod other_keys;
+
 pub mod queue_map;
 pub mod text;
 pub mod wire_enum;

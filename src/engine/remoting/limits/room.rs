@@ -1,6 +1,4 @@
-//! Limits the memory for data that the broker keeps after it has read a request: pulls that wait
-//! for a message, requests that wait for the answer of another client, and subscriptions of online
-//! groups.
+//! Limits the memory for data that a server keeps after it has read a request.
 
 use std::sync::Arc;
 

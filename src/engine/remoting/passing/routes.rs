@@ -1,0 +1,49 @@
+//! The routes that a broker or proxy knows.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use super::last_known::{Answer, LastKnown};
+use crate::engine::protocol::bodies::route::TopicRouteData;
+use crate::engine::protocol::headers::route::FOR_CLIENT;
+use crate::engine::protocol::headers::route::GetRouteInfoHeader;
+use crate::engine::protocol::name_rules::check_topic;
+use crate::engine::protocol::names::TopicName;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::addresses::Ends;
+
+/// Asks a name server for the route of `topic`.
+pub fn route_request(topic: &str) -> Request {
+    let header = GetRouteInfoHeader { topic: topic.into(), accept_standard_json_only: Some(true) };
+    Request::new(RequestCode::GetRouteInfoByTopic, &header)
+}
+
+/// Routes by their topic, and by the client for which the `advertise` rules have chosen their addresses.
+pub type Routes = LastKnown<(TopicName, Option<(IpAddr, SocketAddr)>), TopicRouteData>;
+
+impl Routes {
+    /// Like [`LastKnown::get`]. `ask` sends the request to the name servers.
+    pub async fn of(
+        &self,
+        topic: &str,
+        client: Option<Ends>,
+        max_age: Option<Duration>,
+        ask: impl FnOnce(Request) -> BoxFuture<'static, Answer<TopicRouteData>>,
+    ) -> Answer<TopicRouteData> {
+        if check_topic(topic).is_err() {
+            return Ok(None);
+        }
+        let fetch = || {
+            let mut request = route_request(topic);
+            if let Some(Ends { peer, local }) = client {
+                request.fields.set(FOR_CLIENT, format!("{peer} {local}"));
+            }
+            ask(request)
+        };
+        self.get((topic.into(), client.map(|ends| (ends.peer.ip(), ends.local))), max_age, fetch)
+            .await
+    }
+}
