@@ -14,11 +14,11 @@ use crate::commands::output::changes::{WOULD_CHANGE, conclude};
 use crate::commands::output::progress::Bar;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
-use crate::engine::admin::export::cluster_file::ClusterFile;
-use crate::engine::admin::export::cluster_file::files::{FileError, Wanted};
-use crate::engine::admin::export::cluster_file::plan::{Action, Change, Difference, Plan};
 use crate::engine::admin::servers::Target;
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::toolkit::apply::ClusterFile;
+use crate::engine::admin::toolkit::apply::files::{FileError, Wanted};
+use crate::engine::admin::toolkit::apply::plan::{Action, Change, Difference, Plan};
 use crate::engine::client::error::ClientError;
 use crate::engine::util::generics::SortIndirect;
 

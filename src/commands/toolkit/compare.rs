@@ -14,13 +14,13 @@ use crate::commands::output::fitting::wrapped;
 use crate::commands::output::progress::Bar;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
-use crate::engine::admin::messages::compare::{
+use crate::engine::admin::toolkit::compare::{
     Depth, Identity, Part, Recording, Row, Scope, Source, Verdict, compare,
 };
-use crate::engine::admin::messages::transfer::copy::Meter;
-use crate::engine::admin::messages::transfer::copy::names::Names;
-use crate::engine::admin::messages::transfer::error::CopyError;
-use crate::engine::admin::messages::transfer::site::Site;
+use crate::engine::admin::toolkit::copy::Meter;
+use crate::engine::admin::toolkit::copy::names::Names;
+use crate::engine::admin::toolkit::transfer::error::CopyError;
+use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// Most differences that are put into words.

@@ -10,8 +10,8 @@ use super::cli::client_errors::{WHO_ANSWERS, WHO_SIGNS};
 use super::cli::error::{CommandError, CommandResult, Kind};
 use super::cli::invocation::Cli;
 use crate::engine::admin::Admin;
-use crate::engine::admin::messages::transfer::error::CopyError;
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::toolkit::transfer::error::CopyError;
 
 impl From<CopyError> for CommandError {
     fn from(error: CopyError) -> Self {

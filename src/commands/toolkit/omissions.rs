@@ -2,8 +2,8 @@
 
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::engine::admin::messages::transfer::copy::catalog::Unsettled;
-use crate::engine::admin::messages::transfer::copy::offsets::Carried;
+use crate::engine::admin::toolkit::copy::catalog::Unsettled;
+use crate::engine::admin::toolkit::copy::offsets::Carried;
 use crate::engine::protocol::names::is_group_topic;
 
 /// Each omission with its cause and a way out.

@@ -5,7 +5,7 @@
 //! its row in the result contains the [`outcome::Failure`]. The rows of the other servers are
 //! complete.
 
-pub(crate) mod acl;
+pub(crate) mod access;
 pub mod broker;
 pub mod cluster;
 pub mod export;
@@ -15,9 +15,9 @@ pub mod members;
 pub mod messages;
 pub mod namesrv;
 pub mod servers;
+pub(crate) mod toolkit;
 pub mod topics;
 pub mod traffic;
-pub(crate) mod users;
 pub mod view;
 
 use std::future::Future;

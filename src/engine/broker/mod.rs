@@ -2,28 +2,24 @@
 //! requests.
 //!
 //! It has three floors, and imports point down only:
-//! - Doors decode a request, call an operation and encode its result: `grpc`, `send`, `pull`, `clients`,
-//!   `topics`, `delivery`, `admin` and `peers`. `requests` and `start` connect them to the ports.
+//! - `doors` decode a request, call an operation and encode its result. `start` connects them to the ports.
 //! - `operations` combines several parts, once for all kinds of client.
 //! - `parts`, `acl`, `config`, `filter` and `stats` own the state, and know no [`Broker`].
+//!
+//! `timers`, `transactions`, `pop` and `failover` have the same name on each floor that they use.
 
 pub mod acl;
-pub mod admin;
-pub mod clients;
 pub mod config;
-pub mod delivery;
+mod doors;
+
 pub mod filter;
-mod grpc;
 mod operations;
 mod parts;
-pub mod peers;
-mod pull;
 mod released;
-pub mod requests;
-mod send;
 pub mod start;
 pub mod stats;
-pub mod topics;
+
+pub use self::released::{admin, clients, delivery, peers, requests, topics};
 
 use std::sync::{Arc, OnceLock};
 
@@ -39,16 +35,16 @@ use self::parts::catalog::Topics;
 use self::parts::catalog::groups::Groups;
 use self::parts::catalog::new_topics::NewTopics;
 use self::parts::catalog::offsets::Offsets;
-use self::parts::delayed::levels::Delay;
-use self::parts::delayed::timers::Timers;
-use self::parts::membership::GroupPlace;
+use self::parts::failover::GroupPlace;
 use self::parts::online::consumers::Consumers;
 use self::parts::online::order_locks::OrderLocks;
 use self::parts::online::producers::Producers;
-use self::parts::progress::Pops;
-use self::parts::progress::journal::Journal;
+use self::parts::pop::Pops;
+use self::parts::pop::journal::Journal;
 use self::parts::registration::Registration;
 use self::parts::registration::announcer::Announcer;
+use self::parts::timers::Timers;
+use self::parts::timers::levels::Delay;
 use self::parts::transactions::Transactions;
 use self::parts::waiting::lanes::BlockingLanes;
 use self::parts::waiting::long_poll::LongPolls;

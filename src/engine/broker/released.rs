@@ -1,5 +1,5 @@
-//! Public items of earlier releases that the broker itself no longer uses. Each forwards to the code that
-//! does its job, and is hidden in the documentation.
+//! Public paths and items of earlier releases that the broker itself does not use. Each leads to the code
+//! that does its job.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::engine::broker::parts::appends::copies::{Undeliverable, check_stored,
 use crate::engine::broker::parts::appends::hidden_messages::readable_with_id;
 use crate::engine::broker::parts::appends::{NotPut, Puts};
 use crate::engine::broker::parts::catalog::settings::Snapshot;
-use crate::engine::broker::parts::delayed::timer_records::entry_of;
-use crate::engine::broker::parts::delayed::timer_state::{NotDelivered, State};
 use crate::engine::broker::parts::registration::Registration;
 use crate::engine::broker::parts::registration::announcer::Announcer;
+use crate::engine::broker::parts::timers::records::entry_of;
+use crate::engine::broker::parts::timers::state::{NotDelivered, State};
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::message::record::Record;
@@ -23,6 +23,126 @@ use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::store::Unit;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::boxed;
+
+/// Administrative requests.
+pub mod admin {
+    pub use crate::engine::broker::doors::admin::*;
+}
+
+/// Requests about clients.
+pub mod clients {
+    pub use crate::engine::broker::doors::clients::*;
+    pub use crate::engine::broker::doors::offsets::reset_offsets;
+    pub use crate::engine::broker::parts::online::{consumers, members, producers};
+    pub mod order_lock {
+        pub use crate::engine::broker::doors::clients::order_lock::*;
+        pub use crate::engine::broker::parts::online::order_locks::OrderLocks;
+    }
+    pub mod relay {
+        pub use crate::engine::broker::doors::clients::relay::*;
+        pub use crate::engine::remoting::passing::upstream::verbatim;
+    }
+}
+
+/// Delayed messages, retries and transactions.
+pub mod delivery {
+    pub use crate::engine::broker::doors::send::reply_message;
+    pub use crate::engine::broker::doors::transactions::check as transaction_check;
+    pub mod delay {
+        pub use crate::engine::broker::doors::timers::delay::*;
+        pub use crate::engine::broker::parts::timers::levels::{Delay, queue_of};
+    }
+    pub mod delay_delivery {
+        pub use crate::engine::broker::doors::timers::delay_delivery::*;
+        pub use crate::engine::broker::parts::appends::copies::Undeliverable;
+        pub use crate::engine::broker::released::{add_due, store_all};
+    }
+    pub mod hidden_messages {
+        pub use crate::engine::broker::parts::appends::hidden_messages::{
+            Detour, INDEXING, real_topic,
+        };
+        pub use crate::engine::broker::released::find_by_id;
+    }
+    pub mod put {
+        pub use crate::engine::broker::parts::appends::{NotPut, Outcome, Puts};
+        pub use crate::engine::broker::released::own_record;
+    }
+    pub mod send_back {
+        pub use crate::engine::broker::doors::send::send_back::*;
+        pub use crate::engine::broker::operations::retry::bury;
+    }
+    pub mod timer {
+        pub use crate::engine::broker::doors::timers::recall;
+        pub use crate::engine::broker::parts::timers::{IllegalTime, Timers, detour, due};
+        pub mod deliver {
+            pub use crate::engine::broker::doors::timers::delay_delivery::run;
+            pub use crate::engine::broker::parts::timers::records::recall_key;
+            pub use crate::engine::broker::parts::timers::state::{
+                BATCH_BYTES, NotDelivered, State, UNITS,
+            };
+        }
+        #[doc(hidden)]
+        pub mod keep {}
+    }
+    pub mod transaction {
+        pub use crate::engine::broker::doors::transactions::end;
+        pub use crate::engine::broker::operations::transactions::half_messages::{
+            DONE_TAG, HALF_QUEUE, detour, real_place,
+        };
+    }
+}
+
+/// Name servers, slaves and groups with failover.
+pub mod peers {
+    pub use crate::engine::broker::doors::peers::{replicate, slave_sync};
+    pub use crate::engine::broker::parts::catalog::new_topics;
+    pub use crate::engine::broker::parts::registration::name_server_list;
+    pub mod group {
+        pub use crate::engine::broker::doors::failover::*;
+        pub use crate::engine::broker::parts::failover::GroupPlace;
+        pub mod forwarding {
+            pub use crate::engine::broker::parts::failover::HeldRequests;
+        }
+        pub mod settings {
+            pub use crate::engine::broker::doors::failover::settings::*;
+            pub use crate::engine::broker::parts::failover::changes::Changed;
+        }
+    }
+    pub mod register {
+        pub use crate::engine::broker::parts::registration::{Registration, Wake};
+    }
+}
+
+/// The way of a request to its handler.
+pub mod requests {
+    pub use crate::engine::broker::doors::requests::{flow_control, http, router};
+    pub use crate::engine::broker::parts::waiting::busy;
+    pub use crate::engine::remoting::limits::room;
+    pub mod blocking {
+        pub use crate::engine::broker::operations::blocking::{run_blocking, run_blocking_group};
+        pub use crate::engine::broker::parts::waiting::lanes::{BlockingLanes, Class};
+    }
+}
+
+pub mod start {
+    pub mod error {
+        pub use crate::engine::broker::config::start_error::*;
+    }
+    pub mod roles {
+        pub use crate::engine::broker::doors::peers::role_tasks::RoleTasks;
+    }
+}
+
+/// Topics, consumer groups and their committed offsets.
+pub mod topics {
+    pub use crate::engine::broker::parts::catalog::{
+        SYS_FLAG_UNIT, SYS_FLAG_UNIT_SUB, Topics, groups, settings, system_topics, versioned_table,
+    };
+    pub mod offsets {
+        pub use crate::engine::broker::doors::offsets::*;
+        pub use crate::engine::broker::parts::catalog::offsets::Offsets;
+    }
+}
 
 #[doc(hidden)]
 impl<'b> Puts<'b> {

@@ -4,21 +4,11 @@ pub mod assign;
 pub mod consume;
 pub mod error;
 pub mod produce;
+mod released;
 pub mod session;
 pub mod trace;
 
 // Re-exported for modules that may use `client` but not `remoting`.
 pub use crate::engine::remoting::tls;
 
-// Paths of an earlier release, which programs still use.
-#[doc(hidden)]
-pub use self::{
-    consume::{pull, push, subscription},
-    produce::{outgoing, producer, transaction},
-    session::{config, namespace, namesrv, route},
-};
-
-#[doc(hidden)]
-pub mod process_queue {
-    pub use crate::engine::client::consume::push::FlowLimits;
-}
+pub use self::released::*;

@@ -12,11 +12,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::{Mutex, RwLock};
 
 use super::NameServer;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::decode_file;
 use crate::engine::protocol::bodies::json::fastjson;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::bodies::lists::{KvConfigFile, KvTable};
+use crate::engine::protocol::bodies::{Body, decode_file};
 use crate::engine::protocol::headers::kv::{
     GetKvConfigReply, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
 };

@@ -11,8 +11,7 @@ use super::{BrokerOptions, Role, StartError, introduction};
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::broker::{self, Broker};
-use crate::engine::store::OsDisk;
-use crate::engine::store::StoreError;
+use crate::engine::store::{OsDisk, StoreError};
 use crate::engine::util::holder::{self, Holder};
 
 /// A running broker.
@@ -146,7 +145,7 @@ pub(super) fn refuse_used_store(root: &Path) -> Result<(), StartError> {
 }
 
 pub(super) fn explain(error: broker::start::error::StartError) -> StartError {
-    use crate::engine::broker::start::error::StartError as Broker;
+    use crate::engine::broker::config::start_error::StartError as Broker;
     match error {
         Broker::Bind { what, address, source, .. } => StartError::listen(what, address, source),
         Broker::Store { source: StoreError::InUse { path, pid }, .. } => {

@@ -23,7 +23,7 @@ use super::settings::Warning;
 use super::{BrokerOptions, NamesrvOptions, Role, StartError};
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::added::BrokerSettings;
-use crate::engine::broker::start::error::listen_address;
+use crate::engine::broker::config::start_error::listen_address;
 use crate::engine::namesrv::NameServer;
 use crate::engine::namesrv::config::NamesrvConfig;
 use crate::engine::remoting::connection::{Connection, Router};

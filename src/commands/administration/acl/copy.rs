@@ -9,7 +9,7 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::engine::admin::Admin;
-use crate::engine::admin::users::UserChange;
+use crate::engine::admin::access::users::UserChange;
 use crate::engine::protocol::bodies::users::{UserRecord, UserTable};
 use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::versioned;

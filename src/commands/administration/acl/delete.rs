@@ -6,8 +6,8 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
-use crate::engine::admin::acl::account_deletion;
-use crate::engine::admin::users::{Access, UserChange};
+use crate::engine::admin::access::account_deletion;
+use crate::engine::admin::access::users::{Access, UserChange};
 
 /// Delete an account, or a user of ACL 2.0
 ///

@@ -7,8 +7,8 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::messages::lines::first_line_of;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
-use crate::engine::admin::acl::{AccessChange, account_change};
-use crate::engine::admin::users::{Access, UserChange};
+use crate::engine::admin::access::users::{Access, UserChange};
+use crate::engine::admin::access::{AccessChange, account_change};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 use crate::engine::protocol::bodies::users::{
     CUSTOM, DEFAULT, DENY, DISABLED, ENABLED, EntryInfo, NORMAL, SUPER, UserInfo, UserRecord,

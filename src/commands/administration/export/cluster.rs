@@ -7,7 +7,7 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::Format;
-use crate::engine::admin::export::cluster_file::export::Export;
+use crate::engine::admin::toolkit::apply::export::Export;
 
 /// Export topics, consumer groups and rights as YAML for `rmq apply`
 ///

@@ -3,11 +3,9 @@
 
 use super::call::Call;
 use super::groups::{offsets, progress};
+use super::messages::{find, read, send};
 use super::row::{KEY, NEW_VALUE, PLACE, TOPIC, command};
-use super::{
-    accounts, brokers, clients, export, find_messages, five, groups, name_servers, read_messages,
-    send_messages, topics,
-};
+use super::{accounts, brokers, clients, export, five, groups, name_servers, topics};
 use crate::commands::cli::error::CommandResult;
 use crate::commands::compat::options::{Opt, flag, value};
 use crate::engine::admin::broker::Cleaning;
@@ -113,7 +111,7 @@ pub static COMMANDS: &[SubCommand] = &[
         value('b', "brokerAddr", "The broker"),
         value('c', "clusterName", "A cluster: all its brokers"),
     ]),
-    command("queryMsgById", "Show messages by their offset ids", find_messages::by_offset_id, &[
+    command("queryMsgById", "Show messages by their offset ids", find::by_offset_id, &[
         value('i', "msgId", "The ids, separated by commas").required(),
         value('g', "consumerGroup", "Let a client of this group consume them again"),
         value('d', "clientId", "The client that shall consume them"),
@@ -123,7 +121,7 @@ pub static COMMANDS: &[SubCommand] = &[
         BODY_FORMAT,
         PLACE,
     ]),
-    command("queryMsgByKey", "Find messages by a key", find_messages::by_key, &[
+    command("queryMsgByKey", "Find messages by a key", find::by_key, &[
         TOPIC,
         value('k', "msgKey", "The key").required(),
         SINCE,
@@ -133,7 +131,7 @@ pub static COMMANDS: &[SubCommand] = &[
         value('p', "keyType", "K for a key, T for a tag (K)"),
         value('l', "lastKey", "Continue after this #IndexKey; only for an index in RocksDB"),
     ]),
-    command("queryMsgByUniqueKey", "Show the message with the id its producer gave it", find_messages::by_unique_key, &[
+    command("queryMsgByUniqueKey", "Show the message with the id its producer gave it", find::by_unique_key, &[
         value('i', "msgId", "The id").required(),
         TOPIC,
         value('g', "consumerGroup", "Let a client of this group consume it again"),
@@ -143,7 +141,7 @@ pub static COMMANDS: &[SubCommand] = &[
         value('s', "startTime", SINCE.about),
         value('e', "endTime", UNTIL.about),
     ]),
-    command("queryMsgByOffset", "Show the message at a place of a queue", find_messages::by_offset, &[
+    command("queryMsgByOffset", "Show the message at a place of a queue", find::by_offset, &[
         TOPIC,
         BROKER_NAME,
         value('i', "queueId", "The queue").required(),
@@ -151,14 +149,14 @@ pub static COMMANDS: &[SubCommand] = &[
         BODY_FORMAT,
         value('r', "routeTopic", "For a light queue: its parent topic"),
     ]),
-    command("queryMsgTraceById", "Show the way of a message, as clients have traced it", find_messages::trace, &[
+    command("queryMsgTraceById", "Show the way of a message, as clients have traced it", find::trace, &[
         value('i', "msgId", "The id its producer gave it").required(),
         value('t', "traceTopic", "The topic of traces (RMQ_SYS_TRACE_TOPIC)"),
         SINCE,
         UNTIL,
         value('c', "maxNum", "Most steps to show"),
     ]).alias("QueryMsgTraceById"),
-    command("printMsg", "Print the messages of a topic", read_messages::print_topic, &[
+    command("printMsg", "Print the messages of a topic", read::print_topic, &[
         TOPIC,
         CHARSET,
         TAGS,
@@ -167,7 +165,7 @@ pub static COMMANDS: &[SubCommand] = &[
         value('d', "printBody ", "Whether bodies are shown: true (default) or false"),
         value('l', "lmqParentTopic", "For a light queue: its parent topic"),
     ]),
-    command("printMsgByQueue", "Print the messages of a queue, or count them by tag", read_messages::print_queue, &[
+    command("printMsgByQueue", "Print the messages of a queue, or count them by tag", read::print_queue, &[
         TOPIC,
         value('a', "brokerName ", "The broker's name").required(),
         value('i', "queueId ", "The queue").required(),
@@ -179,7 +177,7 @@ pub static COMMANDS: &[SubCommand] = &[
         value('d', "printBody ", "Whether bodies are shown: true or false (default)"),
         value('f', "calculate", "Whether they are counted by tag: true or false (default)"),
     ]),
-    command("sendMsgStatus", "Send messages to a broker, and show how long each took", send_messages::time_broker, &[
+    command("sendMsgStatus", "Send messages to a broker, and show how long each took", send::time_broker, &[
         value('b', "brokerName", "The broker's name, which is a topic too").required(),
         value('s', "messageSize", "Bytes of each body (128)"),
         value('c', "count", "How many messages (50)"),
@@ -276,12 +274,12 @@ pub static COMMANDS: &[SubCommand] = &[
         TOPIC,
         value('i', "ipList", "The consumers, separated by commas").required(),
     ]),
-    command("checkMsgSendRT", "Send messages to the queues of a topic, and show how long each took", send_messages::time_topic, &[
+    command("checkMsgSendRT", "Send messages to the queues of a topic, and show how long each took", send::time_topic, &[
         TOPIC,
         value('a', "amount", "How many messages (100)"),
         BODY_SIZE,
     ]),
-    command("clusterRT", "Send messages to every broker again and again, and show how long they take", send_messages::time_clusters, &[
+    command("clusterRT", "Send messages to every broker again and again, and show how long they take", send::time_clusters, &[
         value('a', "amount", "How many messages to each broker (100)"),
         BODY_SIZE,
         value('c', "cluster", "One cluster only"),
@@ -299,7 +297,7 @@ pub static COMMANDS: &[SubCommand] = &[
         value('c', "clusterName", "A cluster: its masters and their slaves"),
     ]),
     command("getConsumerConfig", "Show the settings of a consumer group", groups::config, &[GROUP_NAME]),
-    command("queryCq", "Show what stands in a consume queue", read_messages::consume_queue_entries, &[
+    command("queryCq", "Show what stands in a consume queue", read::consume_queue_entries, &[
         TOPIC,
         value('q', "queue", "The queue").required(),
         value('i', "index", "The place to start at").required(),
@@ -307,7 +305,7 @@ pub static COMMANDS: &[SubCommand] = &[
         value('b', "broker", "The broker's address"),
         value('g', "consumer", "A group whose filter is shown too"),
     ]),
-    command("sendMessage", "Send a message", send_messages::send, &[
+    command("sendMessage", "Send a message", send::send, &[
         TOPIC,
         value('p', "body", "The body").required(),
         value('k', "key", "Its keys, separated by blanks"),
@@ -316,7 +314,7 @@ pub static COMMANDS: &[SubCommand] = &[
         value('i', "qid", "The queue to send to"),
         value('m', "msgTraceEnable", "Whether it is traced: true or false"),
     ]),
-    command("consumeMessage", "Read messages of a topic", read_messages::consume, &[
+    command("consumeMessage", "Read messages of a topic", read::consume, &[
         TOPIC,
         value('b', "brokerName", "The broker's name, with -i"),
         value('i', "queueId", "One queue only"),

@@ -10,8 +10,8 @@ use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::messages::message_view::MessageView;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
-use crate::engine::admin::messages::transfer::site::Site;
-use crate::engine::admin::messages::transfer::waiting::Waiting;
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::admin::toolkit::transfer::waiting::Waiting;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::util::clock::TimestampMs;
 

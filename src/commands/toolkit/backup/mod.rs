@@ -16,12 +16,12 @@ use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::duration;
 use crate::commands::output::progress::Bar;
 use crate::engine::admin::Admin;
-use crate::engine::admin::messages::transfer::backup::Summary;
-use crate::engine::admin::messages::transfer::backup::format::Decoder;
-use crate::engine::admin::messages::transfer::copy::Meter;
-use crate::engine::admin::messages::transfer::error::CopyError;
-use crate::engine::admin::messages::transfer::site::Site;
 use crate::engine::admin::servers::Target;
+use crate::engine::admin::toolkit::backup::Summary;
+use crate::engine::admin::toolkit::backup::format::Decoder;
+use crate::engine::admin::toolkit::copy::Meter;
+use crate::engine::admin::toolkit::transfer::error::CopyError;
+use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::util::generics::spawn_blocking;
 
 /// Interval at which a progress bar moves.

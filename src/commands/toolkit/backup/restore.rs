@@ -15,14 +15,12 @@ use crate::commands::output::progress::Bar;
 use crate::commands::output::view::{Column, View};
 use crate::commands::toolkit::compare::check;
 use crate::commands::toolkit::omissions::Omissions;
-use crate::engine::admin::messages::compare::{Recording, Scope, Source};
-use crate::engine::admin::messages::transfer::backup::restore::{
-    Chain, Options, Restore, Restored,
-};
-use crate::engine::admin::messages::transfer::copy::Meter;
-use crate::engine::admin::messages::transfer::copy::names::Names;
-use crate::engine::admin::messages::transfer::error::CopyError;
-use crate::engine::admin::messages::transfer::site::Site;
+use crate::engine::admin::toolkit::backup::restore::{Chain, Options, Restore, Restored};
+use crate::engine::admin::toolkit::compare::{Recording, Scope, Source};
+use crate::engine::admin::toolkit::copy::Meter;
+use crate::engine::admin::toolkit::copy::names::Names;
+use crate::engine::admin::toolkit::transfer::error::CopyError;
+use crate::engine::admin::toolkit::transfer::site::Site;
 
 /// Restore backups into a running cluster
 ///

@@ -11,8 +11,8 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{counted, local_time};
 use crate::commands::output::view::{Column, View};
-use crate::engine::admin::messages::transfer::backup::Summary;
-use crate::engine::admin::messages::transfer::backup::format::VERSION;
+use crate::engine::admin::toolkit::backup::Summary;
+use crate::engine::admin::toolkit::backup::format::VERSION;
 use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
 use crate::engine::util::clock::TimestampMs;
 

@@ -1,7 +1,6 @@
 //! Exports metadata, settings and metrics of a cluster as documents, in the format of mqadmin's
-//! export commands. `cluster_file/` exports and applies the files of `rmq apply`.
+//! export commands.
 
-pub(crate) mod cluster_file;
 pub mod configs;
 pub mod metadata;
 pub mod metrics;

@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::engine::admin::Admin;
-use crate::engine::admin::messages::transfer::site::Site;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::servers::{BrokerAt, Target};
+use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::client::produce::outgoing::Message;

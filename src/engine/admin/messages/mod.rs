@@ -1,7 +1,6 @@
-//! Finds and copies messages, and reads their traces.
+//! Finds messages, and reads their traces.
 
 pub(crate) mod by_id;
-pub(crate) mod compare;
 pub(crate) mod cursor;
 pub(crate) mod dead_letters;
 pub mod find;
@@ -9,5 +8,4 @@ pub mod message;
 pub(crate) mod store_host;
 pub(crate) mod timeline;
 pub mod trace;
-pub(crate) mod transfer;
 pub mod waiting;

@@ -2,8 +2,8 @@
 
 use super::change::TopicSpec;
 use crate::engine::admin::Admin;
-use crate::engine::admin::messages::transfer::site::Site;
 use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::protocol::bodies::topic_config::PERM_READ;
 
 /// Sentences about the harm that changes of topics can do.

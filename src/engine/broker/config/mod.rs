@@ -9,7 +9,7 @@ pub mod added;
 pub(crate) mod drained;
 pub mod live;
 pub mod rules;
-pub(super) mod start_error;
+pub(crate) mod start_error;
 pub(crate) mod startable;
 
 use std::net::{IpAddr, Ipv4Addr};

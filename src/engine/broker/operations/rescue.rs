@@ -13,19 +13,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::half_messages::{HALF_QUEUE, check_progress, load_ledger};
+use super::transactions::half_messages::{HALF_QUEUE, check_progress, load_ledger};
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::appends::copies::store_each;
 use crate::engine::broker::parts::appends::hidden_messages::{INDEXING, real_topic, units_from};
 use crate::engine::broker::parts::appends::{Appender, NotPut, Puts};
 use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::parts::delayed::levels::{Delay, queue_of};
-use crate::engine::broker::parts::delayed::timer_records::{entry_of, entry_of_record};
-use crate::engine::broker::parts::delayed::timer_state::{
+use crate::engine::broker::parts::timers::Timers;
+use crate::engine::broker::parts::timers::levels::{Delay, queue_of};
+use crate::engine::broker::parts::timers::records::{entry_of, entry_of_record};
+use crate::engine::broker::parts::timers::schedule::Delivered;
+use crate::engine::broker::parts::timers::state::{
     BATCH_BYTES, NotDelivered, State, load_delivered,
 };
-use crate::engine::broker::parts::delayed::timers::Timers;
-use crate::engine::broker::parts::schedule::Delivered;
 use crate::engine::broker::parts::transactions::{Half, Ledger, Standing, Transactions};
 use crate::engine::protocol::message::properties::{property, with_properties};
 use crate::engine::protocol::message::record::Record;

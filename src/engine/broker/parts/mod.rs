@@ -2,12 +2,12 @@
 
 pub mod appends;
 pub mod catalog;
-pub mod delayed;
-pub mod membership;
+pub mod failover;
+pub mod pop;
+pub mod timers;
+
 pub mod online;
-pub mod progress;
 pub mod registration;
 
-pub mod schedule;
 pub mod transactions;
 pub mod waiting;

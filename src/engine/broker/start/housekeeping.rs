@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
-use crate::engine::broker::peers::group::shared;
-use crate::engine::broker::{Broker, clients};
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::clients;
+use crate::engine::broker::doors::failover::shared;
 use crate::engine::util::generics::spawn_blocking;
 
 /// Period of the counters.

@@ -8,6 +8,8 @@
 
 mod housekeeping;
 
+pub use super::released::start::*;
+
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -20,6 +22,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+pub use super::config::startable::check;
 use crate::engine::broker::acl::Users;
 use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::broker::config::live::LiveConfig;
@@ -28,40 +31,40 @@ use crate::engine::broker::config::start_error::{
 };
 use crate::engine::broker::config::startable::{access_control, advertised};
 use crate::engine::broker::config::{BrokerConfig, BrokerRole};
-use crate::engine::broker::delivery::delay;
+use crate::engine::broker::doors::failover::Membership;
+use crate::engine::broker::doors::failover::forwarding::PassedOn;
+use crate::engine::broker::doors::failover::stable::StableRouter;
+use crate::engine::broker::doors::grpc::Sessions;
+use crate::engine::broker::doors::peers::role_tasks::RoleTasks;
+use crate::engine::broker::doors::peers::{repair, replicate};
+use crate::engine::broker::doors::requests::flow_control;
+use crate::engine::broker::doors::requests::http::BrokerHttp;
+use crate::engine::broker::doors::requests::router::{BrokerRouter, Port};
+use crate::engine::broker::doors::timers::delay;
+use crate::engine::broker::doors::{failover, grpc, pull};
 use crate::engine::broker::filter::filters::Filters;
-use crate::engine::broker::grpc::Sessions;
-use crate::engine::broker::operations::apache;
 use crate::engine::broker::operations::lifecycle::{self, tables};
+use crate::engine::broker::operations::{pop::receive_modes, timers};
 use crate::engine::broker::parts::appends::Appender;
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::catalog::new_topics::NewTopics;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::catalog::wake::Wake;
-use crate::engine::broker::parts::delayed::levels::Delay;
-use crate::engine::broker::parts::delayed::timers::Timers;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::order_locks::OrderLocks;
 use crate::engine::broker::parts::online::producers::Producers;
-use crate::engine::broker::parts::progress::Pops;
-use crate::engine::broker::parts::progress::journal::Journal;
+use crate::engine::broker::parts::pop::Pops;
+use crate::engine::broker::parts::pop::journal::Journal;
 use crate::engine::broker::parts::registration::Registration;
 use crate::engine::broker::parts::registration::announcer::Announcer;
+use crate::engine::broker::parts::timers::Timers;
+use crate::engine::broker::parts::timers::levels::Delay;
 use crate::engine::broker::parts::transactions::Transactions;
 use crate::engine::broker::parts::waiting::lanes::BlockingLanes;
 use crate::engine::broker::parts::waiting::long_poll::{HeldPull, LongPolls, Wakeups};
-use crate::engine::broker::peers::group::Membership;
-use crate::engine::broker::peers::group::forwarding::PassedOn;
-use crate::engine::broker::peers::repair;
-use crate::engine::broker::peers::role_tasks::RoleTasks;
-use crate::engine::broker::peers::{group, replicate};
-use crate::engine::broker::requests::flow_control;
-use crate::engine::broker::requests::http::BrokerHttp;
-use crate::engine::broker::requests::router::{BrokerRouter, Port};
-use crate::engine::broker::requests::stable::StableRouter;
 use crate::engine::broker::stats::Stats;
-use crate::engine::broker::{Broker, Phase, acl, grpc, pull};
+use crate::engine::broker::{Broker, Phase, acl};
 use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::names::PhysicalOffset;
@@ -73,22 +76,11 @@ use crate::engine::remoting::server::{Admission, Ending, OnlyHttp, Server};
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::replication::master::Master;
 use crate::engine::store::inspect::unconverted_log;
-use crate::engine::store::{Arrival, ArrivalListener, Arrivals, Disk, OsDisk, Store};
-use crate::engine::store::{check_format, check_supported};
+use crate::engine::store::{
+    Arrival, ArrivalListener, Arrivals, Disk, OsDisk, Store, check_format, check_supported,
+};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::boxed;
-
-pub use super::config::startable::check;
-
-/// The errors at the start of a broker.
-pub mod error {
-    pub use crate::engine::broker::config::start_error::*;
-}
-
-/// The tasks that depend on the role of a broker.
-pub mod roles {
-    pub use crate::engine::broker::peers::role_tasks::RoleTasks;
-}
 
 /// Time for which a stopping broker refuses pulls before it resets its connections. A busy consumer
 /// always has a pull on its way, and pauses only after a refusal.
@@ -350,7 +342,7 @@ impl Broker {
         let (tasks, finishing) = self.start_tasks(sessions, woken, &stop);
         let role = match config.group_member().ok().flatten() {
             None => {
-                group::forget(&config).map_err(StartError::FormerGroup)?;
+                failover::forget(&config).map_err(StartError::FormerGroup)?;
                 Role::Fixed(RoleTasks::start(self))
             }
             Some(group) => {
@@ -457,8 +449,8 @@ impl Broker {
         self.offsets.save_behind(&self.store);
         self.save_filters();
         self.save_tables();
-        apache::receive_modes::hand_over(&self.groups, &self.config());
-        apache::timers::hand_over(&self);
+        receive_modes::hand_over(&self.groups, &self.config());
+        timers::apache::hand_over(&self);
         if self.close_store() {
             self.delay.save_all();
             if let Some(member) = member {

@@ -5,9 +5,9 @@
 //!
 //! `code Name "APACHE_NAME" execution namesrv [handler] broker [handler] client [handler];`
 //!
-//! A handler is the path of a function. Most paths begin in the module of the server or client:
-//! `admin::topics::update` in the column `broker` is in `engine/broker/admin/topics.rs`. For the
-//! other paths, see the `use` lines of the router, such as `engine/broker/requests/router.rs`. `-`
+//! A handler is the path of a function. Most paths begin in the server's module or its doors:
+//! `admin::topics::update` in the column `broker` is in `engine/broker/doors/admin/topics.rs`. For the
+//! other paths, see the `use` lines of the router, such as `engine/broker/doors/requests/router.rs`. `-`
 //! means that this server or client has no handler and answers with code 3. `execution` applies to
 //! name servers and brokers:
 //!
@@ -49,7 +49,7 @@ macro_rules! for_each_request {
             34 HeartBeat "HEART_BEAT" admin namesrv [-] broker [clients::heartbeat] client [-];
             35 UnregisterClient "UNREGISTER_CLIENT" admin namesrv [-] broker [clients::unregister] client [-];
             36 ConsumerSendMsgBack "CONSUMER_SEND_MSG_BACK" later namesrv [-] broker [send_back::serve] client [-];
-            37 EndTransaction "END_TRANSACTION" later namesrv [-] broker [transaction::end] client [-];
+            37 EndTransaction "END_TRANSACTION" later namesrv [-] broker [transactions::end] client [-];
             38 GetConsumerListByGroup "GET_CONSUMER_LIST_BY_GROUP" now namesrv [-] broker [clients::consumer_list] client [-];
             39 CheckTransactionState "CHECK_TRANSACTION_STATE" now namesrv [-] broker [-] client [pushed::check_transaction];
             40 NotifyConsumerIdsChanged "NOTIFY_CONSUMER_IDS_CHANGED" now namesrv [-] broker [-] client [pushed::ids_changed];
@@ -63,8 +63,8 @@ macro_rules! for_each_request {
             52 GetBrokerClusterAclInfo "GET_BROKER_CLUSTER_ACL_INFO" admin namesrv [-] broker [admin::acl::versions] client [-];
             53 UpdateGlobalWhiteAddrsConfig "UPDATE_GLOBAL_WHITE_ADDRS_CONFIG" admin namesrv [-] broker [admin::acl::set_white_list] client [-];
             54 GetBrokerClusterAclConfig "GET_BROKER_CLUSTER_ACL_CONFIG" admin namesrv [-] broker [admin::acl::all] client [-];
-            60 GetTimerCheckpoint "GET_TIMER_CHECK_POINT" now namesrv [-] broker [admin::timers::checkpoint] client [-];
-            61 GetTimerMetrics "GET_TIMER_METRICS" query namesrv [-] broker [admin::timers::counts] client [-];
+            60 GetTimerCheckpoint "GET_TIMER_CHECK_POINT" now namesrv [-] broker [timers::reports::checkpoint] client [-];
+            61 GetTimerMetrics "GET_TIMER_METRICS" query namesrv [-] broker [timers::reports::counts] client [-];
             100 PutKvConfig "PUT_KV_CONFIG" admin namesrv [kv::put] broker [-] client [-];
             101 GetKvConfig "GET_KV_CONFIG" now namesrv [kv::get] broker [-] client [-];
             102 DeleteKvConfig "DELETE_KV_CONFIG" admin namesrv [kv::delete] broker [-] client [-];
@@ -112,7 +112,7 @@ macro_rules! for_each_request {
             320 SendBatchMessage "SEND_BATCH_MESSAGE" send namesrv [-] broker [send::add] client [-];
             321 QueryConsumeQueue "QUERY_CONSUME_QUEUE" query namesrv [-] broker [query::consume_queue] client [-];
             322 QueryDataVersion "QUERY_DATA_VERSION" now namesrv [handlers::query_data_version] broker [-] client [-];
-            323 ResumeCheckHalfMessage "RESUME_CHECK_HALF_MESSAGE" admin namesrv [-] broker [transaction_check::resume] client [-];
+            323 ResumeCheckHalfMessage "RESUME_CHECK_HALF_MESSAGE" admin namesrv [-] broker [transactions::check::resume] client [-];
             324 SendReplyMessage "SEND_REPLY_MESSAGE" later namesrv [-] broker [reply_message::serve] client [-];
             325 SendReplyMessageV2 "SEND_REPLY_MESSAGE_V2" later namesrv [-] broker [reply_message::serve] client [-];
             326 PushReplyMessageToClient "PUSH_REPLY_MESSAGE_TO_CLIENT" now namesrv [-] broker [-] client [pushed::reply];
@@ -126,9 +126,9 @@ macro_rules! for_each_request {
             353 UpdateGroupForbidden "UPDATE_AND_GET_GROUP_FORBIDDEN" admin namesrv [-] broker [admin::subscriptions::forbid] client [-];
             361 LitePullMessage "LITE_PULL_MESSAGE" pull namesrv [-] broker [pull::serve] client [-];
             370 RecallMessage "RECALL_MESSAGE" query namesrv [-] broker [recall::serve] client [-];
-            400 QueryAssignment "QUERY_ASSIGNMENT" later namesrv [-] broker [admin::receive_mode::query] client [-];
-            401 SetReceiveMode "SET_MESSAGE_REQUEST_MODE" admin namesrv [-] broker [admin::receive_mode::set] client [-];
-            402 GetAllReceiveModes "GET_ALL_MESSAGE_REQUEST_MODE" now namesrv [-] broker [admin::receive_mode::all] client [-];
+            400 QueryAssignment "QUERY_ASSIGNMENT" later namesrv [-] broker [pop::receive_mode::query] client [-];
+            401 SetReceiveMode "SET_MESSAGE_REQUEST_MODE" admin namesrv [-] broker [pop::receive_mode::set] client [-];
+            402 GetAllReceiveModes "GET_ALL_MESSAGE_REQUEST_MODE" now namesrv [-] broker [pop::receive_mode::all] client [-];
             901 GetBrokerMemberGroup "GET_BROKER_MEMBER_GROUP" now namesrv [handlers::members] broker [-] client [-];
             904 BrokerHeartbeat "BROKER_HEARTBEAT" now namesrv [handlers::heartbeat] broker [-] client [-];
             907 GetReplicationStatus "GET_BROKER_HA_STATUS" now namesrv [-] broker [admin::replication::status] client [-];

@@ -7,8 +7,7 @@ use futures_util::future::BoxFuture;
 
 use super::last_known::{Answer, LastKnown};
 use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::headers::route::FOR_CLIENT;
-use crate::engine::protocol::headers::route::GetRouteInfoHeader;
+use crate::engine::protocol::headers::route::{FOR_CLIENT, GetRouteInfoHeader};
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::TopicName;
 use crate::engine::protocol::request::table::RequestCode;

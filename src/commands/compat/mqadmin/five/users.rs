@@ -5,8 +5,8 @@ use crate::commands::compat::java_text::{list as java_list, or_null};
 use crate::commands::compat::mqadmin::call::Call;
 use crate::commands::compat::mqadmin::succeeded;
 use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::access::users::UserChange;
 use crate::engine::admin::servers::Target;
-use crate::engine::admin::users::UserChange;
 use crate::engine::protocol::bodies::users::{AclInfo, EntryInfo, PolicyInfo, UserInfo};
 use crate::engine::protocol::headers::users::{ListAclsHeader, SubjectHeader};
 

@@ -6,7 +6,8 @@ pub mod tables;
 
 use std::time::Duration;
 
-use super::{apache, save_progress};
+use super::pop::apache_deliveries;
+use super::pop::save_progress;
 use crate::engine::broker::Broker;
 use crate::engine::protocol::names::{GroupName, QueueId, TopicName, pop_retry_topics};
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -30,7 +31,7 @@ pub fn become_master(broker: &Broker) {
         tracing::warn!(lowered, "committed offsets were beyond the ends of their queues");
         broker.offsets.save_behind(&broker.store);
     }
-    apache::pop_deliveries::take_over(broker);
+    apache_deliveries::take_over(broker);
 }
 
 /// Saves the move of `group` in `topics`. In a group with failover, waits until a majority has it.
@@ -58,7 +59,7 @@ pub fn confirm_moves(
 /// Stops delivering, and appends the progress of cursors and timers, so that the next leader repeats
 /// nothing. If this broker stays the master, setting [`Pops::is_ready`] ends the pause.
 ///
-/// [`Pops::is_ready`]: crate::engine::broker::parts::progress::Pops::is_ready
+/// [`Pops::is_ready`]: crate::engine::broker::parts::pop::Pops::is_ready
 pub fn pause_for_next_leader(broker: &Broker) {
     broker.pops.is_ready.send_replace(false);
     for progress in broker.pops.all() {

@@ -4,7 +4,6 @@
 //! (`results.rs`). Nothing in this module blocks.
 
 pub mod checks;
-pub mod recall;
 pub mod results;
 
 use std::sync::Arc;
@@ -14,11 +13,11 @@ use smallvec::SmallVec;
 
 use self::checks::{Accepted, NotAccepted, Outgoing, accept, common_fields, message_illegal};
 use self::results::{Producer, Results, Waiting};
-use super::half_messages;
+use super::transactions::half_messages;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::live::CurrentConfig;
 use crate::engine::broker::parts::appends::hidden_messages::Detour;
-use crate::engine::broker::parts::delayed::timers;
+use crate::engine::broker::parts::timers;
 use crate::engine::broker::parts::waiting::busy::busy_for;
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::protocol::message::batch::decode_batch;

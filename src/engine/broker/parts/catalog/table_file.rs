@@ -25,8 +25,7 @@ use parking_lot::Mutex;
 
 use super::seal::Seal;
 use crate::engine::broker::config::BrokerConfig;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::decode_file;
+use crate::engine::protocol::bodies::{Body, decode_file};
 use crate::engine::store::GROUP_DIR;
 use crate::engine::util::text::unknown_keys::UnknownKeys;
 use crate::engine::util::text_file::{Replacement, backup_path, set_aside, with_suffix};

@@ -1,0 +1,367 @@
+//! mqadmin's commands that read the messages of a queue, or the entries of its consume queue.
+
+use std::collections::HashMap;
+
+use encoding_rs::{Encoding, UTF_8};
+
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::compat::java_text::{ends_of_queue, message_with, pretty_json_5, properties};
+use crate::commands::compat::mqadmin::call::Call;
+use crate::engine::client::consume::pull::{PullConsumer, PullResult, PullStatus};
+use crate::engine::client::consume::subscription::Filter;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::json::fastjson::Form;
+use crate::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
+use crate::engine::protocol::name_rules::TOOLS_GROUP;
+use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::text::escaping::quoted;
+
+/// Maximum number of messages per pull.
+const MAX_PULLED: i32 = 32;
+/// Default number of messages of `consumeMessage`.
+const CONSUMED_MESSAGES: i64 = 128;
+/// Default number of entries of `queryCq`.
+const CONSUME_QUEUE_ENTRIES: i32 = 10;
+
+/// The times between which messages are read.
+#[derive(Clone, Copy)]
+struct TimeRange {
+    begin: Option<TimestampMs>,
+    end: Option<TimestampMs>,
+    /// Whether a time selects the nearest message, as in 4.9, instead of the next one.
+    nearest: bool,
+}
+
+impl TimeRange {
+    /// Reads the times in the options `begin` and `end`.
+    fn parse(call: &Call<'_>, begin: char, end: char) -> CommandResult<Self> {
+        Ok(Self { begin: call.time(begin)?, end: call.time(end)?, nearest: !call.is_5() })
+    }
+
+    /// Returns the offsets in `queue` for the two times, or else the ends of the queue.
+    async fn offsets(
+        self,
+        consumer: &PullConsumer,
+        queue: &MessageQueue,
+    ) -> CommandResult<(QueueOffset, QueueOffset)> {
+        let search = async |time| match self.nearest {
+            true => consumer.search_offset(queue, time).await,
+            false => consumer.first_offset_since(queue, time).await,
+        };
+        let min = match self.begin {
+            Some(time) => search(time).await?,
+            None => consumer.min_offset(queue).await?,
+        };
+        let max = match self.end {
+            Some(time) => search(time).await?,
+            None => consumer.max_offset(queue).await?,
+        };
+        Ok((min, max))
+    }
+}
+
+/// The character set in which bodies are printed; `None` if they are not printed.
+type Bodies = Option<&'static Encoding>;
+
+/// Reads the options `-d` and `-c`. `default` says whether bodies are printed without `-d`.
+fn bodies(call: &Call<'_>, default: bool) -> CommandResult<Bodies> {
+    let charset = call.charset('c')?.unwrap_or(UTF_8);
+    Ok(call.boolean('d').unwrap_or(default).then_some(charset))
+}
+
+/// Runs `work` with a consumer that pulls as a member of `group`.
+fn with_consumer(
+    call: &Call<'_>,
+    group: &str,
+    work: impl AsyncFnOnce(&PullConsumer) -> CommandResult,
+) -> CommandResult {
+    let config = call.client_config()?;
+    call.cli.block_on(async {
+        let consumer = PullConsumer::start(config, group);
+        let result = work(&consumer).await;
+        consumer.shutdown().await;
+        result
+    })
+}
+
+/// `printMsg`: prints the messages of a topic.
+pub fn print_topic(call: &Call<'_>) -> CommandResult {
+    let topic = TopicName::from(call.required('t')?);
+    let filter = Filter::tags(call.get('s').unwrap_or("*"))?;
+    let times = TimeRange::parse(call, 'b', 'e')?;
+    let bodies = bodies(call, true)?;
+    with_consumer(call, TOOLS_GROUP, async |consumer| {
+        for queue in consumer.queues(&call.get('l').unwrap_or(&topic).into()).await? {
+            let queue = MessageQueue { topic: topic.clone(), ..queue };
+            let (mut offset, max) = times.offsets(consumer, &queue).await?;
+            call.line(format_args!("minOffset={offset}, maxOffset={max}, {queue}"));
+            while offset < max {
+                let result = consumer.pull(&queue, offset, MAX_PULLED, &filter, None).await?;
+                offset = result.next_offset;
+                if !print_pull(call, &queue, &result, bodies) {
+                    break;
+                }
+                call.flush()?;
+            }
+            call.line(format_args!("{}", "-".repeat(56)));
+        }
+        Ok(())
+    })
+}
+
+/// `printMsgByQueue`: prints the messages of a queue, or counts them by tag.
+pub fn print_queue(call: &Call<'_>) -> CommandResult {
+    let queue = MessageQueue {
+        topic: call.required('t')?.into(),
+        broker_name: call.required('a')?.into(),
+        queue_id: QueueId(call.parsed('i', "the number of a queue")?.unwrap_or_default()),
+    };
+    let filter = Filter::tags(call.get('s').unwrap_or("*"))?;
+    let times = TimeRange::parse(call, 'b', 'e')?;
+    let bodies = bodies(call, false)?;
+    let prints = call.boolean('p').unwrap_or(false);
+    let counts = call.boolean('f').unwrap_or(false);
+    let mut tags: HashMap<String, usize> = HashMap::new();
+    with_consumer(call, TOOLS_GROUP, async |consumer| {
+        let (mut offset, max) = times.offsets(consumer, &queue).await?;
+        while offset < max {
+            let result = consumer.pull(&queue, offset, MAX_PULLED, &filter, None).await?;
+            offset = result.next_offset;
+            if result.status != PullStatus::Found {
+                break;
+            }
+            for tag in result.messages.iter().filter_map(|message| message.tags()) {
+                *tags.entry(tag.to_owned()).or_default() += 1;
+            }
+            if prints {
+                print_messages(call, &queue, &result, bodies);
+                call.flush()?;
+            }
+        }
+        Ok(())
+    })?;
+    if counts {
+        let mut tags: Vec<(String, usize)> = tags.into_iter().collect();
+        tags.order_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
+        for (tag, count) in tags {
+            call.line(format_args!("Tag: {tag:<30} Count: {count}"));
+        }
+    }
+    Ok(())
+}
+
+/// The messages that `consumeMessage` reads.
+struct Selection {
+    topic: TopicName,
+    queue: Option<MessageQueue>,
+    offset: QueueOffset,
+    times: TimeRange,
+    count: i64,
+}
+
+impl Selection {
+    /// Reads the options. Prints mqadmin's message if an option is invalid.
+    fn parse(call: &Call<'_>) -> CommandResult<Self> {
+        let invalid = |message: &str| {
+            call.print(format_args!("{message}"));
+            Err(CommandError::usage(message))
+        };
+        let topic = TopicName::from(call.required('t')?);
+        let count = call.parsed('c', "a number of messages")?.unwrap_or(CONSUMED_MESSAGES);
+        if count <= 0 {
+            return invalid("Please input a positive messageNumber!");
+        }
+        let id = call.parsed::<i32>('i', "the number of a queue")?;
+        let queue = match (call.get('b'), id) {
+            (Some(broker), Some(id)) => Some(MessageQueue {
+                topic: topic.clone(),
+                broker_name: broker.into(),
+                queue_id: QueueId(id),
+            }),
+            (None, Some(_)) => return invalid("Please set the brokerName before queueId!"),
+            (_, None) => None,
+        };
+        let offset = call.parsed('o', "an offset")?;
+        if offset.is_some() && queue.is_none() {
+            return invalid("Please set queueId before offset!");
+        }
+        let times = TimeRange::parse(call, 's', 'e')?;
+        let now = TimestampMs::now();
+        if times.begin.is_some_and(|begin| begin > now) {
+            return invalid("Please set the beginTimestamp before now!");
+        }
+        if times.end.is_some_and(|end| end > now) {
+            return invalid("Please set the endTimestamp before now!");
+        }
+        if times.end.is_some_and(|end| times.begin.is_some_and(|begin| begin > end)) {
+            return invalid(
+                "Please make sure that the beginTimestamp is less than or equal to the endTimestamp",
+            );
+        }
+        Ok(Self { topic, queue, offset: QueueOffset(offset.unwrap_or(0)), times, count })
+    }
+}
+
+/// `consumeMessage`: prints messages of a topic, or of one of its queues.
+pub fn consume(call: &Call<'_>) -> CommandResult {
+    let selection = Selection::parse(call)?;
+    let group = call.get('g').unwrap_or(TOOLS_GROUP);
+    with_consumer(call, group, async |consumer| match &selection.queue {
+        Some(queue) => consume_one_queue(call, consumer, &selection, queue).await,
+        None => consume_all_queues(call, consumer, &selection).await,
+    })
+}
+
+async fn consume_all_queues(
+    call: &Call<'_>,
+    consumer: &PullConsumer,
+    selection: &Selection,
+) -> CommandResult {
+    let mut left = selection.count;
+    for queue in consumer.queues(&selection.topic).await? {
+        if left <= 0 {
+            break;
+        }
+        let (min, mut max) = selection.times.offsets(consumer, &queue).await?;
+        if max.since(min) > left {
+            call.line(format_args!(
+                "The older {left} message of the {} queue will be provided",
+                queue.queue_id
+            ));
+            max = min.plus(left - 1);
+            left = 0;
+        } else {
+            left -= max.since(min) + 1;
+        }
+        consume_range(call, consumer, &queue, min, max).await?;
+    }
+    Ok(())
+}
+
+async fn consume_one_queue(
+    call: &Call<'_>,
+    consumer: &PullConsumer,
+    selection: &Selection,
+    queue: &MessageQueue,
+) -> CommandResult {
+    let (min, mut max) = selection.times.offsets(consumer, queue).await?;
+    if selection.offset > max {
+        call.line(format_args!("{queue} no matched msg, offset={}", selection.offset));
+        return Ok(());
+    }
+    let min = min.max(selection.offset);
+    if max.since(min) > selection.count {
+        call.line(format_args!("The oldler {} message will be provided", selection.count));
+        max = min.plus(selection.count - 1);
+    }
+    consume_range(call, consumer, queue, min, max).await
+}
+
+/// Prints the messages of `queue` from offset `min` to offset `max`, inclusive.
+async fn consume_range(
+    call: &Call<'_>,
+    consumer: &PullConsumer,
+    queue: &MessageQueue,
+    min: QueueOffset,
+    max: QueueOffset,
+) -> CommandResult {
+    let mut offset = min;
+    while offset <= max {
+        let count = i32::try_from(max.since(offset) + 1).unwrap_or(i32::MAX);
+        let result = consumer.pull(queue, offset, count, &Filter::All, None).await?;
+        offset = result.next_offset;
+        if result.status == PullStatus::Found {
+            call.line(format_args!("Consume ok"));
+        }
+        if !print_pull(call, queue, &result, Some(UTF_8)) {
+            break;
+        }
+        call.flush()?;
+    }
+    Ok(())
+}
+
+/// Prints the messages of a pull, or why it has returned none. Returns false at the end of the
+/// queue.
+fn print_pull(call: &Call<'_>, queue: &MessageQueue, result: &PullResult, bodies: Bodies) -> bool {
+    let (status, reason) = match result.status {
+        PullStatus::Found => {
+            print_messages(call, queue, result, bodies);
+            return true;
+        }
+        PullStatus::NoMatchedMessage => ("NO_MATCHED_MSG", "no matched msg"),
+        PullStatus::NoNewMessage => ("NO_NEW_MSG", "print msg finished"),
+        PullStatus::OffsetIllegal => ("OFFSET_ILLEGAL", "print msg finished"),
+    };
+    call.line(format_args!("{queue} {reason}. status={status}, offset={}", result.next_offset));
+    result.status == PullStatus::NoMatchedMessage
+}
+
+/// Prints a line for each message of a pull.
+fn print_messages(call: &Call<'_>, queue: &MessageQueue, result: &PullResult, bodies: Bodies) {
+    let added = ends_of_queue(result.min_offset, result.max_offset);
+    for message in &result.messages {
+        let body = match bodies {
+            Some(charset) => charset.decode_without_bom_handling(&message.body).0,
+            None => "NOT PRINT BODY".into(),
+        };
+        let properties = properties(message, &added, call.property_buckets());
+        let text = message_with(message, &queue.broker_name, &properties);
+        call.line(format_args!("MSGID: {} {text} BODY: {body}", message.message_id()));
+    }
+}
+
+/// `queryCq`: shows entries of a consume queue.
+pub fn consume_queue_entries(call: &Call<'_>) -> CommandResult {
+    let header = QueryConsumeQueueHeader {
+        topic: TopicName::from(call.required('t')?),
+        queue_id: QueueId(call.parsed('q', "the number of a queue")?.unwrap_or_default()),
+        index: QueueOffset(call.parsed('i', "an offset")?.unwrap_or_default()),
+        count: call.parsed('c', "a number of units")?.unwrap_or(CONSUME_QUEUE_ENTRIES),
+        consumer_group: call.get('g').map(GroupName::from),
+    };
+    let (index, topic, queue) = (header.index, &header.topic, header.queue_id);
+    let found = call.with_admin(async |admin| {
+        let address = match call.get('b') {
+            Some(address) => address.to_owned(),
+            None => admin.first_master_of(topic).await?,
+        };
+        Ok(admin.consume_queue_units(&address, &header).await?)
+    })?;
+    let Some(found) = found else {
+        let headline = format!("queue {queue} of topic {topic} has nothing at {index}");
+        return Err(
+            CommandError::not_found(headline).hint(format!("rmq topic status {}", quoted(topic)))
+        );
+    };
+    let rule = "=".repeat(38);
+    if let Some(subscription) = &found.subscription_data {
+        let text = match call.is_5() {
+            true => pretty_json_5(subscription),
+            false => String::from_utf8_lossy(&subscription.encode_as(Form::Pretty)).into_owned(),
+        };
+        call.line(format_args!("Subscription data: \n{text}\n{rule}"));
+    }
+    if let Some(filter) = &found.filter_data {
+        call.line(format_args!("Filter data: \n{filter}\n{rule}"));
+    }
+    let (max, min) = (found.max_queue_index, found.min_queue_index);
+    call.line(format_args!("Queue data: \nmax: {max}, min: {min}\n{rule}"));
+    for (at, entry) in found.queue_data.iter().flatten().enumerate() {
+        let text = |text: &Option<String>| text.clone().unwrap_or_else(|| "null".to_owned());
+        call.line(format_args!(
+            "idx: {}\nConsumeQueueData{{physicOffset={}, physicSize={}, tagsCode={}, extendDataJson='{}', bitMap='{}', eval={}, msg='{}'}}\n{rule}",
+            index.plus(at as i64),
+            entry.physical_offset,
+            entry.physical_size,
+            entry.tags_code,
+            text(&entry.extend_data_json),
+            text(&entry.bit_map),
+            entry.eval,
+            text(&entry.msg),
+        ));
+    }
+    Ok(())
+}

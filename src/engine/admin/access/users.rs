@@ -1,0 +1,183 @@
+//! Shows and changes the users of ACL 2.0 and their policies. Each broker name has its own.
+
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::servers::outcome::{Failure, Outcome};
+use crate::engine::admin::view::AclConfigRow;
+use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::error::{Result, unreadable_body};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::users::{
+    AclInfo, UserInfo, UserRecord, UserTable, subject_of,
+};
+use crate::engine::protocol::headers::users::{
+    ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader,
+};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+/// A change of the users of a broker.
+#[derive(Clone, Debug)]
+pub(crate) enum UserChange {
+    /// Fails if the user exists.
+    Create(UserInfo),
+    /// Fails if the user does not exist.
+    Update(UserInfo),
+    /// Deletes a user by name, with the policies.
+    Delete(String),
+    /// Adds entries to the policies of a user. They replace those for the same resources.
+    CreateAcl(AclInfo),
+    /// Brokers treat this like [`UserChange::CreateAcl`].
+    UpdateAcl(AclInfo),
+    DeleteAcl(SubjectHeader),
+}
+
+/// Both kinds of account of a broker. Contains secrets and must not be printed as it is.
+pub(crate) struct Access {
+    /// The accounts of RocketMQ 4. It has an error only if the users are missing too.
+    pub accounts: AclConfigRow,
+    pub users: Option<UserTable>,
+}
+
+impl Access {
+    pub(crate) fn user(&self, name: &str) -> Option<&UserRecord> {
+        self.users.as_ref()?.get(name)
+    }
+}
+
+impl UserChange {
+    /// The changes that turn `old` into `new`. Entries are added before others are removed, so that no
+    /// right that both have is missing meanwhile.
+    pub(crate) fn between(old: Option<&UserRecord>, new: &UserRecord) -> Vec<Self> {
+        let subject = subject_of(&new.user.username);
+        let old_entries = || old.into_iter().flat_map(UserRecord::entries);
+        let mut changes = Vec::from_iter(old.is_none().then(|| Self::Create(new.user.clone())));
+        if new.entries().any(|entry| old_entries().all(|old| old != entry)) {
+            let mut policies = new.policies.clone();
+            policies.retain(|policy| !policy.entries.is_empty());
+            changes.push(Self::UpdateAcl(AclInfo { policies, subject: subject.clone() }));
+        }
+        for (policy, old) in old_entries() {
+            if new.entries().all(|(own, entry)| own != policy || entry.resource != old.resource) {
+                let (policy_type, resource) = (Some(policy.to_owned()), Some(old.resource.clone()));
+                let subject = subject.clone();
+                changes.push(Self::DeleteAcl(SubjectHeader { subject, policy_type, resource }));
+            }
+        }
+        // Last, because the user may be the one that signs these requests.
+        if old.is_some_and(|old| old.user != new.user) {
+            changes.push(Self::Update(new.user.clone()));
+        }
+        changes
+    }
+
+    /// The request, for one broker or for [`Admin::on_each`].
+    pub(crate) fn request(&self) -> Request {
+        let of_user = |code, name: &str| Request::new(code, &UserHeader { username: name.into() });
+        let user = |code, user: &UserInfo| of_user(code, &user.username).with_body(user.encode());
+        let acl = |code, acl: &AclInfo| {
+            Request::new(code, &subject_header(&acl.subject)).with_body(acl.encode())
+        };
+        match self {
+            Self::Create(info) => user(RequestCode::CreateUser, info),
+            Self::Update(info) => user(RequestCode::UpdateUser, info),
+            Self::Delete(name) => of_user(RequestCode::DeleteUser, name),
+            Self::CreateAcl(info) => acl(RequestCode::CreateAcl, info),
+            Self::UpdateAcl(info) => acl(RequestCode::UpdateAcl, info),
+            Self::DeleteAcl(header) => Request::new(RequestCode::DeleteAcl, header),
+        }
+    }
+}
+
+fn subject_header(subject: &str) -> SubjectHeader {
+    SubjectHeader { subject: subject.to_owned(), ..SubjectHeader::default() }
+}
+
+impl Admin {
+    /// Returns the accounts and the users of each of `brokers`, in their order.
+    pub(crate) async fn access_of(&self, brokers: Vec<BrokerAt>) -> Vec<Access> {
+        let rows = for_all(self.acl_configs_of(brokers).await, |mut accounts| {
+            let admin = self.clone();
+            async move {
+                if accounts.error.as_ref().is_some_and(|error| error.unreachable) {
+                    return Access { accounts, users: None };
+                }
+                let users = admin.user_table_at(&accounts.broker.address).await;
+                let unknown = Some(ResponseCode::RequestCodeNotSupported.code());
+                accounts.error = accounts.error.take().and_then(|failure| {
+                    let error = users.as_ref().err()?;
+                    let is_about_users = failure.code == unknown
+                        || error.response_code() == Some(ResponseCode::NoPermission);
+                    Some(if is_about_users { Failure::from(error) } else { failure })
+                });
+                Access { accounts, users: users.ok() }
+            }
+        });
+        rows.await
+    }
+
+    /// Sends `requests` to `broker`, up to the first that fails.
+    pub(crate) async fn in_turn(
+        &self,
+        broker: &BrokerAt,
+        requests: impl IntoIterator<Item = Request>,
+    ) -> Outcome {
+        let mut error = None;
+        for request in requests {
+            if let Err(failed) = self.session().ask(&broker.address, None, &request).await {
+                error = Some(Failure::from(&failed));
+                break;
+            }
+        }
+        Outcome { address: broker.address.clone(), broker_name: Some(broker.name.clone()), error }
+    }
+
+    /// Makes `change` on the broker at `address`.
+    pub(crate) async fn change_users_at(&self, address: &str, change: &UserChange) -> Result<()> {
+        self.session().ask(address, None, &change.request()).await.map(drop)
+    }
+
+    /// Returns a user of the broker at `address`, with the password.
+    pub(crate) async fn user_at(&self, address: &str, name: &str) -> Result<Option<UserInfo>> {
+        let header = UserHeader { username: name.to_owned() };
+        self.body_if_any(address, Request::new(RequestCode::GetUser, &header)).await
+    }
+
+    /// Returns the users whose names contain `filter`, with their passwords.
+    pub(crate) async fn users_at(
+        &self,
+        address: &str,
+        filter: Option<&str>,
+    ) -> Result<Vec<UserInfo>> {
+        let header = ListUsersHeader { filter: filter.map(str::to_owned) };
+        let request = Request::new(RequestCode::ListUsers, &header);
+        Ok(self.body_if_any(address, request).await?.unwrap_or_default())
+    }
+
+    /// Returns the policies of `subject`; `None` if it has none. Fails if the user does not exist.
+    pub(crate) async fn acl_at(&self, address: &str, subject: &str) -> Result<Option<AclInfo>> {
+        self.body_if_any(address, Request::new(RequestCode::GetAcl, &subject_header(subject))).await
+    }
+
+    /// Returns the policies that match `filter`.
+    pub(crate) async fn acls_at(
+        &self,
+        address: &str,
+        filter: &ListAclsHeader,
+    ) -> Result<Vec<AclInfo>> {
+        let request = Request::new(RequestCode::ListAcls, filter);
+        Ok(self.body_if_any(address, request).await?.unwrap_or_default())
+    }
+
+    /// Returns all users of the broker at `address`, with their passwords and policies.
+    pub(crate) async fn user_table_at(&self, address: &str) -> Result<UserTable> {
+        let users = self.users_at(address, None).await?;
+        Ok(UserTable::join(users, self.acls_at(address, &ListAclsHeader::default()).await?))
+    }
+
+    async fn body_if_any<B: Body>(&self, address: &str, request: Request) -> Result<Option<B>> {
+        let answer = self.session().ask(address, None, &request).await?;
+        let body = Some(answer.body()).filter(|body| !body.is_empty());
+        body.map(B::decode).transpose().map_err(unreadable_body(request.code, address))
+    }
+}

@@ -1,0 +1,439 @@
+//! Compares cluster files with a cluster, and makes the changes.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::export::{accounts_at, keys, users_at};
+use super::files::Wanted;
+use super::rights::Account;
+use super::{Group, Topic};
+use crate::engine::admin::Admin;
+use crate::engine::admin::access::users::UserChange;
+use crate::engine::admin::servers::outcome::{Failure, Outcome};
+use crate::engine::admin::servers::{BrokerAt, Target};
+use crate::engine::admin::topics::change::TopicSpec;
+use crate::engine::admin::topics::stranded::Stranding;
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::bodies::acl::PlainAccessConfig;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::names::{ClusterName, TopicName, is_group_topic};
+use crate::engine::util::generics::SortIndirect;
+
+/// What happens to a topic, a group or another object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Action {
+    /// The file has it, and the server does not.
+    Create,
+    /// Its settings differ.
+    Change,
+    /// The server has it, and the file does not.
+    Delete,
+}
+
+/// A difference between the files and one server, or all of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Difference {
+    /// What has to happen.
+    pub(crate) action: Action,
+    /// `topic`, `group`, `account`, `whiteList`, `user` or `kv`.
+    pub(crate) kind: &'static str,
+    /// Name of the object; `NAMESPACE/KEY` for `kv`.
+    pub(crate) name: String,
+    /// Name of the broker; null for a change on the name servers or on all brokers.
+    pub(crate) broker_name: Option<String>,
+    /// The settings that differ, such as `queues: 4 -> 8`. Secrets are never shown.
+    pub(crate) settings: Vec<String>,
+}
+
+/// A difference, and the requests that remove it.
+pub(crate) struct Change {
+    pub(crate) difference: Difference,
+    /// Whether queues become unreadable, with the messages in them.
+    pub(crate) strands_messages: bool,
+    target: Target,
+    step: Step,
+}
+
+enum Step {
+    Topic(TopicSpec),
+    DeleteTopic(TopicName, ClusterName),
+    Group(Box<SubscriptionGroupConfig>),
+    DeleteGroup,
+    Account(PlainAccessConfig),
+    DeleteAccount,
+    WhiteList(String),
+    Users(Vec<UserChange>),
+    /// Namespace, key, and the value or `None` to delete the key.
+    Kv(String, String, Option<String>),
+}
+
+/// The changes that make a cluster match the files.
+#[derive(Default)]
+pub(crate) struct Plan {
+    /// In the order in which they are made.
+    pub(crate) changes: Vec<Change>,
+    /// Differences that are left as they are.
+    pub(crate) warnings: Vec<String>,
+    pub(crate) stranding: Stranding,
+}
+
+/// Compares one kind of object on one broker.
+struct Comparison<'c> {
+    plan: &'c mut Plan,
+    kind: &'static str,
+    /// `None` for the name servers.
+    broker: Option<&'c BrokerAt>,
+}
+
+impl Comparison<'_> {
+    fn push(
+        &mut self,
+        action: Action,
+        name: &str,
+        settings: Vec<String>,
+        step: Step,
+    ) -> &mut Change {
+        let broker_name = self.broker.map(|broker| broker.name.to_string());
+        let difference =
+            Difference { action, kind: self.kind, name: name.to_owned(), broker_name, settings };
+        let target = Target::Broker(self.broker.map(|b| b.address.clone()).unwrap_or_default());
+        let at = self.plan.changes.len();
+        self.plan.changes.push(Change { difference, strands_messages: false, target, step });
+        &mut self.plan.changes[at]
+    }
+
+    /// Adds `step` if `old` is missing or differs from `new`, or the secret is new.
+    fn put<T: Serialize + Default>(
+        &mut self,
+        name: &str,
+        (old, new): (Option<&T>, &T),
+        has_new_secret: bool,
+        step: Step,
+    ) -> Option<&mut Change> {
+        let before = keys(old.unwrap_or(&T::default()));
+        let differing = keys(new).into_iter().filter(|(key, value)| before.get(key) != Some(value));
+        let mut settings: Vec<String> = differing
+            .map(|(key, value)| match old.and(before.get(&key)) {
+                Some(before) => format!("{key}: {} -> {}", short(before), short(&value)),
+                None => format!("{key}: {}", short(&value)),
+            })
+            .collect();
+        settings.extend((has_new_secret && old.is_some()).then(|| "a new secret".to_owned()));
+        let action = if old.is_some() { Action::Change } else { Action::Create };
+        (old.is_none() || !settings.is_empty()).then(|| self.push(action, name, settings, step))
+    }
+
+    /// Deletes the names in `there` that are not in `wanted`.
+    fn prune<'n, T>(
+        &mut self,
+        there: impl Iterator<Item = &'n str>,
+        wanted: &BTreeMap<String, T>,
+        step: impl Fn(&str) -> Step,
+    ) {
+        for name in there.filter(|name| !wanted.contains_key(*name)) {
+            self.push(Action::Delete, name, Vec::new(), step(name));
+        }
+    }
+}
+
+/// A value as users write it.
+fn short(value: &Value) -> String {
+    match value {
+        Value::Null => "none".to_owned(),
+        Value::String(text) => text.clone(),
+        other => other.to_string().replace('"', "").replace(',', ", "),
+    }
+}
+
+impl Plan {
+    /// Compares `wanted` with the brokers of `target`. `prune` adds the deletion of what the files
+    /// lack. Changes nothing.
+    pub(crate) async fn new(
+        admin: &Admin,
+        target: &Target,
+        wanted: &Wanted,
+        prune: bool,
+    ) -> Result<Self> {
+        let mut plan = Self::default();
+        let unread = wanted.unread.iter().map(|folder| folder.display());
+        plan.warnings.extend(
+            unread.map(|folder| format!("the subfolder {folder} is not read; add it with -f")),
+        );
+        let (brokers, masters) = (admin.brokers_of(target).await?, admin.masters_of(target).await?);
+        if let Some(broker) = brokers.iter().find(|b| !masters.iter().any(|m| m.name == b.name)) {
+            return Err(ClientError::NoBroker { broker: broker.name.clone() });
+        }
+        plan.add_topics(admin, &masters, wanted).await?;
+        for master in &masters {
+            plan.add_groups(admin, (master, masters.len()), wanted).await?;
+        }
+        plan.add_kv(admin, wanted).await?;
+        // Rights come last, because they can lock out this client.
+        for broker in &brokers {
+            plan.add_accounts(admin, broker, wanted).await?;
+        }
+        for master in &masters {
+            plan.add_users(admin, master, wanted).await?;
+        }
+        let own = admin.session().config.credentials.as_ref().map(|own| &own.access_key);
+        plan.changes.retain(
+            |Change { difference: Difference { action, kind, name, .. }, .. }| {
+                let is_own = matches!(*kind, "account" | "user") && own == Some(name);
+                if *action == Action::Delete && prune && is_own {
+                    plan.warnings
+                        .push(format!("{kind} {name} signs these requests, so it is kept"));
+                }
+                *action != Action::Delete || (prune && !is_own)
+            },
+        );
+        plan.warnings.dedup();
+        Ok(plan)
+    }
+
+    async fn add_topics(
+        &mut self,
+        admin: &Admin,
+        masters: &[BrokerAt],
+        wanted: &Wanted,
+    ) -> Result<()> {
+        let Some(topics) = &wanted.file.topics else { return Ok(()) };
+        let mut tables = Vec::new();
+        for master in masters {
+            tables.push(admin.user_topics(&master.address, true).await?.topic_config_table);
+        }
+        for (name, topic) in topics {
+            let olds: Vec<Option<&TopicConfig>> =
+                tables.iter().map(|own| own.get(name.as_str())).collect();
+            if wanted.required_topics.contains(name) && olds.iter().any(Option::is_some) {
+                continue;
+            }
+            let mut named = topic.brokers.iter().flatten().chain(topic.queues_on.keys());
+            if let Some(unknown) = named.find(|own| !masters.iter().any(|m| *m.name == ***own)) {
+                return Err(ClientError::Illegal {
+                    what: "broker",
+                    value: unknown.clone(),
+                    problem: format!("of topic {name} is not among the masters"),
+                });
+            }
+            for (master, old) in masters.iter().zip(&olds) {
+                let new = match wanted.summed_topics.contains(name) {
+                    true => share(topic, *old, &olds),
+                    false => topic.on(&master.name),
+                };
+                if let Some(new) = &new {
+                    let before = old.map(|old| (old.read_queue_nums, old.perm));
+                    self.stranding.add(admin, master, before, &new.spec(name, *old)).await;
+                }
+                self.put_topic(master, name, *old, new);
+            }
+        }
+        let mut there: Vec<&str> =
+            tables.iter().flat_map(|own| own.keys()).map(|name| &**name).collect();
+        there.retain(|name| !is_group_topic(name));
+        there.order();
+        there.dedup();
+        let cluster = masters.first().map(|master| master.cluster.clone()).unwrap_or_default();
+        let delete = |name: &str| Step::DeleteTopic(name.into(), cluster.clone());
+        Comparison { plan: self, kind: "topic", broker: None }.prune(
+            there.into_iter(),
+            topics,
+            delete,
+        );
+        Ok(())
+    }
+
+    fn put_topic(
+        &mut self,
+        master: &BrokerAt,
+        name: &str,
+        old: Option<&TopicConfig>,
+        new: Option<Topic>,
+    ) {
+        let before = old.map(Topic::of);
+        let Some(new) = new else {
+            let warning =
+                || format!("topic {name} stays on {}, which its `brokers` lack", master.name);
+            return self.warnings.extend(before.is_some().then(warning));
+        };
+        let mut comparison = Comparison { plan: self, kind: "topic", broker: Some(master) };
+        let step = Step::Topic(new.spec(name, old));
+        if let Some(change) = comparison.put(name, (before.as_ref(), &new), false, step) {
+            change.strands_messages =
+                before.is_some_and(|before| new.readable() < before.readable());
+        }
+    }
+
+    async fn add_groups(
+        &mut self,
+        admin: &Admin,
+        (master, masters): (&BrokerAt, usize),
+        wanted: &Wanted,
+    ) -> Result<()> {
+        let Some(groups) = &wanted.file.groups else { return Ok(()) };
+        let there = admin.user_groups(&master.address).await?.subscription_group_table;
+        let mut comparison = Comparison { plan: self, kind: "group", broker: Some(master) };
+        for (name, group) in groups {
+            let (old, mut new) = (there.get(name.as_str()), group.normalized());
+            if wanted.summed_groups.contains(name) {
+                new.retry_queues = part(new.retry_queues, masters);
+            }
+            let step = Step::Group(Box::new(new.config(name, old)));
+            comparison.put(name, (old.map(Group::of).as_ref(), &new), false, step);
+        }
+        comparison.prune(there.keys().map(|name| &**name), groups, |_| Step::DeleteGroup);
+        Ok(())
+    }
+
+    async fn add_kv(&mut self, admin: &Admin, wanted: &Wanted) -> Result<()> {
+        let mut comparison = Comparison { plan: self, kind: "kv", broker: None };
+        for (namespace, values) in wanted.file.kv.iter().flatten() {
+            let there = admin.kv_list(namespace).await?;
+            let gone = there.keys().filter(|key| !values.contains_key(*key));
+            for key in values.keys().chain(gone) {
+                let (action, setting) = match (there.get(key), values.get(key)) {
+                    (None, Some(new)) => (Action::Create, new.clone()),
+                    (Some(old), Some(new)) if old != new => {
+                        (Action::Change, format!("{old} -> {new}"))
+                    }
+                    (Some(old), None) => (Action::Delete, old.clone()),
+                    _ => continue,
+                };
+                let step = Step::Kv(namespace.clone(), key.clone(), values.get(key).cloned());
+                comparison.push(action, &format!("{namespace}/{key}"), vec![setting], step);
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_accounts(
+        &mut self,
+        admin: &Admin,
+        broker: &BrokerAt,
+        wanted: &Wanted,
+    ) -> Result<()> {
+        if wanted.file.accounts.is_none() && wanted.file.white_list.is_none() {
+            return Ok(());
+        }
+        let (there, addresses) = accounts_at(admin, &broker.address).await?;
+        let mut comparison = Comparison { plan: self, kind: "account", broker: Some(broker) };
+        for (name, account) in wanted.file.accounts.iter().flatten() {
+            let old = there.get(name);
+            let old_secret = old.and_then(|old| old.secret_key.as_deref());
+            let secret = account
+                .secret
+                .as_deref()
+                .or(old_secret)
+                .ok_or_else(|| no_secret("account", name))?;
+            let config = account.config(name, secret);
+            let pair = (old.map(Account::of), Account::of(&config));
+            comparison.put(
+                name,
+                (pair.0.as_ref(), &pair.1),
+                Some(secret) != old_secret,
+                Step::Account(config),
+            );
+        }
+        if let Some(accounts) = &wanted.file.accounts {
+            comparison.prune(there.keys().map(String::as_str), accounts, |_| Step::DeleteAccount);
+        }
+        if let Some(list) = wanted.file.white_list.as_ref().filter(|list| **list != addresses) {
+            let setting = format!("[{}] -> [{}]", addresses.join(", "), list.join(", "));
+            comparison.kind = "whiteList";
+            comparison.push(Action::Change, "-", vec![setting], Step::WhiteList(list.join(",")));
+        }
+        Ok(())
+    }
+
+    async fn add_users(&mut self, admin: &Admin, master: &BrokerAt, wanted: &Wanted) -> Result<()> {
+        let Some(users) = &wanted.file.users else { return Ok(()) };
+        let there = users_at(admin, &master.address).await?;
+        let mut comparison = Comparison { plan: self, kind: "user", broker: Some(master) };
+        for (name, user) in users {
+            let (old, old_secret) =
+                there.get(name).map(|(old, secret)| (old, secret.as_ref())).unzip();
+            if old.is_none() && user.secret.is_none() {
+                return Err(no_secret("user", name));
+            }
+            let secret = user.secret.clone().filter(|secret| Some(secret) != old_secret.flatten());
+            let (new, has_new_secret) = (user.normalized(), secret.is_some());
+            comparison.put(
+                name,
+                (old, &new),
+                has_new_secret,
+                Step::Users(new.changes(name, secret, old)),
+            );
+        }
+        let delete = |name: &str| Step::Users(vec![UserChange::Delete(name.to_owned())]);
+        comparison.prune(there.keys().map(String::as_str), users, delete);
+        Ok(())
+    }
+}
+
+fn no_secret(what: &'static str, name: &str) -> ClientError {
+    let problem = "is new, and needs the key `secretEnv` or `secret`".to_owned();
+    ClientError::Illegal { what, value: name.to_owned(), problem }
+}
+
+/// One of `parts` parts of `total`, rounded up.
+fn part(total: i32, parts: usize) -> i32 {
+    (total.max(0) as usize).div_ceil(parts.max(1)) as i32
+}
+
+/// The part for one broker of a topic whose queues are sums. An existing topic stays on its brokers,
+/// and keeps its queues if their sums are right.
+fn share(total: &Topic, old: Option<&TopicConfig>, olds: &[Option<&TopicConfig>]) -> Option<Topic> {
+    let existing: Vec<&TopicConfig> = olds.iter().flatten().copied().collect();
+    if old.is_none() && !existing.is_empty() {
+        return None;
+    }
+    let parts = if existing.is_empty() { olds.len() } else { existing.len() };
+    let of = |total: i32, count: fn(&TopicConfig) -> i32| {
+        let sum = existing.iter().map(|config| count(config)).fold(0, i32::saturating_add);
+        old.filter(|_| sum == total).map_or(part(total, parts), count)
+    };
+    let mut topic = total.clone();
+    topic.read_queues = Some(of(total.readable(), |config| config.read_queue_nums));
+    topic.queues = of(total.queues, |config| config.write_queue_nums);
+    topic.on("")
+}
+
+impl Change {
+    /// Makes the change. Returns the failure of the first server that did not make it.
+    pub(crate) async fn make(&self, admin: &Admin) -> Option<Failure> {
+        match self.outcomes(admin).await {
+            Ok(outcomes) => outcomes.into_iter().find_map(|outcome| outcome.error),
+            Err(error) => Some(Failure::from(&error)),
+        }
+    }
+
+    async fn outcomes(&self, admin: &Admin) -> Result<Vec<Outcome>> {
+        let (target, name) = (&self.target, self.difference.name.as_str());
+        match &self.step {
+            Step::Topic(spec) => Ok(admin.topic_create(spec, target).await?.brokers),
+            Step::DeleteTopic(topic, cluster) => {
+                let deleted = admin.topic_delete(topic, Some(cluster)).await?;
+                Ok([deleted.brokers, deleted.name_servers].concat())
+            }
+            Step::Group(config) => admin.group_update(target, config).await,
+            Step::DeleteGroup => admin.group_delete(target, &name.into(), true).await,
+            Step::Account(config) => admin.acl_account_put(target, config).await,
+            Step::DeleteAccount => admin.acl_account_delete(target, name).await,
+            Step::WhiteList(addresses) => admin.acl_white_list_set(target, addresses, None).await,
+            Step::Users(changes) => {
+                for broker in admin.brokers_of(target).await? {
+                    for change in changes {
+                        admin.change_users_at(&broker.address, change).await?;
+                    }
+                }
+                Ok(Vec::new())
+            }
+            Step::Kv(namespace, key, Some(value)) => Ok(admin.kv_put(namespace, key, value).await),
+            Step::Kv(namespace, key, None) => Ok(admin.kv_delete(namespace, key).await),
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Creates a backup of a running cluster.
+//!
+//! The order of the first steps decides what happens to a message that moves meanwhile. Offsets of
+//! groups and waiting messages are noted before the ends of the queues, so a message can be in a backup
+//! twice, or be consumed twice after a restore, but is never missing.
+
+use std::collections::HashMap;
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::format::{Block, Encoder};
+use super::{Header, Span, Summary};
+use crate::engine::admin::for_all;
+use crate::engine::admin::toolkit::copy::Meter;
+use crate::engine::admin::toolkit::copy::alignment::Landmark;
+use crate::engine::admin::toolkit::copy::catalog::Unsettled;
+use crate::engine::admin::toolkit::copy::origin::LogId;
+use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
+use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::admin::toolkit::transfer::waiting::{Backlog, Waiting};
+use crate::engine::client::consume::pull::first_offset_since;
+use crate::engine::client::error::ClientError;
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::TOOLS_GROUP;
+use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{boxed, spawn_blocking};
+
+/// Queues that are read at the same time.
+pub(super) const QUEUES_AT_ONCE: usize = 8;
+/// Blocks that wait for the thread that compresses and writes them.
+pub(super) const BLOCKS_AHEAD: usize = 4;
+
+/// What a backup contains.
+#[derive(Default)]
+pub(crate) struct Scope {
+    /// Names of topics, in which `*` is any text. Without any: those of `earlier`, or else all.
+    pub(crate) patterns: Vec<String>,
+    pub(crate) from: Option<TimestampMs>,
+    pub(crate) until: Option<TimestampMs>,
+    /// The backup to continue.
+    pub(crate) earlier: Option<Summary>,
+}
+
+/// A backup whose content is decided.
+pub(crate) struct Snapshot {
+    site: Site,
+    header: Header,
+    backlogs: Vec<Backlog>,
+    pub(crate) unsettled: Unsettled,
+    times: (Option<TimestampMs>, Option<TimestampMs>),
+}
+
+impl Snapshot {
+    pub(crate) async fn take(site: Site, scope: Scope) -> Result<Self> {
+        let (id, created) = (format!("{:016x}", rand::random::<u64>()), TimestampMs::now());
+        let mut catalog = site.catalog().await?;
+        catalog.check_patterns(&scope.patterns)?;
+        let earlier = scope.earlier.as_ref();
+        let patterns = match earlier {
+            Some(earlier) if scope.patterns.is_empty() => earlier.header.patterns.clone(),
+            _ => scope.patterns,
+        };
+        catalog.select(&patterns);
+        let unsettled = site.unsettled(&catalog).await?;
+        let (brokers, mut backlogs) = (site.brokers(), Vec::new());
+        for broker in &brokers {
+            backlogs.push(site.backlog(broker).await?);
+        }
+        site.until_all_dispatched().await?;
+        let mut known = HashMap::new();
+        for (span, count) in
+            earlier.iter().flat_map(|e| e.header.spans.iter().zip(&e.trailer.counts))
+        {
+            known.insert(&span.queue, Span { after: count.last.or(span.after), ..span.clone() });
+        }
+        let times = (scope.from, scope.until);
+        let spans = for_all(catalog.queues(), |queue| {
+            let (site, log, earlier) = (
+                site.clone(),
+                LogId::new(&id, &queue),
+                known.get(&queue).cloned().zip(earlier.map(|own| own.header.created)),
+            );
+            async move { span(&site, (queue, log), times, earlier).await }
+        });
+        let spans = spans.await.into_iter().collect::<Result<_, _>>()?;
+        let previous = earlier.map(|earlier| earlier.header.id.clone());
+        let header = Header { id, previous, created, patterns, brokers, catalog, spans };
+        Ok(Self { site, header, backlogs, unsettled, times })
+    }
+
+    /// Reads the messages and writes the backup. `meter` counts the messages. After an error, or if
+    /// the future is dropped, `out` gets no trailer.
+    pub(crate) async fn write(
+        mut self,
+        out: Box<dyn Write + Send>,
+        meter: &Arc<Meter>,
+    ) -> Result<Summary> {
+        meter.start(self.header.spans.iter().map(Span::len).sum());
+        // `None` says that the backup is complete.
+        let (blocks, mut received) = mpsc::channel::<Option<Block>>(BLOCKS_AHEAD);
+        let header = self.header.clone();
+        let mut writing = spawn_blocking(move || {
+            let mut encoder = Encoder::new(out, header)?;
+            loop {
+                match received.blocking_recv().ok_or(io::ErrorKind::Interrupted)? {
+                    Some(block) => encoder.write(&block)?,
+                    None => return encoder.finish(),
+                }
+            }
+        });
+        let written = tokio::select! {
+            written = &mut writing => written,
+            read = self.read(&blocks, meter) => {
+                read?;
+                drop(blocks.send(None).await);
+                writing.await
+            }
+        };
+        Ok(written.map_err(io::Error::other)??)
+    }
+
+    /// Sends all blocks. A closed channel is no error here: the writer reports why it has ended.
+    async fn read(
+        &mut self,
+        blocks: &mpsc::Sender<Option<Block>>,
+        meter: &Arc<Meter>,
+    ) -> Result<()> {
+        let mut spans =
+            self.header.spans.iter().cloned().enumerate().filter(|(_, span)| span.len() > 0);
+        let mut tasks = JoinSet::<Result<()>>::new();
+        loop {
+            for (number, span) in spans.by_ref().take(QUEUES_AT_ONCE - tasks.len()) {
+                let (site, blocks, meter) = (self.site.clone(), blocks.clone(), meter.clone());
+                tasks.spawn(boxed(async move {
+                    let mut walk = Walk::new(&site, &span.queue, (span.from, span.to));
+                    let (mut first, mut chunks) = (None, 0);
+                    while let Some(chunk) = walk.next().await? {
+                        first = first
+                            .or_else(|| records(&chunk).next().map(|own| Landmark::of(&own.0)));
+                        chunks += 1;
+                        meter.add(records(&chunk).count() as u64);
+                        drop(blocks.send(Some(Block::Messages(number, chunk))).await);
+                    }
+                    match first.filter(|_| chunks > 1) {
+                        Some(first) if first.confirm(&site, &span.queue).await?.is_none() => {
+                            Err(CopyError::Replaced(span.queue))
+                        }
+                        _ => Ok(()),
+                    }
+                }));
+            }
+            let Some(ended) = tasks.join_next().await else { break };
+            ended.map_err(|error| CopyError::File(io::Error::other(error)))??;
+        }
+        let (from, until) = self.times;
+        let is_wanted = |message: &Waiting| {
+            let stored = Record::decode(&message.record).map(|record| record.store_timestamp).ok();
+            self.header.catalog.topics.contains_key(&message.queue.topic)
+                && stored >= from
+                && (until.is_none() || stored < until)
+        };
+        for (number, backlog) in self.backlogs.iter_mut().enumerate() {
+            while let Some(mut messages) = backlog.next().await? {
+                messages.retain(is_wanted);
+                drop(blocks.send(Some(Block::Delayed(number, messages))).await);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Decides which part of `queue` the backup has. `earlier` is its span in the earlier backup, with
+/// the last message that this and all backups before it have, and the time of that backup.
+async fn span(
+    site: &Site,
+    (queue, log): (MessageQueue, LogId),
+    (from, until): (Option<TimestampMs>, Option<TimestampMs>),
+    earlier: Option<(Span, TimestampMs)>,
+) -> Result<Span, ClientError> {
+    let (min, max) = site.ends(&queue).await?;
+    let offset_at = async |time: Option<TimestampMs>, otherwise: QueueOffset| {
+        let Some(time) = time.filter(|_| min < max) else { return Ok(otherwise) };
+        let (session, group) = (site.admin.session(), TOOLS_GROUP.into());
+        let search = |_| first_offset_since(session, &group, &queue, time);
+        site.patiently(&queue.broker_name, search).await.map(|offset| offset.clamp(min, max))
+    };
+    let (from, to) = (offset_at(from, min).await?, offset_at(until, max).await?);
+    let mut span = Span { queue, log, from, to: to.max(from), after: None };
+    let Some((earlier, created)) = earlier.filter(|own| own.0.to <= max) else { return Ok(span) };
+    // A topic that was deleted and created again has newer messages at the same offsets.
+    if earlier.to > min {
+        let last = earlier.after.filter(|last| last.offset >= min);
+        let bytes = site.record_at(&span.queue, last.map_or(min, |last| last.offset)).await?;
+        let is_old = |stored| last.map_or(stored <= created, |last| stored == last.stored);
+        if !records(&bytes).next().is_some_and(|(record, _)| is_old(record.store_timestamp)) {
+            return Ok(span);
+        }
+    }
+    span.from = earlier.to.max(min);
+    Ok(Span { log: earlier.log, to: to.max(span.from), after: earlier.after, ..span })
+}

@@ -1,0 +1,339 @@
+//! Restores a backup into a running cluster. A restore that is repeated sends only what is missing.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+use tokio::task::{JoinHandle, JoinSet};
+
+use super::create::{BLOCKS_AHEAD, QUEUES_AT_ONCE};
+use super::format::{Block, Decoder};
+use super::{Header, Span};
+use crate::engine::admin::for_all;
+use crate::engine::admin::toolkit::copy::Meter;
+use crate::engine::admin::toolkit::copy::catalog::Catalog;
+use crate::engine::admin::toolkit::copy::names::Names;
+use crate::engine::admin::toolkit::copy::notes::DEFAULT_NAME;
+use crate::engine::admin::toolkit::copy::offsets::{Carried, Consumed, Copied};
+use crate::engine::admin::toolkit::copy::origin::LogId;
+use crate::engine::admin::toolkit::copy::placement::Placement;
+use crate::engine::admin::toolkit::copy::timers::Timers;
+use crate::engine::admin::toolkit::copy::writer::Writer;
+use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
+use crate::engine::admin::toolkit::transfer::reading::records;
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::protocol::names::{MessageQueue, TopicName};
+use crate::engine::util::generics::{CollectSorted, boxed, spawn_blocking};
+
+/// What to restore, and how.
+#[derive(Clone, Default)]
+pub(crate) struct Options {
+    /// Names of topics in the backup, in which `*` is any text; none for all.
+    pub(crate) patterns: Vec<String>,
+    pub(crate) names: Names,
+    /// Whether the topics may have other messages.
+    pub(crate) appends: bool,
+}
+
+/// What a restore has done.
+#[derive(Debug, Default)]
+pub(crate) struct Restored {
+    /// Messages that were sent.
+    pub(crate) messages: u64,
+    /// Messages that the target already had.
+    pub(crate) present: u64,
+    pub(crate) delayed: u64,
+    /// Delayed messages that are due later than the target can delay them.
+    pub(crate) too_late: u64,
+    pub(crate) carried: Carried,
+}
+
+/// What the restore of a file passes on to that of the next one.
+#[derive(Default)]
+pub(crate) struct Chain {
+    /// By the queues of the target.
+    writers: BTreeMap<MessageQueue, Writer>,
+    consumed: Consumed,
+}
+
+/// A restore that has changed nothing yet.
+pub(crate) struct Restore {
+    target: Site,
+    catalog: Catalog,
+    names: Arc<Names>,
+    placement: Placement,
+    spans: Vec<Span>,
+    /// By the numbers of the restored spans.
+    writers: HashMap<usize, Writer>,
+    /// Retry and dead-letter topics with messages that belong to the old name of a topic.
+    pub(crate) left_out: Vec<TopicName>,
+}
+
+impl Restore {
+    /// Decides where each queue goes, and finds what an earlier attempt has restored.
+    pub(crate) async fn plan(
+        target: &Site,
+        header: &Header,
+        options: &Options,
+        chain: &mut Chain,
+    ) -> Result<Self> {
+        let (mut catalog, mut names) = (header.catalog.clone(), options.names.clone());
+        catalog.check_patterns(&options.patterns)?;
+        catalog.select(&options.patterns);
+        let mut left_out = names.complete(&mut catalog)?;
+        left_out.retain(|topic| {
+            header.spans.iter().any(|span| span.queue.topic == *topic && span.len() > 0)
+        });
+        let placement = Placement::new(target, DEFAULT_NAME, &catalog, &names).await?;
+        target.until_all_dispatched().await?;
+        let names = Arc::new(names);
+        let mut slowest = HashMap::new();
+        for own in &catalog.offsets {
+            let lowest = slowest.entry(&own.queue).or_insert(own.offset.0);
+            *lowest = own.offset.0.min(*lowest);
+        }
+        let openings = header.spans.iter().enumerate().filter_map(|(at, span)| {
+            let queue = placement.queues.get(&span.queue)?.clone();
+            let earlier = chain.writers.remove(&queue).filter(|own| own.survey.log == span.log);
+            let opening = Opening {
+                target: target.clone(),
+                names: names.clone(),
+                is_new: placement.new_queues.contains(&queue),
+                appends: options.appends,
+                own_log: LogId::new(&header.id, &span.queue),
+                slowest: slowest.get(&span.queue).copied(),
+            };
+            let span = span.clone();
+            Some(async move { Ok((at, opening.open(&span, queue, earlier).await?)) })
+        });
+        let writers = for_all(openings, |open| open).await.into_iter().collect::<Result<_>>()?;
+        let (target, spans) = (target.clone(), header.spans.clone());
+        Ok(Self { target, catalog, names, placement, spans, writers, left_out })
+    }
+
+    /// The numbers of topics and groups.
+    pub(crate) fn size(&self) -> (usize, usize) {
+        (self.catalog.topics.len(), self.catalog.groups.len())
+    }
+
+    /// The number of messages in the restored spans, and how many of them the target lacks.
+    pub(crate) fn messages(&self) -> (u64, u64) {
+        self.writers.iter().fold((0, 0), |(total, lacking), (at, writer)| {
+            let span = &self.spans[*at];
+            (total.saturating_add(span.len()), lacking.saturating_add(missing(span, writer)))
+        })
+    }
+
+    /// Finds the messages of `file` that the target has by other means. Changes nothing.
+    pub(crate) async fn search(&mut self, file: Decoder<impl Read + Send + 'static>) -> Result<()> {
+        let can_find = |(at, own): (&usize, &Writer)| {
+            own.survey.has_foreign() && missing(&self.spans[*at], own) > 0
+        };
+        if !self.writers.iter().any(can_find) {
+            return Ok(());
+        }
+        let (mut blocks, reading) = read(file, (), |(), _| ());
+        while let Some(block) = blocks.recv().await {
+            if let Block::Messages(span, bytes) = block
+                && let Some(writer) = self.writers.get_mut(&span)
+            {
+                writer.survey.missing(&bytes).await?;
+            }
+        }
+        reading.await.map_err(io::Error::other)?
+    }
+
+    /// Fails if the first copies for a queue would follow other or newer messages. Retries and dead
+    /// letters may: a group has them for all its topics.
+    pub(crate) fn check_vacant(&self) -> Result<()> {
+        for (at, writer) in &self.writers {
+            let (span, survey) = (&self.spans[*at], &writer.survey);
+            let begins = survey.last.is_none() && missing(span, writer) > 0;
+            let has_newer = survey.alignment.lock().forth.gap(span.from.0).end < span.to.0;
+            if begins
+                && (has_newer || survey.has_foreign())
+                && self.catalog.owner(&span.queue.topic).is_none()
+            {
+                return Err(CopyError::Occupied(self.names.topic(&span.queue.topic).into()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores the rest of `file`; delayed messages and offsets only if it `is_last`. `meter` counts
+    /// messages. `watch` sees each block, with `watcher`.
+    pub(crate) async fn run<W: Send + 'static>(
+        mut self,
+        (file, is_last): (Decoder<impl Read + Send + 'static>, bool),
+        chain: &mut Chain,
+        (watcher, watch): (W, Watch<W>),
+        meter: &Arc<Meter>,
+    ) -> Result<(Restored, W)> {
+        meter.start(self.messages().0);
+        self.placement.create(&self.target).await?;
+        self.target.reset_stale_offsets(self.placement.queues.values().collect_sorted()).await?;
+        let (mut blocks, reading) = read(file, watcher, watch);
+        let mut writes = Writes { idle: std::mem::take(&mut self.writers), ..Writes::default() };
+        let mut block = blocks.recv().await;
+        while let Some(Block::Messages(span, bytes)) = block {
+            writes.start(span, bytes, meter.clone()).await?;
+            block = blocks.recv().await;
+        }
+        writes.finish().await?;
+        let placed = |at: usize| self.placement.queues[&self.spans[at].queue].clone();
+        chain.writers.extend(writes.idle.into_iter().map(|(at, writer)| (placed(at), writer)));
+        let mut timers = Timers::new(&self.target, &self.placement, &self.names);
+        while let Some(own) = block {
+            match own {
+                Block::Delayed(_, messages) if is_last => {
+                    timers.send(&messages, &mut chain.writers).await?
+                }
+                Block::Delayed(..) => {}
+                Block::Messages(..) => Err(io::Error::other("its blocks are not in order"))?,
+            }
+            block = blocks.recv().await;
+        }
+        let watcher = reading.await.map_err(io::Error::other)??;
+        self.note_offsets(chain);
+        let carried = match is_last {
+            true => self.target.carry_offsets(None, &chain.consumed).await?,
+            false => Carried::default(),
+        };
+        let Timers { sent: delayed, too_late, .. } = timers;
+        let (messages, present) = (writes.sent, writes.read - writes.sent);
+        Ok((Restored { messages, present, delayed, too_late, carried }, watcher))
+    }
+
+    /// Replaces what earlier files have said about the offsets in the restored queues.
+    fn note_offsets(&self, Chain { writers, consumed }: &mut Chain) {
+        let queues: BTreeSet<_> = self.placement.queues.values().collect_sorted();
+        consumed.offsets.retain(|(_, queue), _| !queues.contains(queue));
+        consumed.offsets.extend(self.catalog.offsets.iter().filter_map(|own| {
+            let queue = self.placement.queues.get(&own.queue)?.clone();
+            Some(((self.names.group(&own.group), queue), own.offset.0))
+        }));
+        consumed.groups =
+            self.catalog.groups.keys().map(|own| self.names.group(own)).collect_sorted();
+        consumed.queues.extend(writers.iter().map(|(queue, Writer { survey, .. })| {
+            let is_outdated = survey.is_source && survey.last.is_none();
+            (queue.clone(), Copied { alignment: survey.alignment.clone(), is_outdated })
+        }));
+    }
+}
+
+/// The number of messages in `span` that the target is not known to have.
+fn missing(span: &Span, Writer { survey, .. }: &Writer) -> u64 {
+    survey.alignment.lock().forth.unmapped(span.from.0.max(survey.floor)..span.to.0)
+}
+
+type Watch<W> = fn(&mut W, &Block);
+
+/// Decodes `file` on a thread, which returns `watcher` at the end.
+fn read<W: Send + 'static>(
+    mut file: Decoder<impl Read + Send + 'static>,
+    mut watcher: W,
+    watch: Watch<W>,
+) -> (mpsc::Receiver<Block>, JoinHandle<Result<W>>) {
+    let (sender, blocks) = mpsc::channel(BLOCKS_AHEAD);
+    let reading = spawn_blocking(move || {
+        while let Some(block) = file.next()? {
+            watch(&mut watcher, &block);
+            sender.blocking_send(block).map_err(|_| io::Error::from(io::ErrorKind::Interrupted))?;
+        }
+        Ok(watcher)
+    });
+    (blocks, reading)
+}
+
+/// What is needed to open the writer of a span.
+struct Opening {
+    target: Site,
+    names: Arc<Names>,
+    is_new: bool,
+    appends: bool,
+    /// The log of a span that continues no other.
+    own_log: LogId,
+    /// The lowest offset of a group in the queue.
+    slowest: Option<i64>,
+}
+
+impl Opening {
+    /// Returns the writer that restores `span` into `queue`. Reuses `earlier`, the writer of the previous backup.
+    async fn open(
+        self,
+        span: &Span,
+        queue: MessageQueue,
+        earlier: Option<Writer>,
+    ) -> Result<Writer> {
+        let open = |log| {
+            Writer::open(self.target.clone(), (log, queue.clone()), self.names.clone(), self.is_new)
+        };
+        let (mut writer, slowest) = match earlier {
+            Some(writer) => (writer, None),
+            None => (open(span.log.clone()).await?, self.slowest),
+        };
+        writer.names = self.names.clone();
+        let Some(after) = span.after.map(|after| after.offset.0) else { return Ok(writer) };
+        let survey = &writer.survey;
+        let lacks = |at| at >= survey.floor && survey.alignment.lock().forth.get(at).is_none();
+        let has_gap = span.len() > 0 && lacks(after);
+        // Only the earlier files can tell whether a group needs one of the other messages.
+        let is_unclear = slowest.filter(|at| *at <= after && lacks(*at)).is_some_and(|at| {
+            let both = survey.alignment.lock();
+            both.foreign(0) > both.foreign(both.limit(at))
+        });
+        match self.appends {
+            false if has_gap || is_unclear => Err(CopyError::Gap(queue.topic)),
+            // Under the shared id, the earlier messages could later count as expired.
+            true if has_gap => open(self.own_log.clone()).await,
+            _ => Ok(writer),
+        }
+    }
+}
+
+/// Writes blocks of several queues at a time, and those of one queue in order.
+#[derive(Default)]
+struct Writes {
+    idle: HashMap<usize, Writer>,
+    busy: Vec<usize>,
+    tasks: JoinSet<(usize, Writer, Result<u64>)>,
+    read: u64,
+    sent: u64,
+}
+
+impl Writes {
+    /// Starts to write `bytes`, unless the span is not restored.
+    async fn start(&mut self, span: usize, bytes: bytes::Bytes, meter: Arc<Meter>) -> Result<()> {
+        while self.busy.contains(&span) || self.busy.len() >= QUEUES_AT_ONCE {
+            self.finish_one().await?;
+        }
+        let Some(mut writer) = self.idle.remove(&span) else { return Ok(()) };
+        let count = records(&bytes).count() as u64;
+        self.read += count;
+        self.busy.push(span);
+        self.tasks.spawn(boxed(async move {
+            let sent = writer.write(&bytes).await;
+            meter.add(count);
+            (span, writer, sent)
+        }));
+        Ok(())
+    }
+
+    async fn finish_one(&mut self) -> Result<()> {
+        if let Some(ended) = self.tasks.join_next().await {
+            let (span, writer, sent) = ended.map_err(io::Error::other)?;
+            self.busy.retain(|busy| *busy != span);
+            self.idle.insert(span, writer);
+            self.sent += sent?;
+        }
+        Ok(())
+    }
+
+    async fn finish(&mut self) -> Result<()> {
+        while !self.busy.is_empty() {
+            self.finish_one().await?;
+        }
+        Ok(())
+    }
+}

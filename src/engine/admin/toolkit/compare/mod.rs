@@ -1,0 +1,176 @@
+//! Tells whether a cluster has what another cluster or a backup has (`docs/compare.md`).
+//!
+//! It is a second opinion on copies: messages are matched by id and content, never by the marks or
+//! the placement of a copier. A request that fails ends the comparison without a result.
+//!
+//! Each message becomes a fingerprint of 32 bytes. Those of a topic are sorted, on disk if they are
+//! many, and joined (`tally.rs`). The quick form first takes out what fits at both ends (`runs.rs`).
+
+mod fingerprint;
+mod report;
+mod runs;
+mod settings;
+mod side;
+mod sorter;
+mod tally;
+mod topic;
+
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+pub(crate) use self::fingerprint::Identity;
+pub(crate) use self::report::{Part, Row, Verdict};
+pub(crate) use self::side::Recording;
+use self::side::{Side, Topic};
+use self::tally::TARGET;
+use self::topic::Pair;
+use super::copy::Meter;
+use super::copy::catalog::Catalog;
+use super::copy::names::Names;
+use super::transfer::error::Result;
+use super::transfer::site::Site;
+use crate::engine::protocol::names::GroupName;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
+
+/// Topics that are compared at the same time.
+const TOPICS_AT_ONCE: usize = 4;
+
+pub(crate) enum Source {
+    Cluster(Site),
+    Backup(Box<Recording>),
+}
+
+/// What is compared.
+#[derive(Default)]
+pub(crate) struct Scope {
+    /// Names of topics in the source, in which `*` is any text; none for all.
+    pub(crate) patterns: Vec<String>,
+    pub(crate) names: Names,
+    /// Groups of the target that have consumed there, besides those that have members now.
+    pub(crate) moved: BTreeSet<GroupName>,
+}
+
+/// How much is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// The ends of the queues, and the messages that these do not account for.
+    Quick,
+    /// Like `Quick`, but looks only for losses, and reads a whole topic before it reports one.
+    Losses,
+    Full,
+}
+
+struct Comparison<'c> {
+    sides: [Side; 2],
+    target: &'c Site,
+    scope: Scope,
+    depth: Depth,
+    identity: Identity,
+    now: TimestampMs,
+    meter: &'c Meter,
+}
+
+/// Returns the rows, sorted by part and topic. A recording must have the same `identity`. In the
+/// full form, `meter` counts the messages of both sides.
+pub(crate) async fn compare(
+    source: Source,
+    target: &Site,
+    mut scope: Scope,
+    (depth, identity): (Depth, Identity),
+    meter: &Meter,
+) -> Result<Vec<Row>> {
+    let mut catalog = match &source {
+        Source::Cluster(site) => site.catalog().await?,
+        Source::Backup(recording) => recording.catalog.clone(),
+    };
+    catalog.check_patterns(&scope.patterns)?;
+    catalog.select(&scope.patterns);
+    scope.names.complete(&mut catalog)?;
+    let mut rows = match &source {
+        Source::Cluster(site) if depth != Depth::Losses => {
+            in_flight(site, &catalog, &scope.names).await?
+        }
+        _ => Vec::new(),
+    };
+    // The source comes first: what a running copier adds meanwhile is then not missing.
+    let source = match source {
+        Source::Cluster(site) => Side::of_cluster(&site, catalog, identity).await?,
+        Source::Backup(recording) => Side::of_recording(*recording, catalog).await?,
+    };
+    let (mut catalog, names) = (target.catalog().await?, &scope.names);
+    if !scope.patterns.is_empty() || depth == Depth::Losses {
+        let (topics, groups) = (source.catalog.topics.keys(), source.catalog.groups.keys());
+        let topics: BTreeSet<_> = topics.map(|name| names.topic(name)).collect_sorted();
+        let groups: BTreeSet<_> = groups.map(|name| names.group(name)).collect_sorted();
+        catalog.topics.retain(|name, _| topics.contains(&**name));
+        catalog.groups.retain(|name, _| groups.contains(name));
+    }
+    let sides = [source, Side::of_cluster(target, catalog, identity).await?];
+    let now = TimestampMs::now();
+    rows.extend(Comparison { sides, target, scope, depth, identity, now, meter }.rows().await?);
+    rows.order_by(|a, b| (a.part, &a.group, &a.topic).cmp(&(b.part, &b.group, &b.topic)));
+    Ok(rows)
+}
+
+/// Returns rows for what the source may still deliver, but what cannot be compared: open transactions,
+/// unacknowledged messages, and state in RocksDB.
+async fn in_flight(site: &Site, catalog: &Catalog, names: &Names) -> Result<Vec<Row>> {
+    let mut rows = Vec::new();
+    for broker in site.brokers() {
+        site.until_dispatched(&broker).await?;
+        // An unknown topic has an empty name.
+        let mut add = |topic: &str, group, count: i64, words: String| {
+            if topic.is_empty() || catalog.topics.contains_key(topic) {
+                let topic = (!topic.is_empty()).then(|| names.topic(topic).into());
+                let mut row = Row { part: Part::InFlight, topic, group, ..Row::default() };
+                row.counts.source = count.unsigned_abs();
+                row.add(Verdict::Differs, format!("{words} on {broker}"));
+                rows.push(row);
+            }
+        };
+        for (topic, open) in site.open_transactions(&broker).await? {
+            add(&topic, None, open.count, format!("{} in open transactions", open.count));
+        }
+        for ((topic, group), count) in site.unacknowledged(&broker).await? {
+            let words = format!("{count} unacknowledged by {group}");
+            add(&topic, Some(names.group(&group)), count, words);
+        }
+        for what in site.hidden_state(&broker).await? {
+            add("", None, 0, format!("{what} cannot be seen"));
+        }
+    }
+    Ok(rows)
+}
+
+impl Comparison<'_> {
+    async fn rows(&self) -> Result<Vec<Row>> {
+        let ([source, target], absent) = (&self.sides, Topic::default());
+        let pairs = source.topics.iter().map(|(name, topic)| {
+            let names = [&**name, self.scope.names.topic(name)];
+            let topics = [topic, target.topics.get(names[TARGET]).unwrap_or(&absent)];
+            Pair { all: self, names, topics }
+        });
+        if self.depth == Depth::Full {
+            let queues = pairs.clone().flat_map(|pair| pair.topics).flat_map(|own| &own.queues);
+            let lengths = queues.map(|queue| queue.offsets.end.abs_diff(queue.offsets.start));
+            self.meter.start(lengths.fold(0, u64::saturating_add));
+        }
+        let mut rows = match self.depth {
+            Depth::Losses => Vec::new(),
+            _ => settings::compare(&self.sides, &self.scope.names),
+        };
+        let mut topics = stream::iter(pairs).map(Pair::compare).buffer_unordered(TOPICS_AT_ONCE);
+        while let Some(own) = topics.try_next().await? {
+            let is_wanted = |row: &Row| self.depth != Depth::Losses || row.result > Verdict::Ahead;
+            rows.extend(own.into_iter().filter(is_wanted));
+        }
+        Ok(rows)
+    }
+
+    /// Whether `group` consumes in the target. Offsets alone cannot tell consuming from skipping.
+    async fn has_moved(&self, group: &GroupName) -> Result<bool> {
+        Ok(self.scope.moved.contains(group) || self.target.has_members(group).await?)
+    }
+}

@@ -1,0 +1,105 @@
+//! Compares the settings of topics and groups, under the names that cluster files have for them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::report::{Counts, Row, Verdict};
+use super::side::Side;
+use crate::engine::admin::toolkit::apply::catalog::{Group, Topic};
+use crate::engine::admin::toolkit::copy::catalog::Catalog;
+use crate::engine::admin::toolkit::copy::names::Names;
+use crate::engine::protocol::names::{GroupName, TopicName};
+
+/// The values that the brokers have for each setting.
+type Settings = BTreeMap<String, BTreeSet<String>>;
+/// A topic or a group, by its name in the target.
+type Owner = (Option<GroupName>, Option<TopicName>);
+
+pub(super) fn compare([source, target]: &[Side; 2], names: &Names) -> Vec<Row> {
+    let (mut rows, unchanged) = (Vec::from_iter(brokers(source, target)), Names::default());
+    let mut owners = BTreeMap::<Owner, [Option<Vec<Value>>; 2]>::new();
+    for (at, (side, names)) in [(source, names), (target, &unchanged)].into_iter().enumerate() {
+        for (owner, values) in described(&side.catalog, names) {
+            owners.entry(owner).or_default()[at] = Some(values);
+        }
+    }
+    for ((group, topic), both) in owners {
+        let [source, target] = both.each_ref().map(|own| u64::from(own.is_some()));
+        let counts = Counts { source, target, ..Counts::default() };
+        let mut row = Row { topic, group, counts, ..Row::default() };
+        match both.map(|own| own.map(flattened)) {
+            [Some(source), Some(target)] => {
+                let added = target.keys().filter(|key| !source.contains_key(*key));
+                for key in source.keys().chain(added) {
+                    let [old, new] = [&source, &target].map(|side| match side.get(key) {
+                        Some(values) => Vec::from_iter(values.clone()).join(" or "),
+                        None => "unset".to_owned(),
+                    });
+                    if old != new {
+                        row.add(Verdict::Differs, format!("{key} is {new} instead of {old}"));
+                    }
+                }
+            }
+            [_, None] => row.add(Verdict::Differs, "not in the target"),
+            [None, _] => row.add(Verdict::Ahead, "only in the target"),
+        }
+        rows.push(row);
+    }
+    rows
+}
+
+/// Name servers forget a broker that is down. Its messages would then count as new ones of the target.
+fn brokers(source: &Side, target: &Side) -> Option<Row> {
+    let mut row = Row::default();
+    if source.site.is_some() && source.brokers.iter().all(|own| target.brokers.contains(own)) {
+        for broker in target.brokers.iter().filter(|own| !source.brokers.contains(own)) {
+            let mut queues = target.topics.values().flat_map(|topic| &topic.queues);
+            if queues.any(|queue| queue.name.broker_name == *broker && !queue.offsets.is_empty()) {
+                let words = "has messages in the target, and is down or absent in the source";
+                row.add(Verdict::Differs, format!("{broker} {words}"));
+            }
+        }
+    }
+    (row.result != Verdict::Agrees).then_some(row)
+}
+
+/// Brokers create retry and dead-letter topics when they need them, so these are left out.
+fn described(catalog: &Catalog, names: &Names) -> impl Iterator<Item = (Owner, Vec<Value>)> {
+    let topics = catalog.topics.iter().filter(|(name, _)| catalog.owner(name).is_none());
+    let topics = topics.map(|(name, parts)| {
+        // The target can have other brokers, so the queues of all brokers count together.
+        let write: i64 = parts.values().map(|own| i64::from(own.write_queue_nums)).sum();
+        let read: i64 = parts.values().map(|own| i64::from(own.read_queue_nums)).sum();
+        let values = parts.values().map(|config| {
+            let mut value = json!(Topic::of(config));
+            value["queues"] = json!(write);
+            value["readQueues"] = json!((read != write).then_some(read));
+            value["order"] = json!(catalog.orders.get(&**name));
+            value
+        });
+        ((None, Some(names.topic(name).into())), values.collect())
+    });
+    let groups = catalog.groups.iter();
+    topics.chain(
+        groups.map(|(name, own)| ((Some(names.group(name)), None), vec![json!(Group::of(own))])),
+    )
+}
+
+fn flattened(values: Vec<Value>) -> Settings {
+    let mut settings = Settings::new();
+    let mut open: Vec<_> = values.into_iter().map(|value| (String::new(), value)).collect();
+    while let Some((key, value)) = open.pop() {
+        let text = match value {
+            Value::Null => continue,
+            Value::Object(fields) => {
+                open.extend(fields.into_iter().map(|(name, own)| (format!("{key}.{name}"), own)));
+                continue;
+            }
+            Value::String(text) => text,
+            other => other.to_string(),
+        };
+        settings.entry(key.trim_start_matches('.').to_owned()).or_default().insert(text);
+    }
+    settings
+}

@@ -1,0 +1,191 @@
+//! One side of a comparison: a cluster at one moment, or what backups have recorded.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::ops::Range;
+
+use super::fingerprint::{Fingerprint, Identity};
+use super::sorter::{PAGE_LEN, Sorter, Tape};
+use crate::engine::admin::toolkit::backup::Header;
+use crate::engine::admin::toolkit::backup::format::Block;
+use crate::engine::admin::toolkit::copy::catalog::Catalog;
+use crate::engine::admin::toolkit::transfer::error::Result;
+use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::admin::toolkit::transfer::waiting::Waiting;
+use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
+use crate::engine::util::generics::spawn_blocking;
+
+/// The fingerprints of a backup and of those that continue it. A backup is read only once, so it
+/// can come from a pipe.
+#[derive(Default)]
+pub(crate) struct Recording {
+    identity: Identity,
+    /// That of the newest backup, as are `brokers`, `queues` and `delayed`.
+    pub(super) catalog: Catalog,
+    brokers: Vec<BrokerName>,
+    /// In the order of the spans.
+    queues: Vec<Queue>,
+    /// The track of the delayed messages of each topic.
+    delayed: HashMap<TopicName, usize>,
+    tracks: usize,
+    fingerprints: Sorter,
+}
+
+#[derive(Clone)]
+pub(super) struct Queue {
+    pub(super) name: MessageQueue,
+    pub(super) offsets: Range<i64>,
+    /// The number under which a recording has the messages of the queue.
+    pub(super) track: usize,
+}
+
+impl Recording {
+    pub(crate) fn new(identity: Identity) -> Self {
+        Self { identity, ..Self::default() }
+    }
+
+    /// Starts the next backup. Queues that were deleted since the one before it are forgotten.
+    pub(crate) fn begin(&mut self, header: &Header) {
+        let earlier: HashMap<_, _> = self.queues.drain(..).map(|q| (q.name.clone(), q)).collect();
+        for span in &header.spans {
+            self.tracks += 1;
+            let (track, from) = match earlier.get(&span.queue).filter(|_| span.after.is_some()) {
+                Some(queue) => (queue.track, queue.offsets.start),
+                None => (self.tracks, span.from.0.max(0)),
+            };
+            let offsets = from..span.to.0.max(from);
+            self.queues.push(Queue { name: span.queue.clone(), offsets, track });
+        }
+        (self.catalog, self.brokers) = (header.catalog.clone(), header.brokers.clone());
+        self.delayed.clear();
+    }
+
+    /// Adds a block of the current backup.
+    pub(crate) fn add(&mut self, block: &Block) {
+        match block {
+            Block::Messages(span, bytes) => records(bytes).for_each(|(record, _)| {
+                let message = Fingerprint::of(&record, self.queues[*span].track, self.identity);
+                self.fingerprints.push(message.by_place());
+            }),
+            Block::Delayed(_, messages) => self.add_delayed(messages),
+        }
+    }
+
+    fn add_delayed(&mut self, messages: &[Waiting]) {
+        for Waiting { record, queue, due, .. } in messages {
+            let track = *self.delayed.entry(queue.topic.clone()).or_insert_with(|| {
+                self.tracks += 1;
+                self.tracks
+            });
+            for (record, _) in records(record) {
+                let message = Fingerprint::of(&record, track, self.identity);
+                self.fingerprints.push(Fingerprint { offset: due.0, ..message }.by_place());
+            }
+        }
+    }
+}
+
+/// The queues of a topic, and the offsets of groups in them.
+#[derive(Clone, Default)]
+pub(super) struct Topic {
+    pub(super) queues: Vec<Queue>,
+    /// For each group, an entry for each queue.
+    pub(super) offsets: BTreeMap<GroupName, Vec<Option<i64>>>,
+}
+
+pub(super) struct Side {
+    /// `None` for a backup.
+    pub(super) site: Option<Site>,
+    pub(super) catalog: Catalog,
+    pub(super) brokers: Vec<BrokerName>,
+    pub(super) topics: BTreeMap<TopicName, Topic>,
+    identity: Identity,
+    delayed: HashMap<TopicName, usize>,
+    /// Sorted by place.
+    recorded: Tape,
+}
+
+/// Receives the messages of a side.
+pub(super) type Sink<'s> = &'s (dyn Fn(Fingerprint) + Sync);
+
+impl Side {
+    /// Notes the delayed messages and then the ends of the queues, so that a message which is
+    /// delivered meanwhile is seen at least once.
+    pub(super) async fn of_cluster(site: &Site, catalog: Catalog, by: Identity) -> Result<Self> {
+        let mut noted = Recording { brokers: site.brokers(), ..Recording::new(by) };
+        for broker in site.brokers() {
+            let mut backlog = site.backlog(&broker).await?;
+            while let Some(mut messages) = backlog.next().await? {
+                messages.retain(|message| catalog.topics.contains_key(&message.queue.topic));
+                noted.add_delayed(&messages);
+            }
+            site.until_dispatched(&broker).await?;
+        }
+        let names = catalog.queues();
+        let ends = site.all_ends(names.clone()).await?;
+        assert_eq!(names.len(), ends.len());
+        for (name, (min, max)) in names.into_iter().zip(ends) {
+            noted.queues.push(Queue { name, offsets: min.0..max.0, track: 0 });
+        }
+        Ok(Self { site: Some(site.clone()), ..Self::of_recording(noted, catalog).await? })
+    }
+
+    /// The part of `recording` that `catalog` has.
+    pub(super) async fn of_recording(recording: Recording, catalog: Catalog) -> Result<Self> {
+        let Recording { identity, brokers, queues, delayed, fingerprints, .. } = recording;
+        let (mut topics, mut numbers) = (BTreeMap::<_, Topic>::new(), HashMap::new());
+        for queue in queues.into_iter().filter(|own| catalog.topics.contains_key(&own.name.topic)) {
+            let topic = topics.entry(queue.name.topic.clone()).or_default();
+            numbers.insert(queue.name.clone(), topic.queues.len());
+            topic.queues.push(queue);
+        }
+        for own in &catalog.offsets {
+            if let Some((topic, at)) = topics.get_mut(&own.queue.topic).zip(numbers.get(&own.queue))
+            {
+                let offsets = topic.offsets.entry(own.group.clone()).or_default();
+                offsets.resize(topic.queues.len(), None);
+                offsets[*at] = Some(own.offset.0);
+            }
+        }
+        let recorded = spawn_blocking(move || fingerprints.sorted()?.into_tape());
+        let recorded = recorded.await.map_err(io::Error::other)??;
+        Ok(Self { site: None, catalog, brokers, topics, identity, delayed, recorded })
+    }
+
+    /// Reads the messages that `queue` has at these offsets.
+    pub(super) async fn read(&self, queue: &Queue, part: Range<i64>, sink: Sink<'_>) -> Result<()> {
+        let Some(site) = &self.site else { return self.replay(queue.track, part, sink).await };
+        let mut walk =
+            Walk::new(site, &queue.name, (QueueOffset(part.start), QueueOffset(part.end)));
+        while let Some(chunk) = walk.next().await? {
+            for (record, _) in records(&chunk).filter(|(r, _)| part.contains(&r.queue_offset.0)) {
+                sink(Fingerprint::of(&record, 0, self.identity));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_delayed(&self, topic: &str) -> bool {
+        self.delayed.contains_key(topic)
+    }
+
+    pub(super) async fn read_delayed(&self, topic: &str, sink: Sink<'_>) -> Result<()> {
+        match self.delayed.get(topic) {
+            Some(track) => self.replay(*track, 0..i64::MAX, sink).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn replay(&self, track: usize, part: Range<i64>, sink: Sink<'_>) -> Result<()> {
+        let rank = |offset| self.recorded.rank(Fingerprint::lowest(track, offset).by_place());
+        let mut rest = rank(part.start)?..rank(part.end)?;
+        while !rest.is_empty() {
+            let page = self.recorded.take(&mut rest, PAGE_LEN)?;
+            page.into_iter().map(Fingerprint::from_place).for_each(sink);
+            // For Ctrl-C.
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,226 @@
+//! The topics, groups and offsets of a cluster, or of some of its topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::notes::{DEFAULT_NAME, Notes, Places};
+use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
+use crate::engine::admin::toolkit::transfer::error::CopyError;
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::admin::toolkit::transfer::tables::queues_of;
+use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::name_rules::TOOLS_GROUP;
+use crate::engine::protocol::names::{
+    BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueOffset, TopicName, owner_of,
+};
+use crate::engine::util::generics::CollectSorted;
+
+/// What a cluster has besides its messages. Backups contain it as JSON.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Catalog {
+    /// The topics of users, with retry and dead-letter topics.
+    pub(crate) topics: BTreeMap<TopicName, BTreeMap<BrokerName, TopicConfig>>,
+    pub(crate) groups: BTreeMap<GroupName, SubscriptionGroupConfig>,
+    /// The queues of ordered topics, as the name servers have them.
+    pub(crate) orders: BTreeMap<String, String>,
+    pub(crate) offsets: Vec<GroupOffset>,
+    /// For the topics that were copied into this cluster, where their queues came from.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) places: BTreeMap<String, Places>,
+}
+
+/// The next message that a group consumes in a queue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct GroupOffset {
+    pub(crate) group: GroupName,
+    pub(crate) queue: MessageQueue,
+    pub(crate) offset: QueueOffset,
+}
+
+/// Messages of a cluster that no copy contains.
+#[derive(Debug, Default)]
+pub(crate) struct Unsettled {
+    /// Their transactions are open.
+    pub(crate) transactions: i64,
+    /// Apache 5 has moved the offsets of their groups past them.
+    pub(crate) unacknowledged: i64,
+    /// What brokers keep where no request can read it.
+    pub(crate) hidden: Vec<String>,
+}
+
+impl Site {
+    /// Finds what a copy of the topics in `catalog` would lack now.
+    pub(crate) async fn unsettled(&self, catalog: &Catalog) -> Result<Unsettled> {
+        let (mut all, is_copied) =
+            (Unsettled::default(), |t: &str| t.is_empty() || catalog.topics.contains_key(t));
+        for broker in self.brokers() {
+            let open = self.open_transactions(&broker).await?.into_iter();
+            all.transactions +=
+                open.filter(|own| is_copied(&own.0)).map(|own| own.1.count).sum::<i64>();
+            let popped = self.unacknowledged(&broker).await?.into_iter();
+            all.unacknowledged +=
+                popped.filter(|((topic, _), _)| is_copied(topic)).map(|own| own.1).sum::<i64>();
+            let hidden = self.hidden_state(&broker).await?;
+            all.hidden.extend(hidden.iter().map(|what| format!("{what} of {broker}")));
+        }
+        Ok(all)
+    }
+
+    /// Reads the catalog from all masters.
+    pub(crate) async fn catalog(&self) -> Result<Catalog> {
+        let mut catalog = Catalog::default();
+        for broker in self.brokers() {
+            for (name, topic) in self.topics(&broker).await? {
+                catalog.topics.entry(name).or_default().insert(broker.clone(), topic);
+            }
+            for (name, group) in self.groups(&broker).await? {
+                catalog.groups.entry(name).or_insert(group);
+            }
+        }
+        catalog.orders = self.of_name_server(|| self.admin.kv_list(ORDER_TOPIC_CONFIG)).await?;
+        catalog.places = Notes::read(self, DEFAULT_NAME).await?.all;
+        self.update_offsets(&mut catalog).await?;
+        Ok(catalog)
+    }
+
+    /// Reads the offsets of the groups and topics in `catalog`.
+    pub(crate) async fn update_offsets(&self, catalog: &mut Catalog) -> Result<()> {
+        let mut all = Vec::new();
+        for broker in self.brokers() {
+            for ((topic, group), offsets) in self.committed(&broker).await? {
+                all.extend(offsets.into_iter().map(|(queue_id, offset)| GroupOffset {
+                    group: group.clone(),
+                    queue: MessageQueue {
+                        topic: topic.clone(),
+                        broker_name: broker.clone(),
+                        queue_id,
+                    },
+                    offset,
+                }));
+            }
+        }
+        catalog.offsets = all;
+        catalog.drop_loose_offsets();
+        Ok(())
+    }
+}
+
+impl Catalog {
+    /// All queues, sorted.
+    pub(crate) fn queues(&self) -> Vec<MessageQueue> {
+        let parts = self.topics.values().flatten();
+        parts.flat_map(|(broker, topic)| queues_of(broker, topic)).collect()
+    }
+
+    /// The group whose retries or dead letters are in `topic`. For the retries of a POP group, also
+    /// returns the rest of the name: a separator and the topic that the group consumes.
+    pub(crate) fn owner<'t>(&self, topic: &'t str) -> Option<(&'t str, &'t str)> {
+        owner_of(
+            topic,
+            |name| self.groups.contains_key(name),
+            |name| self.topics.contains_key(name),
+        )
+    }
+
+    /// Fails if no topic matches one of `patterns`.
+    pub(crate) fn check_patterns(&self, patterns: &[String]) -> Result<(), CopyError> {
+        match patterns.iter().find(|own| !self.topics.keys().any(|topic| matches(own, topic))) {
+            Some(pattern) => Err(CopyError::Unknown { what: "topic", name: pattern.clone() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Keeps the topics that match one of `patterns`, and the groups that consume them with their
+    /// retries and dead letters. Without patterns, keeps everything.
+    pub(crate) fn select(&mut self, patterns: &[String]) {
+        if patterns.is_empty() {
+            return;
+        }
+        let is_named = |topic: &str| patterns.iter().any(|pattern| matches(pattern, topic));
+        let consuming = self.offsets.iter().filter(|own| is_named(&own.queue.topic));
+        let groups: BTreeSet<GroupName> = consuming.map(|own| own.group.clone()).collect_sorted();
+        let is_theirs = |(group, rest): (&str, &str)| {
+            groups.contains(group) && rest.get(1..).is_none_or(is_named)
+        };
+        let kept =
+            self.topics.keys().filter(|t| is_named(t) || self.owner(t).is_some_and(is_theirs));
+        let kept: BTreeSet<TopicName> = kept.cloned().collect_sorted();
+        self.topics.retain(|topic, _| kept.contains(topic));
+        self.places.retain(|topic, _| kept.contains(topic.as_str()));
+        self.groups.retain(|group, _| groups.contains(group));
+        self.drop_loose_offsets();
+    }
+
+    /// Drops the offsets of deleted groups and topics, and of the groups of the system.
+    pub(super) fn drop_loose_offsets(&mut self) {
+        self.offsets.retain(|GroupOffset { group, queue, .. }| {
+            self.topics.contains_key(&queue.topic)
+                && (is_mark(group, queue) || self.groups.contains_key(group))
+        });
+    }
+}
+
+/// Whether the offset of `group` in `queue` says which dead letters are handled.
+pub(super) fn is_mark(group: &str, queue: &MessageQueue) -> bool {
+    group == TOOLS_GROUP && queue.topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
+}
+
+/// Whether `name` matches `pattern`, in which `*` stands for any text.
+fn matches(pattern: &str, name: &str) -> bool {
+    let Some((start, rest)) = pattern.split_once('*') else { return pattern == name };
+    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let inner = name.strip_prefix(start).and_then(|name| name.strip_suffix(end));
+    let after = |name: &'_ str, part| name.find(part).map(|at| at + str::len(part));
+    let rest = inner.map(|inner| {
+        middle.split('*').try_fold(0, |from, part| Some(from + after(&inner[from..], part)?))
+    });
+    rest.flatten().is_some()
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::{Catalog, GroupOffset, matches};
+    use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+    use crate::engine::protocol::bodies::topic_config::TopicConfig;
+    use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+
+    /// The group `g` consumes the topic `A`, and `g_x` consumes `B`.
+    pub(in crate::engine::admin::toolkit::copy) fn sample() -> Catalog {
+        let mut catalog = Catalog::default();
+        for topic in ["A", "B", "%DLQ%g", "%RETRY%g", "%RETRY%g_A", "%RETRY%g_B", "%RETRY%g_x"] {
+            catalog.topics.insert(topic.into(), [("a".into(), TopicConfig::new(topic, 1))].into());
+        }
+        for (group, topic) in [("g", "A"), ("g_x", "B")] {
+            catalog.groups.insert(group.into(), SubscriptionGroupConfig::new(group));
+            let queue = MessageQueue { topic: topic.into(), ..MessageQueue::default() };
+            catalog.offsets.push(GroupOffset {
+                group: group.into(),
+                queue,
+                offset: QueueOffset(1),
+            });
+        }
+        catalog
+    }
+
+    #[test]
+    fn a_topic_brings_its_groups_with_their_retries() {
+        let mut catalog = sample();
+        catalog.select(&["A".to_owned()]);
+        let topics: Vec<&str> = catalog.topics.keys().map(|topic| &**topic).collect();
+        assert_eq!(topics, ["%DLQ%g", "%RETRY%g", "%RETRY%g_A", "A"]);
+        assert_eq!((catalog.groups.len(), catalog.offsets.len()), (1, 1));
+    }
+
+    #[test]
+    fn a_star_is_any_text() {
+        for pattern in ["shop-eu", "*", "shop*", "*eu", "s*-*u", "shop-eu*"] {
+            assert!(matches(pattern, "shop-eu"), "{pattern}");
+        }
+        for pattern in ["shop", "*shop", "shop-e*eu", "s*e*-*u"] {
+            assert!(!matches(pattern, "shop-eu"), "{pattern}");
+        }
+    }
+}

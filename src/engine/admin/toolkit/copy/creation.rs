@@ -1,0 +1,144 @@
+//! Creates the topics and groups that a target lacks, and names the settings that it cannot keep.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::try_join_all;
+
+use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
+use crate::engine::admin::toolkit::apply::catalog::{DEFAULT_ATTRIBUTES, is_set_by_broker};
+use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
+use crate::engine::admin::toolkit::transfer::site::{Site, is_temporary};
+use crate::engine::admin::topics::change::TopicSpec;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::subscription_group::{
+    PRIORITY_FACTOR, SubscriptionGroupConfig,
+};
+use crate::engine::protocol::bodies::topic_config::{
+    MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig,
+};
+use crate::engine::protocol::names::{BrokerName, TopicName};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::CollectSorted;
+use crate::engine::util::text::INPUT_LOG;
+
+/// Topics that are created at the same time.
+const TOPICS_AT_ONCE: usize = 8;
+
+type Attributes = BTreeMap<String, String>;
+
+#[derive(Default)]
+pub(super) struct Creation {
+    pub(super) topics: Vec<(BrokerName, TopicConfig)>,
+    pub(super) groups: Vec<(BrokerName, SubscriptionGroupConfig)>,
+    /// Order configurations; `None` for one that does not fit the queues of the target.
+    pub(super) orders: Vec<(TopicName, Option<String>)>,
+}
+
+impl Creation {
+    pub(super) async fn run(self, target: &Site) -> Result<()> {
+        for (topic, order) in &self.orders {
+            let what = format!("the order configuration of topic {topic}");
+            let Some(order) = order else {
+                tracing::warn!(target: INPUT_LOG, "{what} is left out: the target has other queues");
+                continue;
+            };
+            let outcomes = target.admin.kv_put(ORDER_TOPIC_CONFIG, topic, order).await;
+            if let Some(failure) = outcomes.into_iter().find_map(|outcome| outcome.error) {
+                return Err(CopyError::NotCreated { what, failure });
+            }
+        }
+        for (broker, group) in &self.groups {
+            let request = |attributes| {
+                let body = SubscriptionGroupConfig { attributes, ..group.clone() }.encode();
+                Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(body)
+            };
+            let what = format!("consumer group {} on {broker}", group.group_name);
+            create((target, broker), what, &group.attributes, request).await?;
+        }
+        for some in self.topics.chunks(TOPICS_AT_ONCE) {
+            try_join_all(some.iter().map(|(broker, topic)| {
+                let request = |changes: Attributes| {
+                    let changes: Vec<_> = changes.iter().map(|(k, v)| format!("{k}={v}")).collect();
+                    let attributes = Some(changes.join(",")).filter(|text| !text.is_empty());
+                    let header =
+                        TopicSpec { attributes, ..spec(topic) }.header(topic.topic_filter_type);
+                    Request::new(RequestCode::UpdateAndCreateTopic, &header)
+                };
+                let what = format!("topic {} on {broker}", topic.topic_name);
+                create((target, broker), what, &topic.attributes, request)
+            }))
+            .await?;
+        }
+        self.check(target).await
+    }
+
+    /// Waits for the routes, and names the attributes that the brokers have refused or ignored.
+    async fn check(&self, target: &Site) -> Result<()> {
+        let mut lost = BTreeMap::<String, BTreeSet<&str>>::new();
+        let mut compare = |name, wanted, kept: Option<&Attributes>| {
+            for (key, value) in settings(wanted) {
+                if kept.and_then(|kept| kept.get(key)) != Some(value) {
+                    lost.entry(format!("{key}={value}")).or_default().insert(name);
+                }
+            }
+        };
+        for broker in target.brokers() {
+            let topics = self.topics.iter().filter(|own| own.0 == broker).map(|own| &own.1);
+            let groups = self.groups.iter().filter(|own| own.0 == broker).map(|own| &own.1);
+            if let Some(last) = topics.clone().next_back() {
+                target.admin.wait_for_route(&spec(last), &[&target.address(&broker)?]).await?;
+                let there = target.topics(&broker).await?;
+                for TopicConfig { topic_name: name, attributes, .. } in topics {
+                    compare(name.as_str(), attributes, there.get(name).map(|own| &own.attributes));
+                }
+            }
+            if groups.clone().next().is_some() {
+                let there = target.groups(&broker).await?;
+                for SubscriptionGroupConfig { group_name: name, attributes, .. } in groups {
+                    compare(name.as_str(), attributes, there.get(name).map(|own| &own.attributes));
+                }
+            }
+        }
+        for (attribute, names) in lost {
+            let names = Vec::from_iter(names).join(", ");
+            tracing::warn!(target: INPUT_LOG, "the target does not keep the attribute {attribute} of {names}");
+        }
+        Ok(())
+    }
+}
+
+fn spec(topic: &TopicConfig) -> TopicSpec {
+    TopicSpec { perm: topic.perm & (PERM_READ | PERM_WRITE), ..TopicSpec::of(topic) }
+}
+
+/// The attributes that are neither defaults nor notes of a broker.
+fn settings(attributes: &Attributes) -> impl Iterator<Item = (&String, &String)> {
+    attributes.iter().filter(|(k, v)| !is_set_by_broker(k) && !DEFAULT_ATTRIBUTES.contains(&(k, v)))
+}
+
+/// Sends `request` with all attributes. If the broker refuses it, tries those that rmq has, then none.
+async fn create(
+    (target, broker): (&Site, &BrokerName),
+    what: String,
+    attributes: &Attributes,
+    request: impl Fn(Attributes) -> Request,
+) -> Result<()> {
+    // Copies need a queue in which each message has an entry.
+    let wanted =
+        attributes.iter().filter(|(key, _)| !is_set_by_broker(key) && *key != "queue.type");
+    let mut changes: Attributes =
+        wanted.map(|(k, v)| (format!("+{k}"), v.clone())).collect_sorted();
+    while let Err(error) = target.ask(broker, &request(changes.clone())).await {
+        if is_temporary(&error) {
+            return Err(error.into());
+        }
+        if changes.is_empty() {
+            return Err(CopyError::NotCreated { what, failure: (&error).into() });
+        }
+        let is_common = |key: &String| [MESSAGE_TYPE, PRIORITY_FACTOR].contains(&&key[1..]);
+        let has_others = !changes.keys().all(is_common);
+        changes.retain(|key, _| has_others && is_common(key));
+    }
+    Ok(())
+}

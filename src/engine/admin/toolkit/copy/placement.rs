@@ -1,0 +1,258 @@
+//! Chooses a queue of the target for each queue of the source.
+//!
+//! Two queues never share one, because a group has only one offset in a queue. At the first copy of a
+//! topic, each queue keeps its broker and id if the target has the same queues. Otherwise the n-th
+//! queue of the source goes to the n-th of the target, so that producers which choose queues by a hash
+//! keep their order. The choice is noted: a queue keeps its place whatever is added later, and a copy
+//! in the other direction returns each queue to the one that it came from.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::catalog::Catalog;
+use super::creation::Creation;
+use super::names::Names;
+use super::notes::{Notes, Place, Places};
+use crate::engine::admin::toolkit::transfer::error::Result;
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
+use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
+use crate::engine::util::generics::CollectSorted;
+
+/// Numbers of queues by broker.
+type Counts = BTreeMap<BrokerName, i32>;
+/// The settings of a topic on its brokers.
+type Parts = BTreeMap<BrokerName, TopicConfig>;
+
+/// Where the messages go, and what the target lacks for them.
+#[derive(Default)]
+pub(crate) struct Placement {
+    /// Queues of the target by those of the source.
+    pub(crate) queues: BTreeMap<MessageQueue, MessageQueue>,
+    /// The queues of the target that do not exist yet.
+    pub(crate) new_queues: BTreeSet<MessageQueue>,
+    missing: Creation,
+    notes: Notes<Places>,
+}
+
+impl Placement {
+    /// Compares `catalog` with `target`, for the mirror `job`. Changes nothing.
+    pub(crate) async fn new(
+        target: &Site,
+        job: &str,
+        catalog: &Catalog,
+        names: &Names,
+    ) -> Result<Self> {
+        let mut placement = Self { notes: Notes::read(target, job).await?, ..Self::default() };
+        let (mut topics, masters) = (BTreeMap::<TopicName, Parts>::new(), target.brokers());
+        for broker in &masters {
+            for (name, topic) in target.topics(broker).await? {
+                topics.entry(name).or_default().insert(broker.clone(), topic);
+            }
+            let there = target.groups(broker).await?;
+            for (name, group) in &catalog.groups {
+                let config =
+                    SubscriptionGroupConfig { group_name: names.group(name), ..group.clone() };
+                if !there.contains_key(&config.group_name) {
+                    placement.missing.groups.push((broker.clone(), config));
+                }
+            }
+        }
+        for name in catalog.topics.keys() {
+            let new_name = TopicName::from(names.topic(name));
+            let there = topics.remove(&new_name).unwrap_or_default();
+            placement.place(catalog, [name, &new_name], &there, &masters);
+        }
+        Ok(placement)
+    }
+
+    fn place(
+        &mut self,
+        catalog: &Catalog,
+        [name, new_name]: [&TopicName; 2],
+        there: &Parts,
+        masters: &[BrokerName],
+    ) {
+        let parts = &catalog.topics[name];
+        let (source, old) = (counts(parts), counts(there));
+        let noted = self.notes.all.get(&**new_name);
+        let came_from = catalog.places.get(&**name).filter(|_| name == new_name);
+        let is_home = noted.zip(came_from).is_some_and(|(own, other)| own.id == other.id);
+        let known = if is_home { Vec::new() } else { known([noted, came_from], &source, masters) };
+        let (places, new) = match known.is_empty() && !is_home {
+            true => first_places(&source, &old, masters, catalog.owner(name).is_some()),
+            false => later_places(known, &source, &old, masters),
+        };
+        if !is_home {
+            let id = noted.map_or_else(rand::random, |noted| noted.id);
+            self.notes.set(new_name, Places::new(id, &places));
+        }
+        for (broker, count) in new.iter().filter(|(broker, count)| old.get(*broker) != Some(count))
+        {
+            let like = there.get(broker).or(parts.get(broker)).or(parts.values().next());
+            let Some(mut topic) = like.cloned() else { continue };
+            if self::count(&topic) != *count {
+                (topic.read_queue_nums, topic.write_queue_nums) = (*count, *count);
+            }
+            // A broker keeps the attributes that a request does not name.
+            topic.attributes.retain(|_, _| !there.contains_key(broker));
+            topic.topic_name = new_name.clone();
+            self.missing.topics.push((broker.clone(), topic));
+        }
+        let queue = |topic: &TopicName, (broker_name, id): Place| MessageQueue {
+            topic: topic.clone(),
+            broker_name,
+            queue_id: QueueId(id),
+        };
+        self.new_queues
+            .extend(queues(&new).filter(|to| !has(&old, to)).map(|to| queue(new_name, to)));
+        if let Some(order) = catalog.orders.get(&**name).filter(|_| old.is_empty()) {
+            let fits = places.iter().all(|(from, to)| from == to);
+            self.missing.orders.push((new_name.clone(), fits.then(|| order.clone())));
+        }
+        let places = places.into_iter().filter(|(from, _)| has(&source, from));
+        self.queues.extend(places.map(|(from, to)| (queue(name, from), queue(new_name, to))));
+    }
+
+    /// Creates what is missing. Existing topics only get more queues, and existing groups stay.
+    pub(crate) async fn create(&mut self, target: &Site) -> Result<()> {
+        std::mem::take(&mut self.notes).save(target).await?;
+        std::mem::take(&mut self.missing).run(target).await
+    }
+
+    /// The queue for a delayed message to `queue`; `None` if its topic is not copied.
+    pub(super) fn for_delayed(&self, queue: &MessageQueue) -> Option<&MessageQueue> {
+        let first = MessageQueue { topic: queue.topic.clone(), ..MessageQueue::default() };
+        let of_topic =
+            || self.queues.range(first..).next().filter(|(own, _)| own.topic == queue.topic);
+        self.queues.get(queue).or_else(|| of_topic().map(|(_, to)| to))
+    }
+}
+
+fn count(topic: &TopicConfig) -> i32 {
+    topic.read_queue_nums.max(topic.write_queue_nums).clamp(0, MAX_QUEUES)
+}
+
+fn counts(parts: &Parts) -> Counts {
+    parts.iter().map(|(broker, topic)| (broker.clone(), count(topic))).collect_sorted()
+}
+
+fn has(counts: &Counts, (broker, id): &Place) -> bool {
+    counts.get(broker).is_some_and(|count| id < count)
+}
+
+fn queues(counts: &Counts) -> impl Iterator<Item = Place> {
+    counts.iter().flat_map(|(broker, count)| (0..*count).map(|id| (broker.clone(), id)))
+}
+
+/// The places that the target has noted, and the ways back that the source has noted.
+fn known(
+    [noted, came_from]: [Option<&Places>; 2],
+    source: &Counts,
+    masters: &[BrokerName],
+) -> Vec<(Place, Place)> {
+    let mut known: Vec<_> = noted.into_iter().flat_map(Places::pairs).collect();
+    known.retain(|(_, to)| masters.contains(&to.0));
+    // Notes that name other brokers are about a third cluster.
+    if !known.iter().any(|(from, _)| source.contains_key(&from.0)) {
+        known.clear();
+    }
+    let came_from = came_from.filter(|own| own.pairs().all(|(from, _)| masters.contains(&from.0)));
+    known.extend(came_from.into_iter().flat_map(Places::pairs).map(|(from, to)| (to, from)));
+    known
+}
+
+/// Places a topic that was never copied. Also returns the queues that the target needs.
+fn first_places(
+    source: &Counts,
+    old: &Counts,
+    masters: &[BrokerName],
+    is_on_demand: bool,
+) -> (BTreeMap<Place, Place>, Counts) {
+    let new = grown(source, old, masters, is_on_demand);
+    let keeps_queues = queues(source).all(|queue| has(&new, &queue));
+    (queues(source).zip(queues(if keeps_queues { source } else { &new })).collect_sorted(), new)
+}
+
+/// Keeps the `known` places, and gives each other queue a free one: its namesake, if possible.
+fn later_places(
+    known: Vec<(Place, Place)>,
+    source: &Counts,
+    old: &Counts,
+    masters: &[BrokerName],
+) -> (BTreeMap<Place, Place>, Counts) {
+    let (mut places, mut taken, mut new) = (BTreeMap::new(), BTreeSet::new(), old.clone());
+    let namesakes =
+        queues(source).filter(|own| masters.contains(&own.0)).map(|own| (own.clone(), own));
+    for (from, to) in known.into_iter().chain(namesakes) {
+        if !places.contains_key(&from) && taken.insert(to.clone()) {
+            places.insert(from, to);
+        }
+    }
+    let any = (0..).flat_map(|id| masters.iter().map(move |broker| (broker.clone(), id)));
+    let mut free = queues(old).chain(any).filter(|to| taken.insert(to.clone()));
+    for from in queues(source) {
+        let (broker, id) =
+            places.entry(from).or_insert_with(|| free.next().expect("a site has a broker"));
+        let count = new.entry(broker.clone()).or_default();
+        *count = (*id + 1).max(*count);
+    }
+    (places, new)
+}
+
+/// Returns the queues that the target needs. Brokers create a topic that `is_on_demand` by themselves,
+/// which would change the order of its queues later.
+fn grown(source: &Counts, old: &Counts, masters: &[BrokerName], is_on_demand: bool) -> Counts {
+    let total = |counts: &Counts| counts.values().map(|count| *count as usize).sum::<usize>();
+    let mut new = old.clone();
+    let mut raise = |broker: &BrokerName, count: i32| {
+        let own = new.entry(broker.clone()).or_default();
+        *own = count.max(*own);
+    };
+    let is_enough = total(old) >= total(source) && !old.is_empty() && !is_on_demand;
+    if is_enough {
+        return old.clone();
+    }
+    if source.keys().all(|broker| masters.contains(broker)) {
+        source.iter().for_each(|(broker, count)| raise(broker, *count));
+        return new;
+    }
+    let (each, rest) = (total(source) / masters.len().max(1), total(source) % masters.len().max(1));
+    for (at, broker) in masters.iter().enumerate() {
+        let count = (each + usize::from(at < rest)).max(usize::from(is_on_demand));
+        if count > 0 {
+            raise(broker, i32::try_from(count).unwrap_or(i32::MAX));
+        }
+    }
+    new
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BrokerName, Counts, grown};
+
+    fn counts(text: &str) -> Counts {
+        let pair = |word: &str| (word[..1].into(), word[1..].parse().expect("a number"));
+        text.split_whitespace().map(pair).collect()
+    }
+
+    #[test]
+    fn the_target_gets_a_queue_for_each_queue_and_then_stays() {
+        for (source, old, masters, expected) in [
+            ("a4 b4", "", "abc", "a4 b4"),
+            ("a4 b4", "", "a", "a8"),
+            ("a5", "", "xy", "x3 y2"),
+            ("a1", "", "xy", "x1"),
+            ("a4", "x2 y2", "xy", "x2 y2"),
+            ("a8", "a4", "a", "a8"),
+            ("a4 b4", "x6", "xy", "x6 y4"),
+        ] {
+            let masters: Vec<BrokerName> = masters.chars().map(|c| c.to_string().into()).collect();
+            let new = grown(&counts(source), &counts(old), &masters, false);
+            assert_eq!(new, counts(expected), "{source}");
+            assert_eq!(grown(&counts(source), &new, &masters, false), new);
+        }
+        let retries = grown(&counts("a1"), &counts("y1"), &["x".into(), "y".into()], true);
+        assert_eq!(retries, counts("x1 y1"));
+    }
+}

@@ -1,0 +1,123 @@
+//! Builds and sends the requests that store copies.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use super::names::Names;
+use crate::engine::admin::toolkit::transfer::site::{PRODUCER_GROUP, Site};
+use crate::engine::client::error::{ClientError, Result, unreadable};
+use crate::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use crate::engine::protocol::message::properties::{properties, property, push_property};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
+use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+/// Timeout of a send, within the patience. A send that is stored after its timeout can be repeated.
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Whether the property is an instruction to the first broker, or a note of that broker.
+fn is_left_behind(name: &str) -> bool {
+    matches!(
+        name,
+        property::COPY_ORIGIN
+            | property::CLUSTER
+            | property::WAIT
+            | property::DELAY
+            | property::REAL_TOPIC
+            | property::REAL_QUEUE_ID
+            | property::TRANSACTION_PREPARED
+            | property::INNER_MULTI_DISPATCH
+            | property::INNER_MULTI_QUEUE_OFFSET
+            | property::TIMER_DELAY_SECONDS
+            | property::TIMER_DELAY_MS
+            | property::TIMER_DELIVER_MS
+            | property::TIMER_OUT_MS
+            | property::TIMER_ROLL_TIMES
+            | "TIMER_ENQUEUE_MS"
+            | "TIMER_DEQUEUE_MS"
+    )
+}
+
+/// Replaces `text` by the properties of a copy of `record`. The caller appends the value of the last
+/// one, `RMQ_ORIGIN`.
+pub(super) fn write_properties(text: &mut String, record: &Record<'_>, names: &Names) {
+    text.clear();
+    let mut has_id = false;
+    for (name, value) in properties(record.properties).filter(|(name, _)| !is_left_behind(name)) {
+        has_id |= name == property::UNIQUE_KEY;
+        push_property(
+            text,
+            name,
+            if name == property::RETRY_TOPIC { names.topic(value) } else { value },
+        );
+    }
+    if !has_id {
+        push_property(text, property::UNIQUE_KEY, &record.offset_message_id());
+    }
+    push_property(text, property::COPY_ORIGIN, "");
+}
+
+/// The flags that describe the body of `record`.
+pub(super) fn body_flags(record: &Record<'_>) -> i32 {
+    record.sys_flag & (sys_flag::COMPRESSED | sys_flag::COMPRESSION_MASK)
+}
+
+/// What a request contains besides the fields of its first record.
+pub(super) enum Content<'c> {
+    /// The properties of the only message.
+    Single(&'c str),
+    /// The encoded messages.
+    Batch(Vec<u8>),
+}
+
+pub(super) fn request(queue: &MessageQueue, first: &Record<'_>, content: Content<'_>) -> Request {
+    let (code, properties, body) = match content {
+        Content::Single(properties) => {
+            (RequestCode::SendMessageV2, properties, first.body.to_vec())
+        }
+        Content::Batch(body) => (RequestCode::SendBatchMessage, "", body),
+    };
+    let header = SendMessageHeader {
+        producer_group: Cow::Borrowed(PRODUCER_GROUP),
+        topic: Cow::Borrowed(&queue.topic),
+        default_topic: Cow::Borrowed(AUTO_CREATE_TOPIC),
+        default_topic_queue_nums: 1,
+        queue_id: queue.queue_id,
+        sys_flag: body_flags(first),
+        born_timestamp: first.born_timestamp,
+        flag: first.flag,
+        properties: Some(Cow::Borrowed(properties)),
+        reconsume_times: Some(first.reconsume_times),
+        unit_mode: false,
+        // A copy for a retry topic must not become a dead letter.
+        max_reconsume_times: Some(i32::MAX),
+        batch: code == RequestCode::SendBatchMessage,
+        broker_name: Some(Cow::Borrowed(&queue.broker_name)),
+    };
+    Request::short(code, &header).with_body(body)
+}
+
+/// Sends once. Returns the offset of the first message.
+pub(super) async fn send(site: &Site, address: &str, request: &Request) -> Result<QueueOffset> {
+    let session = site.admin.session();
+    let answer = session
+        .client
+        .call(address, request, session.config.call_timeout.max(SEND_TIMEOUT.min(site.patience)))
+        .await?;
+    match answer.response_code() {
+        // With these codes, the broker has stored the messages.
+        ResponseCode::Success
+        | ResponseCode::FlushDiskTimeout
+        | ResponseCode::FlushSlaveTimeout
+        | ResponseCode::SlaveNotAvailable => {
+            let reply: SendMessageReply =
+                answer.header().map_err(unreadable(request.code, address))?;
+            Ok(reply.queue_offset)
+        }
+        _ => Err(ClientError::refused(request.code, &answer, address, None)),
+    }
+}

@@ -1,0 +1,242 @@
+//! Finds out which messages of a queue in the source a queue in the target has.
+//!
+//! Copies from the same log state their offsets, and long runs of them are not read. All other
+//! messages go into an index, in which each message of the source is looked up before it is sent.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::alignment::{Alignment, Landmark};
+use super::index::Index;
+use super::origin::{Identity, LogId, Origin, content};
+use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
+use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+
+/// Most records that are read between two attempts to leap.
+const LONGEST_STEP: i64 = 1024;
+
+impl Landmark {
+    pub(crate) fn of(record: &Record<'_>) -> Self {
+        Self { offset: record.queue_offset.0, content: content(record) }
+    }
+
+    /// The last expired message of a queue that begins at `min`. It matches no record.
+    pub(crate) fn before(min: i64) -> Option<Self> {
+        (min > 0).then(|| Self { offset: min - 1, content: 0 })
+    }
+
+    /// Returns the end of `queue`, if it has this message or the message has expired.
+    pub(crate) async fn confirm(self, site: &Site, queue: &MessageQueue) -> Result<Option<i64>> {
+        let at = QueueOffset(self.offset);
+        let chunk = site.read(queue, (at, at.plus(1)), Duration::ZERO).await?;
+        let found = records(&chunk.records).next().filter(|(record, _)| record.queue_offset == at);
+        let is_same = found.map_or(at < chunk.max, |(record, _)| Self::of(&record) == self);
+        Ok(is_same.then_some(chunk.max.0))
+    }
+}
+
+pub(crate) struct Survey {
+    pub(super) site: Site,
+    pub(super) queue: MessageQueue,
+    pub(crate) log: LogId,
+    /// Shared with the translation of offsets.
+    pub(crate) alignment: Arc<Mutex<Alignment>>,
+    others: Index,
+    /// The original of the newest copy from `log`.
+    pub(crate) last: Option<Landmark>,
+    /// The field `since` in the stamp of that copy.
+    since: i64,
+    /// The messages of the source before this offset have expired in the target, and are not sent.
+    pub(crate) floor: i64,
+    /// Whether the target queue is the source queue itself, as after a restore into the same cluster.
+    pub(crate) is_source: bool,
+}
+
+impl Survey {
+    /// The survey of an empty queue.
+    pub(super) fn new(site: Site, queue: MessageQueue, log: LogId) -> Self {
+        let (alignment, others) = Default::default();
+        Self {
+            site,
+            queue,
+            log,
+            alignment,
+            others,
+            last: None,
+            since: 0,
+            floor: 0,
+            is_source: false,
+        }
+    }
+
+    fn end(&self) -> i64 {
+        self.alignment.lock().target.end
+    }
+
+    /// Reads what the queue has received. Fails if it has lost messages, or was created again.
+    pub(crate) async fn refresh(&mut self) -> Result<()> {
+        let (Self { site, queue, .. }, tail) = (&*self, self.alignment.lock().tail);
+        if let Some(tail) = tail {
+            if tail.confirm(site, queue).await? == Some(self.end()) {
+                return Ok(());
+            }
+            site.until_dispatched(&queue.broker_name).await?;
+            tail.confirm(site, queue).await?.ok_or_else(|| CopyError::Lost(queue.clone()))?;
+        }
+        let (min, max) = site.ends(queue).await?;
+        if max.0 < self.end() {
+            return Err(CopyError::Lost(queue.clone()));
+        }
+        self.alignment.lock().expire(min.0);
+        self.read_until(max.0).await?;
+        if tail.is_none() && min.0 > 0 {
+            self.floor = self.alignment.lock().forth.first().unwrap_or(self.floor);
+        }
+        Ok(())
+    }
+
+    async fn read_until(&mut self, end: i64) -> Result<()> {
+        let mut step = 1;
+        while self.end() < end {
+            let part = (QueueOffset(self.end()), QueueOffset(end.min(self.end() + step)));
+            match Walk::new(&self.site, &self.queue, part).next().await? {
+                Some(chunk) => {
+                    if records(&chunk).filter(|(record, _)| !self.add(record)).count() == 0 {
+                        self.leap(end).await?;
+                    }
+                }
+                None => self.alignment.lock().target.end = part.1.0,
+            }
+            step = (step * 16).min(LONGEST_STEP);
+        }
+        Ok(())
+    }
+
+    /// Adds the next record of the queue. Returns whether it is the first copy of a message in `log`.
+    fn add(&mut self, record: &Record<'_>) -> bool {
+        let (mut alignment, tail) = (self.alignment.lock(), Landmark::of(record));
+        let stamp = self.log.stamp(record).filter(|own| alignment.forth.get(own.offset).is_none());
+        match stamp {
+            Some(stamp) => {
+                alignment.add(stamp.offset, tail.offset, 1);
+                (self.last, self.since) =
+                    (Some(Landmark { offset: stamp.offset, ..tail }), stamp.since);
+            }
+            None => self.others.add(tail.offset, Origin::of(record)),
+        }
+        (alignment.target.end, alignment.tail) = (tail.offset + 1, Some(tail));
+        stamp.is_some()
+    }
+
+    /// Adds `len` copies at the end. `last` is the original of the last one.
+    fn add_run(&mut self, last: Landmark, len: i64) {
+        let mut alignment = self.alignment.lock();
+        let start = alignment.target.end;
+        alignment.add(last.offset + 1 - len, start, len);
+        alignment.target.end += len;
+        (alignment.tail, self.last) =
+            (Some(Landmark { offset: start + len - 1, ..last }), Some(last));
+    }
+
+    /// Searches for the last of the copies that follow the last record without a gap, before `end`.
+    async fn leap(&mut self, mut end: i64) -> Result<()> {
+        let mut at = end - 1;
+        while self.end() < end
+            && let Some(last) = self.last
+        {
+            let bytes = self.site.record_at(&self.queue, QueueOffset(at)).await?;
+            let (len, next) = (at + 1 - self.end(), last.offset + 1);
+            let is_free = self.alignment.lock().forth.unmapped(next..next + len) == len as u64;
+            // If all messages between two copies were sent, and they just fit, nothing else is there.
+            let fits = records(&bytes).next().and_then(|(record, _)| {
+                let stamp = self.log.stamp(&record)?;
+                let fits =
+                    is_free && stamp.offset == last.offset + len && stamp.since <= last.offset;
+                fits.then(|| Landmark { offset: stamp.offset, content: content(&record) })
+            });
+            match fits {
+                Some(last) => self.add_run(last, len),
+                None => end = at,
+            }
+            at = self.end().midpoint(end);
+        }
+        Ok(())
+    }
+
+    /// The field `since` for the stamps of a request that begins with `first`.
+    pub(super) fn since(&self, first: &Record<'_>) -> i64 {
+        let follows = self.last.is_some_and(|last| last.offset + 1 == first.queue_offset.0);
+        if follows { self.since } else { first.queue_offset.0 }
+    }
+
+    /// Adds consecutive records of the source, whose copies the target has stored from `start` on.
+    pub(super) async fn add_sent(&mut self, batch: &[Record<'_>], start: i64) -> Result<()> {
+        let last = self.last;
+        if start > self.end() {
+            self.site.until_dispatched(&self.queue.broker_name).await?;
+            self.read_until(start).await?;
+        }
+        if start < self.end() {
+            return Err(CopyError::Lost(self.queue.clone()));
+        }
+        if self.last != last {
+            return Err(CopyError::Rival(self.queue.clone()));
+        }
+        self.since = self.since(&batch[0]);
+        self.add_run(Landmark::of(&batch[batch.len() - 1]), batch.len() as i64);
+        Ok(())
+    }
+
+    /// Whether a record of the source has to be sent, as far as is known without a search.
+    pub(super) fn lacks(&self, record: &Record<'_>) -> bool {
+        let offset = record.queue_offset.0;
+        offset >= self.floor && self.alignment.lock().forth.get(offset).is_none()
+    }
+
+    /// Whether the queue has messages that were not found in the source so far.
+    pub(crate) fn has_foreign(&self) -> bool {
+        let alignment = self.alignment.lock();
+        alignment.back.gap(alignment.target.start).start < alignment.target.end
+    }
+
+    /// Searches the target for the records in `bytes`. Returns those that have to be sent.
+    pub(crate) async fn missing<'r>(&mut self, bytes: &'r [u8]) -> Result<Vec<Record<'r>>> {
+        let mut missing: Vec<_> = records(bytes).map(|(record, _)| record).collect();
+        let alignment = &self.alignment;
+        missing.retain(|record| alignment.lock().forth.get(record.queue_offset.0).is_none());
+        if self.has_foreign() {
+            let found = |own: &Record<'_>, there: &Record<'_>| {
+                alignment.lock().add(own.queue_offset.0, there.queue_offset.0, 1);
+                let place = |r: &Record<'_>| (r.store_host, r.physical_offset, r.store_timestamp);
+                self.is_source |= place(own) == place(there);
+            };
+            let (queue, identify) = ((&self.site, &self.queue), unless_aligned(alignment));
+            self.others.remove_found(queue, &mut missing, Identity::of, identify, found).await?;
+        }
+        missing.retain(|record| record.queue_offset.0 >= self.floor);
+        Ok(missing)
+    }
+
+    /// Removes the messages that wait in the source, but which the target has delivered.
+    pub(super) async fn remove_delivered<T>(
+        &mut self,
+        waiting: &mut Vec<(Record<'_>, T)>,
+    ) -> Result<()> {
+        self.refresh().await?;
+        let (queue, identify) = ((&self.site, &self.queue), unless_aligned(&self.alignment));
+        let wanted = |own: &(Record<'_>, T)| Identity::of_waiting(&own.0);
+        Ok(self.others.remove_found(queue, waiting, wanted, identify, |_, _| ()).await?)
+    }
+}
+
+/// Identifies records of the target. Each can stand for only one message of the source.
+fn unless_aligned(alignment: &Mutex<Alignment>) -> impl Fn(&Record<'_>) -> Option<Identity> {
+    |record| {
+        alignment.lock().back.get(record.queue_offset.0).is_none().then(|| Identity::of(record))
+    }
+}

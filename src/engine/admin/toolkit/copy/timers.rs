@@ -1,0 +1,183 @@
+//! Copies delayed messages, so that the target delivers them when they are due.
+//!
+//! A message is not sent if it waits in the target, or if the target has delivered it to its queue.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+
+use super::index::Index;
+use super::names::Names;
+use super::origin::Identity;
+use super::placement::Placement;
+use super::send::{Content, request, send, write_properties};
+use super::writer::Writer;
+use crate::engine::admin::toolkit::transfer::error::Result;
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::admin::toolkit::transfer::waiting::{Backlog, Delaying, Waiting};
+use crate::engine::client::error::ClientError;
+use crate::engine::protocol::message::properties::{property, property_value, push_property};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{BrokerName, MessageQueue};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::util::clock::TimestampMs;
+
+/// Shortest delay of a copy. Every copy passes an internal queue, even if it is overdue.
+const SHORTEST_MS: i64 = 1000;
+/// From this delay on, a copy gets the time of its delivery, whatever the clock of the broker says.
+const ABSOLUTE_FROM_MS: i64 = 10_000;
+
+/// A waiting message, and when it is due.
+type Due<'r> = (Record<'r>, TimestampMs);
+
+/// Sends delayed messages to a target, and counts them.
+pub(crate) struct Timers<'t> {
+    target: &'t Site,
+    placement: &'t Placement,
+    names: &'t Names,
+    /// Empty until the first message.
+    brokers: BTreeMap<BrokerName, Delaying>,
+    /// The messages that waited in the target before, by their internal queues.
+    known: Vec<(Backlog, BTreeMap<MessageQueue, Index>)>,
+    pub(crate) sent: u64,
+    /// Messages that are due later than the target can delay them.
+    pub(crate) too_late: u64,
+}
+
+impl<'t> Timers<'t> {
+    pub(crate) fn new(target: &'t Site, placement: &'t Placement, names: &'t Names) -> Self {
+        let (brokers, known) = (BTreeMap::new(), Vec::new());
+        Self { target, placement, names, brokers, known, sent: 0, too_late: 0 }
+    }
+
+    async fn load(&mut self) -> Result<()> {
+        for broker in self.target.brokers() {
+            let mut backlog = self.target.backlog(&broker).await?;
+            let mut queues = BTreeMap::<_, Index>::new();
+            while let Some(messages) = backlog.next().await? {
+                for record in messages.iter().filter_map(|own| Record::decode(&own.record).ok()) {
+                    let (topic, broker_name) = (record.topic.into(), broker.clone());
+                    let queue = MessageQueue { topic, broker_name, queue_id: record.queue_id };
+                    let origin = Identity::of_waiting(&record).origin;
+                    queues.entry(queue).or_default().add(record.queue_offset.0, origin);
+                }
+            }
+            self.known.push((backlog, queues));
+            self.brokers.insert(broker.clone(), self.target.delaying(&broker).await?);
+        }
+        Ok(())
+    }
+
+    /// Sends those of `messages` whose topics are copied. Messages to one queue keep their order.
+    /// `writers` has the writer of each queue in the target.
+    pub(crate) async fn send(
+        &mut self,
+        messages: &[Waiting],
+        writers: &mut BTreeMap<MessageQueue, Writer>,
+    ) -> Result<()> {
+        let placement = self.placement;
+        let placed = messages.iter().filter_map(|own| {
+            Some((placement.for_delayed(&own.queue)?, (Record::decode(&own.record).ok()?, own.due)))
+        });
+        let mut placed: Vec<_> = placed.collect();
+        if self.brokers.is_empty() && !placed.is_empty() {
+            self.load().await?;
+        }
+        for (backlog, queues) in &mut self.known {
+            let identify = |record: &Record<'_>| {
+                let topic = property_value(record.properties, property::REAL_TOPIC)?;
+                backlog.has(record).then(|| Identity::of_waiting(record).bound_for(topic))
+            };
+            for (queue, index) in queues {
+                let wanted = |(to, own): &(&MessageQueue, Due<'_>)| {
+                    Identity::of_waiting(&own.0).bound_for(&to.topic)
+                };
+                index
+                    .remove_found((self.target, queue), &mut placed, wanted, identify, |_, _| ())
+                    .await?;
+            }
+        }
+        let mut queues: BTreeMap<&MessageQueue, Vec<Due<'_>>> = BTreeMap::new();
+        placed.into_iter().for_each(|(queue, own)| queues.entry(queue).or_default().push(own));
+        for (queue, own) in &mut queues {
+            if let Some(writer) = writers.get_mut(*queue) {
+                writer.survey.remove_delivered(own).await?;
+            }
+        }
+        let sends: Vec<_> = queues.iter().map(|(queue, own)| self.send_to(queue, own)).collect();
+        for (sent, too_late) in try_join_all(sends).await? {
+            self.sent += sent;
+            self.too_late += too_late;
+        }
+        Ok(())
+    }
+
+    /// Returns how many messages were sent, and how many are due too late.
+    async fn send_to(&self, queue: &MessageQueue, messages: &[Due<'_>]) -> Result<(u64, u64)> {
+        let no_broker = || ClientError::NoBroker { broker: queue.broker_name.clone() };
+        let delaying = self.brokers.get(&queue.broker_name).ok_or_else(no_broker)?;
+        let (mut text, mut sent, mut too_late) = (String::new(), 0, 0);
+        for (record, due) in messages {
+            let Some((name, value)) = delay_property(delaying, *due, TimestampMs::now()) else {
+                too_late += 1;
+                continue;
+            };
+            write_properties(&mut text, record, self.names);
+            text.push_str("delayed");
+            push_property(&mut text, name, &value.to_string());
+            let request = &request(queue, record, Content::Single(&text));
+            let attempt = |at: String| async move { send(self.target, &at, request).await };
+            match self.target.patiently(&queue.broker_name, attempt).await {
+                Ok(_) => sent += 1,
+                // Apache 5 has the limit timerMaxDelaySec.
+                Err(ClientError::Broker { code: ResponseCode::MessageIllegal, remark, .. })
+                    if remark.contains("timer message illegal") =>
+                {
+                    too_late += 1;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok((sent, too_late))
+    }
+}
+
+/// The property that makes a broker deliver a message at `due`, or as soon after it as its delay
+/// levels allow. `None` if all levels are too short.
+fn delay_property(
+    broker: &Delaying,
+    due: TimestampMs,
+    now: TimestampMs,
+) -> Option<(&'static str, i64)> {
+    let left = due.since(now).max(SHORTEST_MS);
+    if broker.has_timers {
+        let is_far = left >= ABSOLUTE_FROM_MS;
+        return Some(if is_far {
+            (property::TIMER_DELIVER_MS, due.0)
+        } else {
+            (property::TIMER_DELAY_MS, left)
+        });
+    }
+    let long_enough =
+        broker.levels.iter().filter(|(_, delay)| *delay >= Duration::from_millis(left as u64));
+    long_enough.min_by_key(|(_, delay)| *delay).map(|(level, _)| (property::DELAY, level.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Delaying, TimestampMs, delay_property};
+
+    #[test]
+    fn a_copy_is_never_delivered_early() {
+        let property = |has_timers, due| {
+            let broker = Delaying { levels: Default::default(), has_timers };
+            delay_property(&broker, TimestampMs(due), TimestampMs(0))
+        };
+        assert_eq!(property(true, 61_000), Some(("TIMER_DELIVER_MS", 61_000)));
+        assert_eq!(property(true, -5), Some(("TIMER_DELAY_MS", 1000)));
+        assert_eq!(property(false, 61_000), Some(("DELAY", 6)));
+        assert_eq!(property(false, -5), Some(("DELAY", 1)));
+        assert_eq!(property(false, 7_200_001), None);
+    }
+}

@@ -1,0 +1,156 @@
+//! Appends the messages of one queue of the source to one queue of the target, each once and in order.
+//!
+//! One request is in flight at a time. Whenever its outcome is unknown or the connection is a new one,
+//! the writer reads the end of the target queue before it sends again.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::names::Names;
+use super::origin::{LogId, Stamp};
+use super::send::{Content, body_flags, request, send, write_properties};
+use super::survey::Survey;
+use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
+use crate::engine::admin::toolkit::transfer::reading::id_of;
+use crate::engine::admin::toolkit::transfer::site::{Attempts, Site};
+use crate::engine::client::error::ClientError;
+use crate::engine::protocol::message::batch::BatchMessage;
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{MessageQueue, RETRY_TOPIC_PREFIX};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Request;
+
+/// Most messages in a request. No more can be repeated in a queue after a failure.
+const BATCH_COUNT: usize = 1024;
+/// Most bytes of records in a request, unless it has only one.
+const BATCH_LEN: usize = 512 << 10;
+/// A batch has one born time, which differs by less than this from that of its messages.
+const BORN_SPREAD_MS: u64 = 1000;
+/// After a longer pause, the writer looks at the queue before it sends.
+const TRUSTED: Duration = Duration::from_millis(100);
+/// Time for a broker to store the last request of a connection that has ended.
+const SETTLING: Duration = Duration::from_millis(200);
+
+pub(crate) struct Writer {
+    pub(crate) survey: Survey,
+    pub(crate) names: Arc<Names>,
+    /// The connection for which the survey is known to be right.
+    connection: Option<u64>,
+    last_contact: Instant,
+    uses_batches: bool,
+}
+
+impl Writer {
+    /// Surveys `queue` for the copies from `log`. `is_new` says that the queue does not exist yet.
+    pub(crate) async fn open(
+        site: Site,
+        (log, queue): (LogId, MessageQueue),
+        names: Arc<Names>,
+        is_new: bool,
+    ) -> Result<Self> {
+        let uses_batches = !queue.topic.starts_with(RETRY_TOPIC_PREFIX);
+        let connection =
+            Some(site.patiently(&queue.broker_name, |at| connection_to(&site, at)).await?);
+        let mut survey = Survey::new(site, queue, log);
+        if !is_new {
+            survey.refresh().await?;
+        }
+        Ok(Self { survey, names, connection, last_contact: Instant::now(), uses_batches })
+    }
+
+    /// Appends the records in `bytes` that the target lacks. Returns their number.
+    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<u64> {
+        if self.last_contact.elapsed() >= TRUSTED {
+            self.survey.refresh().await?;
+        }
+        let mut missing = self.survey.missing(bytes).await?;
+        let (count, mut attempts) = (missing.len(), Attempts::default());
+        while !missing.is_empty() {
+            let outcome = self.attempt(&mut missing).await;
+            let Survey { site, queue, .. } = &self.survey;
+            match outcome {
+                Ok(()) => {
+                    site.answered(&queue.broker_name);
+                    attempts = Attempts::default();
+                }
+                Err(CopyError::Client(error)) => {
+                    site.wait_after(&queue.broker_name, error, &mut attempts).await?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        self.last_contact = Instant::now();
+        Ok(count as u64)
+    }
+
+    /// Sends the next request, and removes the stored records from `missing`.
+    async fn attempt(&mut self, missing: &mut Vec<Record<'_>>) -> Result<()> {
+        let (site, broker) = (self.survey.site.clone(), self.survey.queue.broker_name.clone());
+        // Stays `None` if the attempt fails or is dropped.
+        let (known, address) = (self.connection.take(), site.address(&broker)?);
+        let connection = Some(connection_to(&site, address.clone()).await?);
+        if known != connection {
+            tokio::time::sleep(SETTLING).await;
+            site.until_dispatched(&broker).await?;
+            self.survey.refresh().await?;
+            missing.retain(|record| self.survey.lacks(record));
+        }
+        let batch = self.batch(missing);
+        if !batch.is_empty() {
+            match send(&site, &address, &self.request(batch)?).await {
+                Err(ClientError::Broker {
+                    code: ResponseCode::MessageIllegal | ResponseCode::RequestCodeNotSupported,
+                    ..
+                }) if self.uses_batches => self.uses_batches = false,
+                sent => {
+                    self.survey.add_sent(batch, sent?.0).await?;
+                    missing.drain(..batch.len());
+                }
+            }
+        }
+        self.connection = connection;
+        Ok(())
+    }
+
+    /// The first of `missing` that can share a request.
+    fn batch<'a, 'r>(&self, missing: &'a [Record<'r>]) -> &'a [Record<'r>] {
+        let Some(first) = missing.first() else { return missing };
+        let (mut len, mut offsets) = (0, first.queue_offset.0..);
+        let joins = |record: &&Record<'_>| {
+            len += record.encoded_len();
+            len <= BATCH_LEN
+                && offsets.next() == Some(record.queue_offset.0)
+                && body_flags(record) == body_flags(first)
+                && record.reconsume_times == first.reconsume_times
+                && record.born_timestamp.since(first.born_timestamp).unsigned_abs() < BORN_SPREAD_MS
+        };
+        let most = if self.uses_batches { BATCH_COUNT } else { 1 };
+        &missing[..missing.iter().take(most).take_while(joins).count().max(1)]
+    }
+
+    fn request(&self, batch: &[Record<'_>]) -> Result<Request> {
+        let (mut text, mut body) = (String::new(), Vec::new());
+        let (Survey { queue, log, .. }, since) = (&self.survey, self.survey.since(&batch[0]));
+        let sending = (&*queue.topic, queue.queue_id, batch[0].born_timestamp);
+        for record in batch {
+            write_properties(&mut text, record, &self.names);
+            Stamp::new(log, record, since).write(&mut text, record, sending);
+            // Even one message is sent as a batch, for which brokers never choose another queue.
+            if !self.uses_batches || record.encoded_len() > BATCH_LEN {
+                return Ok(request(queue, record, Content::Single(&text)));
+            }
+            let message = BatchMessage { flag: record.flag, body: record.body, properties: &text };
+            message.encode(&mut body).map_err(|limit| ClientError::IllegalMessage {
+                topic: queue.topic.to_string(),
+                problem: format!("message {}: {limit}", id_of(record)),
+            })?;
+        }
+        Ok(request(queue, &batch[0], Content::Batch(body)))
+    }
+}
+
+/// Returns the id of the connection to `address`, and connects if necessary.
+async fn connection_to(site: &Site, address: String) -> Result<u64, ClientError> {
+    let session = site.admin.session();
+    Ok(session.client.connection(&address, session.config.call_timeout).await?.id())
+}

@@ -1,0 +1,132 @@
+//! Ends a mirror: waits until the source is quiet, and copies the rest.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::follower::{State, is_from_producer};
+use super::{Lag, Mirror};
+use crate::engine::admin::for_all;
+use crate::engine::admin::toolkit::copy::catalog::Unsettled;
+use crate::engine::admin::toolkit::copy::names::Names;
+use crate::engine::admin::toolkit::copy::offsets::Carried;
+use crate::engine::admin::toolkit::copy::timers::Timers;
+use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
+use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
+use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+
+/// What [`Mirror::finish`] has done.
+pub(crate) struct Finished {
+    pub(crate) delayed: u64,
+    /// Delayed messages that are due later than the target can delay them.
+    pub(crate) too_late: u64,
+    /// Messages that have expired in the source since the first copy of their queue, without a copy.
+    pub(crate) expired: u64,
+    pub(crate) carried: Carried,
+    pub(crate) unsettled: Unsettled,
+}
+
+impl Mirror {
+    /// Returns what the mirror has to wait for before it can finish; `None` if its topics have been
+    /// quiet for the time `idle` and everything is copied.
+    pub(crate) async fn obstacle(
+        &mut self,
+        lag: &Lag,
+        idle: Duration,
+    ) -> Result<Option<&'static str>> {
+        let (source, mut ends) = (&self.shared.source, BTreeMap::new());
+        let is_copied = |record: &Record<'_>| {
+            let topic = property_value(record.properties, property::REAL_TOPIC);
+            topic.is_some_and(|topic| self.catalog.topics.contains_key(topic))
+        };
+        for broker in source.brokers() {
+            for part in source.delay_queues(&broker).await? {
+                match self.delay_ends.as_ref().map(|ends| ends.get(&part.queue).copied()) {
+                    Some(end) => {
+                        let new = (end.unwrap_or(part.ends.0), part.ends.1);
+                        self.note_activity(self.source_has(&part.queue, new, is_copied).await?);
+                    }
+                    None => self.note_activity(true),
+                }
+                ends.insert(part.queue, part.ends.1);
+            }
+        }
+        self.delay_ends = Some(ends);
+        let is_quiet = self.shared.last_activity.lock().elapsed() >= idle;
+        Ok(match (lag.messages, is_quiet) {
+            (None, _) | (Some(1..), false) => Some("the remaining messages"),
+            (_, false) => Some("the clients of the source to stop"),
+            _ => match source.unsettled(&self.catalog).await? {
+                own if own.transactions > 0 => Some("open transactions"),
+                own if own.unacknowledged > 0 => Some("unacknowledged messages"),
+                _ => None,
+            },
+        })
+    }
+
+    async fn source_has(
+        &self,
+        queue: &MessageQueue,
+        part: (QueueOffset, QueueOffset),
+        is_it: impl Fn(&Record<'_>) -> bool,
+    ) -> Result<bool> {
+        let mut walk = Walk::new(&self.shared.source, queue, part);
+        while let Some(chunk) = walk.next().await? {
+            if records(&chunk).any(|(record, _)| is_it(&record)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Checks each queue again, and copies its rest, the offsets and the delayed messages.
+    pub(crate) async fn finish(&mut self) -> Result<(Lag, Finished)> {
+        self.stop().await;
+        let (source, target) = (&self.shared.source.clone(), &self.shared.target.clone());
+        // Offsets, delayed messages, ends: this order repeats a message that moves meanwhile.
+        self.discover(target).await?;
+        self.prepare(target).await?;
+        let (unsettled, mut backlogs) = (source.unsettled(&self.catalog).await?, Vec::new());
+        for broker in source.brokers() {
+            backlogs.push(source.backlog(&broker).await?);
+        }
+        source.until_all_dispatched().await?;
+        let queues: Vec<MessageQueue> = self.lanes.keys().cloned().collect();
+        let ends = source.all_ends(queues.clone()).await?;
+        let rests = for_all(self.lanes.values().zip(&ends), |(lane, &(_, end))| {
+            let follower = lane.follower.clone();
+            async move {
+                follower.verify().await;
+                follower.run(end).await
+            }
+        });
+        rests.await.into_iter().collect::<Result<()>>()?;
+        let (_, carried) = self.carry_offsets(target).await?;
+        let (mut writers, mut expired) = (BTreeMap::new(), 0);
+        for (lane, (min, _)) in std::mem::take(&mut self.lanes).into_values().zip(&ends) {
+            if let Some(State { writer, position, .. }) = lane.follower.state.lock().await.take() {
+                let both = position.alignment.lock();
+                let gaps = both.forth.unmapped(both.forth.first().unwrap_or(min.0)..min.0);
+                // Any other message of the target may be one of them.
+                expired += gaps.saturating_sub(both.foreign(0));
+                writers.insert(lane.follower.to.clone(), writer);
+            }
+        }
+        let names = Names::default();
+        let mut timers = Timers::new(target, &self.placement, &names);
+        for mut backlog in backlogs {
+            while let Some(messages) = backlog.next().await? {
+                timers.send(&messages, &mut writers).await?;
+            }
+        }
+        let now = source.all_ends(queues.clone()).await?;
+        for ((queue, (_, end)), (_, max)) in queues.into_iter().zip(ends).zip(now) {
+            if self.source_has(&queue, (end, max), is_from_producer).await? {
+                return Err(CopyError::NotQuiet(queue));
+            }
+        }
+        let Timers { sent: delayed, too_late, .. } = timers;
+        Ok((self.lag(), Finished { delayed, too_late, expired, carried, unsettled }))
+    }
+}

@@ -1,0 +1,186 @@
+//! Copies one queue, as long as it gets messages or up to an end.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::engine::admin::toolkit::copy::Meter;
+use crate::engine::admin::toolkit::copy::alignment::{Alignment, Landmark};
+use crate::engine::admin::toolkit::copy::origin::LogId;
+use crate::engine::admin::toolkit::copy::writer::Writer;
+use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
+use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::protocol::message::properties::{property, property_values};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::text::INPUT_LOG;
+
+/// Queues that copy at the same time. This limits the memory.
+pub(super) const QUEUES_AT_ONCE: u32 = 16;
+/// Time for which the source holds a pull while there is no message.
+const SUSPEND: Duration = Duration::from_secs(15);
+
+/// What all followers of a mirror share.
+pub(super) struct Shared {
+    pub(super) source: Site,
+    pub(super) target: Site,
+    /// A follower has a permit while it writes, and while it reads a backlog.
+    pub(super) turns: Semaphore,
+    pub(super) copied: Meter,
+    /// When a producer or a consumer was last seen to work in the source.
+    pub(super) last_activity: Mutex<Instant>,
+}
+
+/// How far a follower is in its queue of the source.
+#[derive(Clone, Debug)]
+pub(super) struct Position {
+    /// All messages before this offset are copied.
+    pub(super) next: QueueOffset,
+    pub(super) max: QueueOffset,
+    /// Store time of the newest message that this follower has read.
+    pub(super) stored: Option<TimestampMs>,
+    pub(super) alignment: Arc<Mutex<Alignment>>,
+}
+
+/// What a follower knows of its two queues. It stays valid if the task is aborted.
+pub(super) struct State {
+    pub(super) writer: Writer,
+    pub(super) position: Position,
+    /// The last message that was read in the source.
+    last: Option<Landmark>,
+}
+
+pub(super) struct Follower {
+    pub(super) shared: Arc<Shared>,
+    pub(super) from: MessageQueue,
+    pub(super) to: MessageQueue,
+    pub(super) log: LogId,
+    /// The lowest offset of a group in the source.
+    pub(super) slowest: AtomicI64,
+    /// `None` until the queues are compared, and after a failure.
+    pub(super) state: tokio::sync::Mutex<Option<State>>,
+    /// The position in `state`, for other tasks.
+    pub(super) position: Mutex<Option<Position>>,
+}
+
+impl Follower {
+    /// Copies the messages before `end` that the target lacks.
+    pub(super) async fn run(self: Arc<Self>, end: QueueOffset) -> Result<()> {
+        let mut state = self.state.lock().await;
+        let outcome = match &mut *state {
+            Some(state) => self.copy(state, end).await,
+            None => self.copy(state.insert(Box::pin(self.open(false)).await?), end).await,
+        };
+        outcome.inspect_err(|_| *state = None)
+    }
+
+    /// Waits for messages most of the time, so the large futures are boxed.
+    async fn copy(&self, state: &mut State, end: QueueOffset) -> Result<()> {
+        let Shared { source, turns, .. } = &*self.shared;
+        loop {
+            let position = &mut state.position;
+            position.next.0 = position.alignment.lock().forth.gap(position.next.0).start;
+            *self.position.lock() = Some(position.clone());
+            if position.next >= end {
+                return Ok(());
+            }
+            let is_behind = position.next < position.max;
+            let turn = if is_behind { Some(turns.acquire().await) } else { None };
+            let wait = if is_behind { Duration::ZERO } else { SUSPEND };
+            let chunk = source.read(&self.from, (position.next, end), wait).await?;
+            if chunk.next < position.next || (chunk.next == position.next && is_behind) {
+                return Err(CopyError::Shortened(self.from.clone()));
+            }
+            position.max = chunk.max;
+            *self.position.lock() = Some(position.clone());
+            let _turn = if is_behind { turn } else { Some(turns.acquire().await) };
+            if let Some((newest, _)) = records(&chunk.records).last() {
+                Box::pin(self.check_source(state.last)).await?;
+                self.shared.copied.add(Box::pin(state.writer.write(&chunk.records)).await?);
+                (position.stored, state.last) =
+                    (Some(newest.store_timestamp), Some(Landmark::of(&newest)));
+                if records(&chunk.records).any(|(record, _)| is_from_producer(&record)) {
+                    *self.shared.last_activity.lock() = Instant::now();
+                }
+            } else if chunk.next > position.next {
+                self.warn_of_gap(position.next, chunk.next);
+            } else if state.last.is_some() {
+                Box::pin(state.writer.survey.refresh()).await?;
+            }
+            position.next = chunk.next;
+        }
+    }
+
+    /// Fails unless the source queue is still the one that had the message `last`.
+    async fn check_source(&self, last: Option<Landmark>) -> Result<()> {
+        let Some(last) = last else { return Ok(()) };
+        let end = last.confirm(&self.shared.source, &self.from).await?;
+        end.map(drop).ok_or_else(|| CopyError::Shortened(self.from.clone()))
+    }
+
+    /// Forgets the state if one of the queues has lost messages, or was created again.
+    pub(super) async fn verify(&self) {
+        let mut known = self.state.lock().await;
+        if let Some(State { writer, last, .. }) = &mut *known
+            && tokio::try_join!(self.check_source(*last), writer.survey.refresh()).is_err()
+        {
+            *known = None;
+        }
+    }
+
+    /// Finds the messages that both queues have. `is_new` says that the target has no queue yet.
+    pub(super) async fn open(&self, is_new: bool) -> Result<State> {
+        let Shared { source, target, turns, .. } = &*self.shared;
+        let (_turn, place) = (turns.acquire().await, (self.log.clone(), self.to.clone()));
+        let mut writer = Writer::open(target.clone(), place, Arc::default(), is_new).await?;
+        let (survey, (min, max)) = (&mut writer.survey, source.ends(&self.from).await?);
+        let (alignment, mut last, mut at) = (survey.alignment.clone(), survey.last, min.0);
+        if let Some(last) = last {
+            last.confirm(source, &self.from)
+                .await?
+                .ok_or_else(|| CopyError::OtherSource(self.to.clone()))?;
+            self.warn_of_gap(QueueOffset(last.offset + 1), min);
+        }
+        while survey.has_foreign() && at < max.0 {
+            let gap = alignment.lock().forth.gap(at);
+            at = gap.end.min(max.0);
+            let mut walk = Walk::new(source, &self.from, (QueueOffset(gap.start), QueueOffset(at)));
+            while survey.has_foreign()
+                && let Some(chunk) = walk.next().await?
+            {
+                survey.missing(&chunk).await?;
+                last = last.or_else(|| records(&chunk).last().map(|own| Landmark::of(&own.0)));
+            }
+        }
+        // What precedes the oldest message of the target has expired there. It returns only for a group.
+        let oldest = alignment.lock().target.start;
+        if let Some(same) = alignment.lock().back.get(oldest).filter(|same| same - min.0 <= oldest)
+        {
+            survey.floor = survey.floor.max(same.min(self.slowest.load(Ordering::Relaxed)));
+        }
+        let (next, last) = (min.max(QueueOffset(survey.floor)), last.or(Landmark::before(min.0)));
+        Ok(State { writer, position: Position { next, max, stored: None, alignment }, last })
+    }
+
+    fn warn_of_gap(&self, from: QueueOffset, to: QueueOffset) {
+        if from < to {
+            let MessageQueue { topic, broker_name: broker, queue_id: queue } = &self.from;
+            tracing::warn!(target: INPUT_LOG, %topic, %broker, %queue, messages = to.since(from),
+                "messages have expired in the source before they were copied");
+        }
+    }
+}
+
+/// Whether a producer has sent or committed the message just now, and no delay has ended.
+pub(super) fn is_from_producer(record: &Record<'_>) -> bool {
+    let names = [property::REAL_TOPIC, property::PRODUCER_GROUP, property::RETRY_TOPIC];
+    match property_values(record.properties, names) {
+        [None, ..] | [_, Some(_), None] => true,
+        [Some(_), ..] => false,
+    }
+}

@@ -1,0 +1,400 @@
+//! Copies a cluster into another one continuously, with the offsets of its groups (`docs/moving.md`).
+//!
+//! A task follows each queue. The owner of the [`Mirror`] calls [`Mirror::step`] regularly, which finds
+//! new topics, restarts failed tasks and translates offsets. A step does not wait for the target,
+//! so that the lag stays current while a broker of the target is down.
+
+mod finish;
+mod follower;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+
+use self::follower::{Follower, QUEUES_AT_ONCE, Shared};
+use super::copy::Meter;
+use super::copy::catalog::Catalog;
+use super::copy::names::Names;
+use super::copy::offsets::{Carried, Consumed, Copied};
+use super::copy::origin::LogId;
+use super::copy::placement::Placement;
+use super::transfer::error::{CopyError, Result};
+use super::transfer::site::{Site, is_temporary};
+use crate::engine::admin::for_all;
+use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{CollectSorted, spawn};
+use crate::engine::util::text::INPUT_LOG;
+
+/// Interval at which topics and groups are compared.
+const DISCOVER_EVERY: Duration = Duration::from_secs(5);
+/// A follower that fails this often at the same offset ends the mirror.
+const MAX_FAILURES: u32 = 3;
+/// Longest wait for the sends in flight when the mirror stops.
+const STOP_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How far the target is behind the source.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lag {
+    /// Messages that this process has copied.
+    pub(crate) copied: u64,
+    /// Messages that the target lacks; `None` until all queues are compared.
+    pub(crate) messages: Option<u64>,
+    /// Age of the oldest of them, as far as it is known.
+    pub(crate) age_ms: Option<i64>,
+    /// Groups whose offsets in the target are behind those in the source.
+    pub(crate) groups: BTreeSet<GroupName>,
+}
+
+/// A follower and its task.
+struct Lane {
+    follower: Arc<Follower>,
+    task: Option<JoinHandle<Result<()>>>,
+    /// How often the task has failed at this offset.
+    failures: (Option<QueueOffset>, u32),
+    /// The end of the source's queue when it was last asked for. A follower that cannot write does
+    /// not see new messages.
+    end: QueueOffset,
+}
+
+impl Lane {
+    fn has_failed(&self) -> bool {
+        self.task.as_ref().is_some_and(JoinHandle::is_finished)
+    }
+
+    fn stop(&mut self) {
+        self.task.take().inspect(|task| task.abort());
+    }
+}
+
+impl Drop for Lane {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+pub(crate) struct Mirror {
+    shared: Arc<Shared>,
+    /// Distinguishes the copies of several mirrors in one target.
+    name: String,
+    patterns: Vec<String>,
+    catalog: Catalog,
+    placement: Placement,
+    lanes: BTreeMap<MessageQueue, Lane>,
+    discovered: Instant,
+    ends_asked: Instant,
+    /// When a step has last reached the target.
+    reached: Instant,
+    /// The groups that were reported because they would repeat messages.
+    repeating: BTreeSet<GroupName>,
+    /// The ends of the source's queues for delayed messages; `None` until they are first read.
+    delay_ends: Option<BTreeMap<MessageQueue, QueueOffset>>,
+}
+
+impl Mirror {
+    /// Creates the missing topics and groups, and starts to copy. Unless the mirror `appends`, it
+    /// refuses a target whose other messages would make a group repeat copies.
+    pub(crate) async fn start(
+        source: Site,
+        target: Site,
+        name: &str,
+        patterns: &[String],
+        appends: bool,
+    ) -> Result<Self> {
+        let addresses = |site: &Site| -> Vec<String> {
+            site.brokers().iter().filter_map(|broker| site.address(broker).ok()).collect()
+        };
+        if let Some(both) =
+            addresses(&source).into_iter().find(|at| addresses(&target).contains(at))
+        {
+            return Err(CopyError::SameBroker(both));
+        }
+        let (turns, last_activity) =
+            (Semaphore::new(QUEUES_AT_ONCE as usize), Mutex::new(Instant::now()));
+        let mut mirror = Self {
+            shared: Arc::new(Shared {
+                source,
+                target,
+                turns,
+                copied: Meter::default(),
+                last_activity,
+            }),
+            name: name.to_owned(),
+            patterns: patterns.to_vec(),
+            catalog: Catalog::default(),
+            placement: Placement::default(),
+            lanes: BTreeMap::new(),
+            discovered: Instant::now(),
+            ends_asked: Instant::now(),
+            reached: Instant::now(),
+            repeating: BTreeSet::new(),
+            delay_ends: None,
+        };
+        let target = &mirror.shared.target.clone();
+        mirror.discover(target).await?;
+        mirror.catalog.check_patterns(patterns)?;
+        target.until_all_dispatched().await?;
+        let opened = for_all(mirror.lanes.values(), |Lane { follower, .. }| {
+            let (follower, is_new) =
+                (follower.clone(), mirror.placement.new_queues.contains(&follower.to));
+            async move {
+                let state = follower.open(is_new).await?;
+                *follower.state.lock().await = Some(state);
+                Ok(())
+            }
+        });
+        opened.await.into_iter().collect::<Result<()>>()?;
+        if !appends {
+            mirror.check_vacant().await?;
+        }
+        mirror.prepare(target).await?;
+        mirror.start_lanes();
+        mirror.reached = Instant::now();
+        Ok(mirror)
+    }
+
+    /// Reads the catalog of the source, and gives each queue a lane. Changes nothing in the target.
+    async fn discover(&mut self, target: &Site) -> Result<()> {
+        let source = &self.shared.source;
+        // Without a name server, the known brokers are still copied.
+        drop(tokio::join!(source.refresh(), target.refresh()));
+        let mut catalog = source.catalog().await?;
+        catalog.select(&self.patterns);
+        self.placement = Placement::new(target, &self.name, &catalog, &Names::default()).await?;
+        let before = std::mem::replace(&mut self.catalog, catalog);
+        self.note_activity(before.offsets != self.catalog.offsets);
+        let Placement { queues, new_queues, .. } = &self.placement;
+        self.lanes.retain(|from, lane| {
+            let (old, new) = (&lane.follower.to, queues.get(from));
+            let is_gone = new.is_some_and(|new| new != old || new_queues.contains(new));
+            if is_gone && lane.task.is_some() {
+                tracing::warn!(target: INPUT_LOG, topic = %from.topic, queue = %from.queue_id,
+                    "the target no longer has the queue, so it is copied again");
+            }
+            new.is_some() && !is_gone
+        });
+        for (from, to) in queues {
+            let lane = self.lanes.entry(from.clone()).or_insert_with(|| {
+                let log = LogId::new(&format!("mirror {}", self.name), from);
+                let (shared, from, to) = (self.shared.clone(), from.clone(), to.clone());
+                let (slowest, state, position) = Default::default();
+                let follower =
+                    Arc::new(Follower { shared, from, to, log, slowest, state, position });
+                Lane { follower, task: None, failures: (None, 0), end: QueueOffset(0) }
+            });
+            lane.follower.slowest.store(i64::MAX, Ordering::Relaxed);
+        }
+        for own in &self.catalog.offsets {
+            if let Some(lane) = self.lanes.get(&own.queue) {
+                lane.follower.slowest.fetch_min(own.offset.0, Ordering::Relaxed);
+            }
+        }
+        Ok(())
+    }
+
+    /// The source and the target.
+    pub(crate) fn sites(&self) -> (&Site, &Site) {
+        (&self.shared.source, &self.shared.target)
+    }
+
+    fn note_activity(&self, is_active: bool) {
+        if is_active {
+            *self.shared.last_activity.lock() = Instant::now();
+        }
+    }
+
+    /// Fails if the first copies for a queue are consumed by a group, but would follow messages that
+    /// are not. One offset cannot describe that.
+    async fn check_vacant(&self) -> Result<()> {
+        let (target, offsets) = (&self.shared.target, self.shared.target.offsets().await?);
+        for own in
+            self.catalog.offsets.iter().filter(|own| self.catalog.owner(&own.queue.topic).is_none())
+        {
+            let Some(Lane { follower, .. }) = self.lanes.get(&own.queue) else { continue };
+            let reader = (own.group.clone(), follower.to.clone());
+            let is_in_the_way = follower.state.lock().await.as_ref().is_some_and(|state| {
+                let both = state.position.alignment.lock();
+                let current = offsets.get(&reader).filter(|at| **at <= both.target.end);
+                state.writer.survey.last.is_none()
+                    && both.foreign(current.map_or(0, |at| *at)) > 0
+                    && both.forth.unmapped(state.position.next.0..own.offset.0) > 0
+            });
+            if is_in_the_way && !target.has_members(&own.group).await? {
+                return Err(CopyError::InTheWay(reader.1, reader.0));
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the target ready for the lanes that do not run.
+    async fn prepare(&mut self, target: &Site) -> Result<()> {
+        self.placement.create(target).await?;
+        let waiting = self.lanes.values().filter(|lane| lane.task.is_none());
+        target.reset_stale_offsets(waiting.map(|lane| &lane.follower.to).collect_sorted()).await?;
+        Ok(target.until_all_dispatched().await?)
+    }
+
+    fn start_lanes(&mut self) {
+        for Lane { follower, task, .. } in self.lanes.values_mut() {
+            task.get_or_insert_with(|| spawn(follower.clone().run(QueueOffset(i64::MAX))));
+        }
+        self.discovered = Instant::now();
+    }
+
+    /// Does the periodic work, and returns the lag.
+    pub(crate) async fn step(&mut self) -> Result<Lag> {
+        if self.ends_asked.elapsed() >= DISCOVER_EVERY {
+            self.update_ends().await?;
+        }
+        let groups = match self.update_target(&self.shared.target.without_waiting()).await {
+            Ok(groups) => {
+                self.reached = Instant::now();
+                groups
+            }
+            Err(error)
+                if !is_passing(&error) || self.reached.elapsed() >= self.shared.target.patience =>
+            {
+                return Err(error);
+            }
+            Err(_) => self.catalog.groups.keys().cloned().collect(),
+        };
+        Ok(Lag { groups, ..self.lag() })
+    }
+
+    /// Follows the topics, groups and offsets of the source. Returns the groups that are behind.
+    async fn update_target(&mut self, target: &Site) -> Result<BTreeSet<GroupName>> {
+        let is_stopped = |lane: &Lane| lane.task.is_none() || lane.has_failed();
+        if self.lanes.values().any(is_stopped) || self.discovered.elapsed() >= DISCOVER_EVERY {
+            // A follower also fails because its topic was deleted, which removes its lane here.
+            self.discover(target).await?;
+            self.collect_failures().await?;
+            self.prepare(target).await?;
+            self.start_lanes();
+        }
+        let before = self.catalog.offsets.clone();
+        self.shared.source.update_offsets(&mut self.catalog).await?;
+        self.note_activity(before != self.catalog.offsets);
+        let (mut behind, carried) = match self.carry_offsets(target).await {
+            // A topic can be deleted at any time. Its follower or a later step finds out.
+            Err(error @ (CopyError::Lost(_) | CopyError::Client(_)))
+                if !is_passing(&error) && !is_refused(&error) =>
+            {
+                tracing::warn!(target: INPUT_LOG, %error, "offsets are not copied yet");
+                return Ok(self.catalog.groups.keys().cloned().collect());
+            }
+            outcome => outcome?,
+        };
+        for ((group, topic), messages) in carried.repeats {
+            if self.repeating.insert(group.clone()) {
+                tracing::warn!(target: INPUT_LOG, %group, %topic, messages,
+                    "the group would repeat messages: in the target, they follow one that it has not consumed");
+            }
+            behind.insert(group);
+        }
+        behind.retain(|group| {
+            self.catalog.groups.contains_key(group) && !carried.online.contains(group)
+        });
+        Ok(behind)
+    }
+
+    /// Asks the source for the ends of the queues whose followers are behind.
+    async fn update_ends(&mut self) -> Result<()> {
+        let is_behind = |lane: &&mut Lane| {
+            lane.has_failed()
+                || lane.follower.position.lock().as_ref().is_some_and(|own| own.next < own.max)
+        };
+        let behind: Vec<&mut Lane> = self.lanes.values_mut().filter(is_behind).collect();
+        let queues = behind.iter().map(|lane| lane.follower.from.clone()).collect();
+        for (lane, (_, end)) in behind.into_iter().zip(self.shared.source.all_ends(queues).await?) {
+            lane.end = end;
+        }
+        self.ends_asked = Instant::now();
+        Ok(())
+    }
+
+    /// Takes the failed tasks from their lanes. Fails if another attempt is useless.
+    async fn collect_failures(&mut self) -> Result<()> {
+        for lane in self.lanes.values_mut() {
+            let Some(task) = lane.task.take_if(|task| task.is_finished()) else { continue };
+            let Err(error) = task.await.map_err(io::Error::other)? else { continue };
+            let at = lane.follower.position.lock().take().map(|position| position.next);
+            lane.failures = (at, if at == lane.failures.0 { lane.failures.1 + 1 } else { 1 });
+            lane.end = QueueOffset(0);
+            let is_final = matches!(error, CopyError::Rival(_) | CopyError::OtherSource(_));
+            match error {
+                CopyError::Client(error) if is_temporary(&error) => {
+                    return Err(CopyError::GaveUp(error));
+                }
+                _ if is_final || lane.failures.1 >= MAX_FAILURES => return Err(error),
+                _ => {
+                    tracing::warn!(target: INPUT_LOG, %error, "the queue is compared and continued")
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Translates the offsets, as far as their queues are copied. Also returns the groups that are
+    /// further in the source.
+    async fn carry_offsets(&self, target: &Site) -> Result<(BTreeSet<GroupName>, Carried)> {
+        let (mut behind, mut all) = (BTreeSet::new(), Consumed::default());
+        all.groups.extend(self.catalog.groups.keys().cloned());
+        let position =
+            |lane: &Lane| lane.follower.position.lock().clone().filter(|_| !lane.has_failed());
+        all.queues.extend(self.lanes.values().filter_map(|lane| {
+            let copied = Copied { alignment: position(lane)?.alignment, is_outdated: false };
+            Some((lane.follower.to.clone(), copied))
+        }));
+        for own in &self.catalog.offsets {
+            let Some(lane) = self.lanes.get(&own.queue) else { continue };
+            if position(lane).is_none_or(|at| at.next < own.offset) {
+                behind.insert(own.group.clone());
+            }
+            all.offsets.insert((own.group.clone(), lane.follower.to.clone()), own.offset.0);
+        }
+        Ok((behind, target.carry_offsets(Some(&self.name), &all).await?))
+    }
+
+    fn lag(&self) -> Lag {
+        let mut lag =
+            Lag { copied: self.shared.copied.read().0, messages: Some(0), ..Lag::default() };
+        for lane in self.lanes.values() {
+            let position = lane.follower.position.lock().clone();
+            let behind =
+                position.as_ref().map(|own| own.max.max(lane.end).since(own.next).max(0) as u64);
+            lag.messages = lag.messages.zip(behind).map(|(sum, own)| sum.saturating_add(own));
+            let stored = position.and_then(|own| own.stored).filter(|_| behind > Some(0));
+            lag.age_ms =
+                lag.age_ms.max(stored.map(|stored| TimestampMs::now().since(stored).max(0)));
+        }
+        lag
+    }
+
+    /// Stops the followers after their sends in flight.
+    pub(crate) async fn stop(&mut self) {
+        let all_turns =
+            tokio::time::timeout(STOP_PATIENCE, self.shared.turns.acquire_many(QUEUES_AT_ONCE))
+                .await;
+        self.lanes.values_mut().for_each(Lane::stop);
+        drop(all_turns);
+    }
+}
+
+/// Whether a restart, a failover or less load can end `error`.
+fn is_passing(error: &CopyError) -> bool {
+    match error {
+        CopyError::NotCreated { failure, .. } => failure.unreachable,
+        CopyError::Client(error) => is_temporary(error),
+        _ => false,
+    }
+}
+
+fn is_refused(error: &CopyError) -> bool {
+    matches!(error, CopyError::Client(error) if error.is_refused())
+}

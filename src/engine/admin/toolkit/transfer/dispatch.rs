@@ -1,0 +1,91 @@
+//! Waits until the queues of a broker show the messages that it has stored.
+//!
+//! A broker acknowledges a message before it adds the message to its queue. After a fast copy, the
+//! queues of Apache's broker can be seconds behind. A search for the last copy would then miss the
+//! newest ones, and the offset of a group would stop before them.
+
+use std::time::{Duration, Instant};
+
+use super::site::Site;
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::util::text::INPUT_LOG;
+
+const PAUSE: Duration = Duration::from_millis(20);
+/// Time without progress after which the broker counts as failing.
+const STALLED: Duration = Duration::from_secs(2);
+const NOT_DISPATCHED: &str = "its newest messages are not added to their queues";
+
+impl Site {
+    /// Waits until the queues of all brokers have the messages that are stored by now.
+    pub(crate) async fn until_all_dispatched(&self) -> Result<()> {
+        for broker in self.brokers() {
+            self.until_dispatched(&broker).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the queues of `broker` have the messages that are stored by now.
+    pub(crate) async fn until_dispatched(&self, broker: &BrokerName) -> Result<()> {
+        let Some((goal, mut reached)) = self.dispatch_state(broker).await? else { return Ok(()) };
+        let (mut progressed, mut has_warned) = (Instant::now(), false);
+        while reached < goal {
+            tokio::time::sleep(PAUSE).await;
+            let Some((end, now)) = self.dispatch_state(broker).await? else { break };
+            // After a failover, the log can be shorter.
+            if now >= end {
+                break;
+            }
+            if now > reached {
+                (reached, progressed) = (now, Instant::now());
+            } else if progressed.elapsed() >= STALLED.max(self.patience) {
+                return Err(self.stalled(broker, NOT_DISPATCHED)?);
+            } else if progressed.elapsed() >= STALLED && !std::mem::replace(&mut has_warned, true) {
+                let error = self.stalled(broker, NOT_DISPATCHED)?;
+                tracing::warn!(target: INPUT_LOG, %broker, %error, "waiting for the broker");
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until `broker` has appended the waiting messages of its deleted log files again. Until
+    /// then, no queue shows them.
+    pub(crate) async fn until_rescued(&self, broker: &BrokerName) -> Result<()> {
+        let began = Instant::now();
+        loop {
+            match self.figures(broker).await {
+                Ok(figures) if figures.contains_key("rescuedFiles") => {}
+                Err(error) if !error.is_refused() => return Err(error),
+                _ => return self.until_dispatched(broker).await,
+            }
+            if began.elapsed() >= STALLED.max(self.patience) {
+                return Err(self.stalled(broker, "it cannot store its rescued messages again")?);
+            }
+            tokio::time::sleep(PAUSE * 5).await;
+        }
+    }
+
+    /// The end of the commit log, and the offset up to which its messages are in their queues. `None`
+    /// if the broker does not report them to this account.
+    async fn dispatch_state(&self, broker: &BrokerName) -> Result<Option<(i64, i64)>> {
+        let figures = match self.figures(broker).await {
+            Err(error) if error.is_refused() => return Ok(None),
+            figures => figures?,
+        };
+        let number = |key: &str| figures.get(key)?.parse::<i64>().ok();
+        let both = number("commitLogMaxOffset").zip(number("dispatchBehindBytes"));
+        Ok(both.map(|(end, behind)| (end, end.saturating_sub(behind))))
+    }
+
+    fn stalled(&self, broker: &BrokerName, remark: &str) -> Result<ClientError> {
+        Ok(ClientError::Broker {
+            request: RequestCode::GetMaxOffset,
+            code: ResponseCode::ServiceNotAvailable,
+            remark: remark.to_owned(),
+            broker: Some(broker.clone()),
+            address: self.address(broker)?,
+        })
+    }
+}

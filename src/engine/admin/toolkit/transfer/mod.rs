@@ -1,0 +1,10 @@
+//! Reads what a cluster holds: its queues, its waiting messages and its open work.
+
+mod dispatch;
+pub(crate) mod error;
+pub(crate) mod holdings;
+pub(crate) mod reading;
+pub(crate) mod site;
+pub(crate) mod tables;
+mod unsettled;
+pub(crate) mod waiting;

@@ -1,0 +1,279 @@
+//! Reads the records of a queue from its master, exactly as they are stored.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::site::Site;
+use crate::engine::admin::messages::cursor::ended_early;
+use crate::engine::client::error::{ClientError, Result, unreadable};
+use crate::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
+use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
+use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use crate::engine::protocol::headers::messages::query::{
+    QueryConsumeQueueHeader, ViewMessageHeader,
+};
+use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::message::record::{Record, RecordError};
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::protocol::name_rules::{TOOLS_GROUP, holds_state};
+use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+/// Most messages in a pull. By default, brokers return at most 32.
+const PULL_COUNT: i64 = 1024;
+/// Most pulls of one queue that are in flight together.
+const PULLS_AHEAD: usize = 31;
+/// Size in bytes that the answers to these pulls should not exceed.
+const AHEAD_LEN: usize = 1 << 20;
+/// Entries of a queue that are read at a time if it cannot be pulled.
+const UNIT_COUNT: i64 = 256;
+
+/// Consecutive records of a queue.
+#[derive(Clone, Debug)]
+pub(crate) struct Chunk {
+    /// Complete records, which [`records`] can decode.
+    pub(crate) records: Bytes,
+    /// Where to continue. Above the offset that was asked for if messages have expired, and below it
+    /// if the queue is shorter.
+    pub(crate) next: QueueOffset,
+    /// The end of the queue.
+    pub(crate) max: QueueOffset,
+}
+
+/// Decodes consecutive records, each with its bytes. Ends at the first invalid one.
+pub(crate) fn records(mut bytes: &[u8]) -> impl Iterator<Item = (Record<'_>, &[u8])> {
+    std::iter::from_fn(move || {
+        let record = Record::decode(bytes).ok()?;
+        let (own, rest) = bytes.split_at_checked(record.encoded_len())?;
+        bytes = rest;
+        Some((record, own))
+    })
+}
+
+/// The id that users see: the unique id from the producer or, without one, the offset id.
+pub(crate) fn id_of<'r>(record: &Record<'r>) -> Cow<'r, str> {
+    let unique = property_value(record.properties, property::UNIQUE_KEY);
+    unique.map_or_else(|| record.offset_message_id().into(), Cow::Borrowed)
+}
+
+/// Checks that `bytes` are complete records. Returns their number.
+pub(crate) fn check_records(mut bytes: &[u8]) -> Result<u64, RecordError> {
+    let mut count = 0;
+    while !bytes.is_empty() {
+        bytes = bytes.get(Record::decode(bytes)?.encoded_len()..).unwrap_or_default();
+        count += 1;
+    }
+    Ok(count)
+}
+
+impl Site {
+    /// Reads records of `queue` from `from` on and before `end`. If there is none yet, the broker
+    /// holds the request for the time `wait`.
+    pub(crate) async fn read(
+        &self,
+        queue: &MessageQueue,
+        (from, end): (QueueOffset, QueueOffset),
+        wait: Duration,
+    ) -> Result<Chunk> {
+        self.read_wanted(queue, (from, end), wait, &|_| true).await
+    }
+
+    /// Like [`Site::read`]. May leave out records for whose tag code `is_wanted` is false.
+    pub(crate) async fn read_wanted(
+        &self,
+        queue: &MessageQueue,
+        (from, end): (QueueOffset, QueueOffset),
+        wait: Duration,
+        is_wanted: &(dyn Fn(i64) -> bool + Sync),
+    ) -> Result<Chunk> {
+        let first = match self.pull(queue, from, end.since(from), wait).await {
+            Err(error) if is_closed_to_pulls(queue, &error) => {
+                let chunk = self.read_by_units(queue, (from, end), is_wanted).await?;
+                if chunk.next == from {
+                    tokio::time::sleep(wait.min(Duration::from_secs(1))).await;
+                }
+                return Ok(chunk);
+            }
+            pulled => pulled?,
+        };
+        // An answer has few messages, so the following ones are requested together.
+        let (step, end) = (first.next.since(from), end.min(first.max));
+        if first.records.is_empty() || step <= 0 || first.next >= end {
+            return Ok(first);
+        }
+        let starts = std::iter::successors(Some(first.next), |at| Some(at.plus(step)));
+        let starts = starts.take_while(|at| *at < end);
+        let starts = starts.take(PULLS_AHEAD.min(AHEAD_LEN / first.records.len()));
+        let pull =
+            async |at| (at, self.pull(queue, at, step.min(end.since(at)), Duration::ZERO).await);
+        let ahead = join_all(starts.map(pull).collect::<Vec<_>>()).await;
+        let (mut joined, mut next) = (first.records.to_vec(), first.next);
+        for (at, chunk) in ahead {
+            // After a shorter answer or an error, the next call continues.
+            let Some(chunk) = chunk.ok().filter(|c| at == next && !c.records.is_empty()) else {
+                break;
+            };
+            joined.extend_from_slice(&chunk.records);
+            next = chunk.next;
+        }
+        Ok(Chunk { records: joined.into(), next, max: first.max })
+    }
+
+    /// Returns the record at `offset` of `queue`; no bytes if there is none.
+    pub(crate) async fn record_at(
+        &self,
+        queue: &MessageQueue,
+        offset: QueueOffset,
+    ) -> Result<Bytes> {
+        let chunk = self.read(queue, (offset, offset.plus(1)), Duration::ZERO).await?;
+        let is_it = records(&chunk.records).next().is_some_and(|(r, _)| r.queue_offset == offset);
+        Ok(if is_it { chunk.records } else { Bytes::new() })
+    }
+
+    async fn pull(
+        &self,
+        queue: &MessageQueue,
+        from: QueueOffset,
+        count: i64,
+        wait: Duration,
+    ) -> Result<Chunk> {
+        let suspend = if wait.is_zero() { 0 } else { sys_flag::PULL_SUSPEND };
+        let header = PullMessageHeader {
+            consumer_group: Cow::Borrowed(TOOLS_GROUP),
+            topic: Cow::Borrowed(&queue.topic),
+            queue_id: queue.queue_id,
+            queue_offset: from,
+            max_msg_nums: count.clamp(1, PULL_COUNT) as i32,
+            sys_flag: sys_flag::PULL_SUBSCRIPTION | suspend,
+            commit_offset: QueueOffset(0),
+            suspend_timeout_millis: i64::try_from(wait.as_millis()).unwrap_or(i64::MAX),
+            subscription: Some(Cow::Borrowed("*")),
+            sub_version: 0,
+            expression_type: Some(Cow::Borrowed(EXPRESSION_TAG)),
+        };
+        let (code, broker, session) =
+            (RequestCode::PullMessage, &queue.broker_name, self.admin.session());
+        let (request, timeout) = (&Request::new(code, &header), wait + session.config.call_timeout);
+        let pull = |address: String| async move {
+            let answer = session.client.call(&address, request, timeout).await?;
+            if !matches!(
+                answer.response_code(),
+                ResponseCode::Success
+                    | ResponseCode::PullNotFound
+                    | ResponseCode::PullRetryImmediately
+                    | ResponseCode::PullOffsetMoved
+            ) {
+                return Err(ClientError::refused(code, &answer, &address, Some(broker)));
+            }
+            let reply: PullMessageReply = answer.header().map_err(unreadable(code, &address))?;
+            let records = answer.body_bytes();
+            check_records(&records).map_err(|e| ClientError::bad_answer(code, &address, e))?;
+            Ok(Chunk { records, next: reply.next_begin_offset, max: reply.max_offset })
+        };
+        self.patiently(broker, pull).await
+    }
+
+    /// Reads the entries of the queue, and then each record by its position in the commit log.
+    async fn read_by_units(
+        &self,
+        queue: &MessageQueue,
+        (from, end): (QueueOffset, QueueOffset),
+        is_wanted: &(dyn Fn(i64) -> bool + Sync),
+    ) -> Result<Chunk> {
+        let (min, max) = self.ends(queue).await?;
+        if from < min || from >= max {
+            return Ok(Chunk { records: Bytes::new(), next: from.clamp(min, max), max });
+        }
+        let header = QueryConsumeQueueHeader {
+            topic: queue.topic.clone(),
+            queue_id: queue.queue_id,
+            index: from,
+            count: end.since(from).clamp(1, UNIT_COUNT) as i32,
+            consumer_group: None,
+        };
+        let (broker, code) = (&queue.broker_name, RequestCode::ViewMessageById);
+        let request = Request::new(RequestCode::QueryConsumeQueue, &header);
+        let units = self.body::<ConsumeQueueBody>(broker, &request).await?.queue_data;
+        let (mut next, mut len, mut requests) = (from, 0, Vec::new());
+        for unit in units.iter().flatten().take(UNIT_COUNT as usize) {
+            next = next.plus(1);
+            if is_wanted(unit.tags_code) {
+                requests
+                    .push(Request::new(code, &ViewMessageHeader { offset: unit.physical_offset }));
+                len += unit.physical_size.unsigned_abs() as usize;
+            }
+            if len >= AHEAD_LEN {
+                break;
+            }
+        }
+        let mut records = Vec::new();
+        let answers: Vec<_> = requests.iter().map(|request| self.ask(broker, request)).collect();
+        for answer in join_all(answers).await {
+            records.extend_from_slice(answer?.body());
+        }
+        check_records(&records).map_err(|error| ClientError::bad_answer(code, broker, error))?;
+        Ok(Chunk { records: records.into(), next, max })
+    }
+}
+
+/// Whether the topic is an internal one without settings, or lacks the permission to read.
+fn is_closed_to_pulls(queue: &MessageQueue, error: &ClientError) -> bool {
+    match error {
+        ClientError::Broker { code: ResponseCode::NoPermission, remark, .. } => {
+            remark.contains("pulling message is forbidden")
+        }
+        // The queue is not among the read queues of its topic.
+        ClientError::Broker { code: ResponseCode::SystemError, remark, .. } => {
+            remark.contains("is illegal")
+        }
+        ClientError::Broker { code: ResponseCode::TopicNotExist, .. } => holds_state(&queue.topic),
+        _ => false,
+    }
+}
+
+/// Reads a part of a queue, chunk by chunk.
+pub(crate) struct Walk<'w> {
+    site: &'w Site,
+    queue: &'w MessageQueue,
+    next: QueueOffset,
+    end: QueueOffset,
+    is_wanted: &'w (dyn Fn(i64) -> bool + Sync),
+}
+
+impl<'w> Walk<'w> {
+    /// Starts at `from`, and ends before `end`.
+    pub(crate) fn new(
+        site: &'w Site,
+        queue: &'w MessageQueue,
+        (from, end): (QueueOffset, QueueOffset),
+    ) -> Self {
+        Self { site, queue, next: from, end, is_wanted: &|_| true }
+    }
+
+    /// Allows to leave out records, as [`Site::read_wanted`] does.
+    pub(crate) fn wanting(self, is_wanted: &'w (dyn Fn(i64) -> bool + Sync)) -> Self {
+        Self { is_wanted, ..self }
+    }
+
+    /// Returns the next records, or `None` at the end. Expired messages are skipped.
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>> {
+        while self.next < self.end {
+            let part = (self.next, self.end);
+            let chunk =
+                self.site.read_wanted(self.queue, part, Duration::ZERO, self.is_wanted).await?;
+            if chunk.next <= self.next {
+                return Err(ended_early(self.queue, self.next));
+            }
+            self.next = chunk.next;
+            if !chunk.records.is_empty() {
+                return Ok(Some(chunk.records));
+            }
+        }
+        Ok(None)
+    }
+}

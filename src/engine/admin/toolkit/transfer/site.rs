@@ -1,0 +1,211 @@
+//! Sends the requests of a long job to the masters of a cluster, and waits for masters that fail.
+//!
+//! A site remembers every broker name that it has seen. A broker that disappears from the name
+//! server is therefore waited for, and never silently left out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::client::error::{ClientError, Result, unreadable, unreadable_body};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
+use crate::engine::protocol::names::{BrokerName, ClusterName, MessageQueue, QueueOffset};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::{Frame, Request};
+use crate::engine::util::text::INPUT_LOG;
+
+/// The producer group in requests that need one.
+pub(crate) const PRODUCER_GROUP: &str = "rmq-toolkit";
+/// Pause before a failed request is repeated.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The masters of a cluster. Clones share the connections.
+#[derive(Clone)]
+pub(crate) struct Site {
+    pub(crate) admin: Admin,
+    /// `None` for all clusters of the name servers.
+    cluster: Option<ClusterName>,
+    /// Longest wait for a broker.
+    pub(crate) patience: Duration,
+    masters: Arc<Mutex<Masters>>,
+}
+
+#[derive(Default)]
+struct Masters {
+    /// `None` while a broker has had no master.
+    addresses: BTreeMap<BrokerName, Option<String>>,
+    /// Brokers whose last request failed.
+    failing: BTreeSet<BrokerName>,
+}
+
+/// Counts the time for which one operation has failed.
+#[derive(Default)]
+pub(crate) struct Attempts {
+    first_failure: Option<Instant>,
+}
+
+impl Site {
+    /// Asks the name server for the masters. Fails at once if there is no answer or no broker.
+    pub(crate) async fn connect(
+        admin: Admin,
+        cluster: Option<ClusterName>,
+        patience: Duration,
+    ) -> Result<Self> {
+        let site = Self { admin, cluster, patience, masters: Arc::default() };
+        let known = site.refresh().await?;
+        if site.brokers().is_empty() {
+            let cluster = site.cluster.as_deref().unwrap_or("DefaultCluster").to_owned();
+            return Err(ClientError::NoCluster { cluster, known });
+        }
+        Ok(site)
+    }
+
+    /// A site of one broker, which is not waited for.
+    pub(crate) fn of_broker(admin: Admin, broker: &BrokerAt) -> Self {
+        let site = Self { admin, cluster: None, patience: Duration::ZERO, masters: Arc::default() };
+        site.masters.lock().addresses.insert(broker.name.clone(), Some(broker.address.clone()));
+        site
+    }
+
+    /// The same masters for a caller that repeats failed requests itself.
+    pub(crate) fn without_waiting(&self) -> Self {
+        Self { patience: Duration::ZERO, ..self.clone() }
+    }
+
+    /// Updates the addresses of the masters. Returns the names of all clusters.
+    pub(crate) async fn refresh(&self) -> Result<Vec<String>> {
+        let info = self.admin.cluster_info().await?;
+        let mut masters = self.masters.lock();
+        for (name, broker) in &info.broker_addr_table {
+            if self.cluster.as_ref().is_none_or(|cluster| *cluster == broker.cluster) {
+                let address = masters.addresses.entry(name.clone()).or_default();
+                *address = broker.master_addr().map(str::to_owned).or(address.take());
+            }
+        }
+        Ok(info.cluster_addr_table.keys().map(ToString::to_string).collect())
+    }
+
+    /// The names of the brokers, sorted.
+    pub(crate) fn brokers(&self) -> Vec<BrokerName> {
+        self.masters.lock().addresses.keys().cloned().collect()
+    }
+
+    /// The last known address of the master of `broker`.
+    pub(crate) fn address(&self, broker: &BrokerName) -> Result<String> {
+        let address = self.masters.lock().addresses.get(broker).cloned().flatten();
+        address.ok_or_else(|| ClientError::NoBroker { broker: broker.clone() })
+    }
+
+    /// Runs `operation` with the address of `broker` until it succeeds, fails for a lasting reason,
+    /// or has failed for too long. The operation must be safe to repeat.
+    pub(crate) async fn patiently<T, F: Future<Output = Result<T>>>(
+        &self,
+        broker: &BrokerName,
+        operation: impl Fn(String) -> F,
+    ) -> Result<T> {
+        let mut attempts = Attempts::default();
+        loop {
+            let error = match self.address(broker).map(&operation) {
+                Ok(attempt) => match attempt.await {
+                    Ok(value) => {
+                        self.answered(broker);
+                        return Ok(value);
+                    }
+                    Err(error) => error,
+                },
+                Err(error) => error,
+            };
+            self.wait_after(broker, error, &mut attempts).await?;
+        }
+    }
+
+    /// Like [`Site::patiently`], for a request to the name servers.
+    pub(crate) async fn of_name_server<T, F: Future<Output = Result<T>>>(
+        &self,
+        operation: impl Fn() -> F,
+    ) -> Result<T> {
+        let began = Instant::now();
+        loop {
+            match operation().await {
+                Err(error) if is_temporary(&error) && began.elapsed() < self.patience => {
+                    if began.elapsed() < RETRY_PAUSE {
+                        tracing::warn!(target: INPUT_LOG, %error, "waiting for a name server");
+                    }
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Notes that `broker` works.
+    pub(crate) fn answered(&self, broker: &BrokerName) {
+        if self.masters.lock().failing.remove(broker) {
+            tracing::warn!(target: INPUT_LOG, %broker, "the broker works again");
+        }
+    }
+
+    /// Waits until the next attempt. Returns `error` if there will be none.
+    pub(crate) async fn wait_after(
+        &self,
+        broker: &BrokerName,
+        error: ClientError,
+        attempts: &mut Attempts,
+    ) -> Result<()> {
+        let since = *attempts.first_failure.get_or_insert_with(Instant::now);
+        if !is_temporary(&error) {
+            return Err(error);
+        }
+        if self.masters.lock().failing.insert(broker.clone()) {
+            tracing::warn!(target: INPUT_LOG, %broker, %error, "waiting for the broker");
+        }
+        if since.elapsed() >= self.patience {
+            return Err(error);
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+        // Without a name server, the known address is tried again.
+        drop(self.refresh().await);
+        Ok(())
+    }
+
+    /// Sends a request that is safe to repeat. A response code other than success is an error.
+    pub(crate) async fn ask(&self, broker: &BrokerName, request: &Request) -> Result<Frame> {
+        let session = self.admin.session();
+        self.patiently(broker, |at| async move { session.ask(&at, Some(broker), request).await })
+            .await
+    }
+
+    /// Like [`Site::ask`], and decodes the body of the answer.
+    pub(crate) async fn body<B: Body>(&self, broker: &BrokerName, request: &Request) -> Result<B> {
+        let answer = self.ask(broker, request).await?;
+        B::decode(answer.body()).map_err(unreadable_body(request.code, broker))
+    }
+
+    /// Returns the offset of the first message of `queue`, and that after the last one.
+    pub(crate) async fn ends(&self, queue: &MessageQueue) -> Result<(QueueOffset, QueueOffset)> {
+        let header = TopicQueueHeader { topic: queue.topic.clone(), queue_id: queue.queue_id };
+        let ask = async |code| {
+            let answer = self.ask(&queue.broker_name, &Request::new(code, &header)).await?;
+            let reply: OffsetReply =
+                answer.header().map_err(unreadable(code, &queue.broker_name))?;
+            Ok::<_, ClientError>(reply.offset.unwrap_or_default().max(QueueOffset(0)))
+        };
+        let min = ask(RequestCode::GetMinOffset).await?;
+        Ok((min, ask(RequestCode::GetMaxOffset).await?.max(min)))
+    }
+}
+
+/// Whether a restart, a failover or less load can end `error`.
+pub(crate) fn is_temporary(error: &ClientError) -> bool {
+    let is_busy = matches!(
+        error.response_code(),
+        Some(ResponseCode::SystemBusy | ResponseCode::ServiceNotAvailable)
+    );
+    is_busy || error.is_unreachable() || matches!(error, ClientError::NoBroker { .. })
+}

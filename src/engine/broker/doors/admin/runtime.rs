@@ -1,0 +1,226 @@
+//! Returns runtime information about the broker (request code 28).
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::stats::reads_fields_of_5;
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::peers::repair;
+use crate::engine::broker::parts::catalog::table_file::TableFile;
+use crate::engine::broker::parts::waiting::lanes::Class;
+use crate::engine::broker::stats::Stats;
+use crate::engine::broker::stats::broker_rates::java_double;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::lists::KvTable;
+use crate::engine::protocol::version::{CURRENT_VERSION, CURRENT_VERSION_NAME};
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::store::{DiskSpace, StoreError};
+use crate::engine::util::platform;
+
+/// GET_BROKER_RUNTIME_INFO (28). Keys and formats: `broker.md` 5.12. `timerMessages` and the keys that
+/// begin with `group` or `tables` are from rmq.
+pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
+    let mut table = Table::default();
+    counters(&broker.stats, &mut table);
+    lanes(broker, &mut table);
+    store(broker, &mut table);
+    damaged_tables(&broker.table_files(), &mut table);
+    table.0.extend(repair::requests::figures(&broker.store.mender().health(), request));
+    if reads_fields_of_5(request) {
+        keys_of_version_5(broker, &mut table);
+    }
+    if let Some(group) = broker.group.get() {
+        table.0.extend(group.figures());
+        table.0.extend(group.member.abstention().map(|why| ("groupAbstains".to_owned(), why)));
+        table.put("groupPeers", group.peers());
+    }
+    Reply::with_body(KvTable { table: table.0 }.encode())
+}
+
+#[derive(Default)]
+struct Table(BTreeMap<String, String>);
+
+impl Table {
+    fn put(&mut self, key: impl Into<String>, value: impl ToString) {
+        self.0.insert(key.into(), value.to_string());
+    }
+}
+
+/// Names the tables that were mended since the start, are lost, or are not saved, if there are any.
+fn damaged_tables(files: &[&TableFile], table: &mut Table) {
+    let mut put = |key, applies: fn(&TableFile) -> bool| {
+        let names: Vec<_> =
+            files.iter().filter(|file| applies(file)).map(|file| file.name()).collect();
+        if !names.is_empty() {
+            table.put(key, names.join(","));
+        }
+    };
+    put("tablesMended", TableFile::was_mended);
+    put("tablesLost", TableFile::is_lost);
+    put("tablesUnsaved", |file| !file.is_saved());
+}
+
+fn counters(stats: &Stats, table: &mut Table) {
+    let totals = stats.totals();
+    // Apache shows a total of 0 as 1, to avoid a division by zero.
+    let puts = totals.puts.max(1);
+    table.put("brokerVersion", CURRENT_VERSION);
+    table.put("brokerVersionDesc", CURRENT_VERSION_NAME);
+    table.put("bootTimestamp", stats.started());
+    table.put("runtime", running_for(stats.running()));
+    table.put("putMessageTimesTotal", puts);
+    table.put("putMessageFailedTimes", totals.put_failures);
+    table.put("putMessageSizeTotal", totals.put_bytes);
+    table.put("putMessageAverageSize", java_double(totals.put_bytes as f64 / puts as f64));
+    table.put("putMessageEntireTimeMax", totals.longest_put);
+    table.put("getMessageEntireTimeMax", totals.longest_get);
+    let latencies = stats.latencies();
+    table.put("putMessageDistributeTime", latencies.text().as_deref().unwrap_or("null"));
+    table.put("putLatency99", format!("{:.2}", latencies.percentile(0.99)));
+    table.put("putLatency999", format!("{:.2}", latencies.percentile(0.999)));
+    let rates = stats.rates();
+    table.put("putTps", rates.text(|s| s.puts));
+    table.put("getFoundTps", rates.text(|s| s.found));
+    table.put("getMissTps", rates.text(|s| s.missed));
+    table.put("getTransferedTps", rates.text(|s| s.got));
+    table.put("getTotalTps", rates.full_text(|s| s.found + s.missed));
+    table.put("msgPutTotalYesterdayMorning", totals.puts_by_morning.0);
+    table.put("msgPutTotalTodayMorning", totals.puts_by_morning.1);
+    table.put("msgPutTotalTodayNow", totals.puts);
+    table.put("msgGetTotalYesterdayMorning", totals.got_by_morning.0);
+    table.put("msgGetTotalTodayMorning", totals.got_by_morning.1);
+    table.put("msgGetTotalTodayNow", totals.got);
+}
+
+/// Numbers of waiting requests, under the keys of Apache's thread pools. Sends that wait for the
+/// append thread are included.
+fn lanes(broker: &Broker, table: &mut Table) {
+    let config = broker.config();
+    for (name, class) in [("send", Class::Send), ("pull", Class::Pull), ("query", Class::Query)] {
+        let (mut requests, mut oldest) = broker.blocking.load(class);
+        if class == Class::Send {
+            let appends = broker.store.waiting_appends();
+            requests += appends.requests;
+            oldest = oldest.max(appends.oldest.unwrap_or_default());
+        }
+        table.put(format!("{name}ThreadPoolQueueSize"), requests);
+        table.put(format!("{name}ThreadPoolQueueCapacity"), class.capacity(&config));
+        table.put(format!("{name}ThreadPoolQueueHeadWaitTimeMills"), oldest.as_millis());
+    }
+    table.put("EndTransactionQueueSize", broker.blocking.load(Class::Transaction).0);
+    let capacity = Class::Transaction.capacity(&config);
+    table.put("EndTransactionThreadPoolQueueCapacity", capacity);
+    table.put("startAcceptSendRequestTimeStamp", config.start_accept_send_request_time_stamp);
+    // rmq has no transient store pool. Apache shows this value if its pool is off.
+    table.put("remainTransientStoreBufferNumbs", i32::MAX);
+}
+
+/// Keys that the tools of RocketMQ 5 read.
+fn keys_of_version_5(broker: &Broker, table: &mut Table) {
+    table.put("getTransferredTps", broker.stats.rates().text(|s| s.got));
+    table.put("brokerActive", !broker.config().is_slave());
+    table.put("timerCongestNum", broker.timers.waiting());
+    let pace = broker.timers.pace(&broker.store);
+    table.put("timerReadBehind", pace.late_ms / 1000);
+    table.put("timerOffsetBehind", pace.unread);
+    table.put("timerEnqueueTps", java_double(pace.read_per_second));
+    table.put("timerDequeueTps", java_double(pace.delivered_per_second));
+    for figure in ["Size", "Capacity", "HeadWaitTimeMills"] {
+        // Lite pulls wait together with other pulls. Acknowledgements never wait.
+        let of_pulls = table.0.get(&format!("pullThreadPoolQueue{figure}")).cloned();
+        table.put(format!("litePullThreadPoolQueue{figure}"), of_pulls.unwrap_or_default());
+        table.put(format!("ackThreadPoolQueue{figure}"), 0);
+    }
+}
+
+fn store(broker: &Broker, table: &mut Table) {
+    let (store, config) = (&broker.store, broker.config());
+    table.put("commitLogMinOffset", store.min_physical_offset());
+    table.put("commitLogMaxOffset", store.max_physical_offset());
+    table.put("dispatchBehindBytes", store.dispatch_behind_bytes());
+    table.put("dispatchMaxBuffer", 0);
+    table.put("pageCacheLockTimeMills", store.append_busy_ms());
+    table.put("earliestMessageTimeStamp", store.earliest_store_time().map_or(-1, |t| t.0));
+    for (key, value) in broker.delay.running_stats(store) {
+        table.put(key, value);
+    }
+    let timers = broker.timers.waiting();
+    if timers > 0 {
+        table.put("timerMessages", timers);
+    }
+    if !store.rescued().is_empty() {
+        table.put("rescuedFiles", store.rescued().names().len());
+    }
+    let unflushed = store.max_physical_offset().since(store.flushed_to());
+    table.put("remainHowManyDataToFlush", readable_bytes(unflushed.max(0).unsigned_abs()));
+    for (path, space) in store.commit_log_spaces() {
+        let key = format!("commitLogDiskRatio_{}", path.display());
+        table.put(key, java_double(used_share(space)));
+    }
+    let log_ratio = used_share(store.commit_log_space());
+    table.put("commitLogDiskRatio", java_double(log_ratio));
+    let queue_ratio = used_share(store.consume_queue_space());
+    table.put("consumeQueueDiskRatio", java_double(queue_ratio));
+    if let Some((total, free)) = disk_bytes(config.root()) {
+        let (total, free) = (readable_bytes(total), readable_bytes(free));
+        table.put("commitLogDirCapacity", format!("Total : {total}, Free : {free}."));
+    }
+}
+
+/// Formats a duration as `[ 0 days, 0 hours, 5 minutes, 24 seconds ]`.
+fn running_for(time: Duration) -> String {
+    let seconds = time.as_secs();
+    let (days, hours) = (seconds / 86_400, seconds / 3600 % 24);
+    let (minutes, seconds) = (seconds / 60 % 60, seconds % 60);
+    format!("[ {days} days, {hours} hours, {minutes} minutes, {seconds} seconds ]")
+}
+
+/// Formats a size like `MixAll.humanReadableByteCount`: `0 B`, `4.1 KiB`.
+fn readable_bytes(bytes: u64) -> String {
+    if bytes < 1024 {
+        return format!("{bytes} B");
+    }
+    let (mut value, mut unit) = (bytes as f64 / 1024.0, 0);
+    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+    while value >= 1024.0 && unit + 1 < UNITS.len() {
+        value /= 1024.0;
+        unit += 1;
+    }
+    format!("{value:.1} {}", UNITS[unit])
+}
+
+/// Used share of a disk, 0 to 1; -1 if it is unknown.
+fn used_share(space: Result<DiskSpace, StoreError>) -> f64 {
+    space.ok().and_then(|space| space.used_ratio()).unwrap_or(-1.0)
+}
+
+/// Size of the disk that contains `path`, and the space available to this user, in bytes.
+fn disk_bytes(path: &Path) -> Option<(u64, u64)> {
+    let disk = nix::sys::statvfs::statvfs(path).ok()?;
+    let bytes = |blocks| platform::bytes_of(blocks, disk.fragment_size());
+    Some((bytes(disk.blocks()), bytes(disk.blocks_available())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, readable_bytes, running_for};
+
+    /// The expected texts are from an Apache broker.
+    #[test]
+    fn figures_are_spelled_as_apache_does() {
+        assert_eq!(readable_bytes(0), "0 B");
+        assert_eq!(readable_bytes(4224), "4.1 KiB");
+        assert_eq!(readable_bytes(252 << 30), "252.0 GiB");
+        assert_eq!(
+            running_for(Duration::from_millis(260_999)),
+            "[ 0 days, 0 hours, 4 minutes, 20 seconds ]"
+        );
+        assert_eq!(
+            running_for(Duration::from_secs(90_061)),
+            "[ 1 days, 1 hours, 1 minutes, 1 seconds ]"
+        );
+    }
+}

@@ -1,0 +1,180 @@
+//! Handles the requests for statistics. Request code 202 returns the offsets of a topic, 208 the
+//! progress of a consumer group, 300 the consumer groups of a topic, and 315 the values of a
+//! counter.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::doors::pull::query::await_dispatch;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::five::reports::{
+    FIELDS_OF_5, GroupStats, QueueProgress, TopicStats,
+};
+use crate::engine::protocol::bodies::lists::GroupList;
+use crate::engine::protocol::bodies::stats::{
+    ConsumeStats, OffsetWrapper, TopicOffset, TopicStatsTable,
+};
+use crate::engine::protocol::headers::admin::ViewBrokerStatsHeader;
+use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
+use crate::engine::protocol::headers::topics::TopicHeader;
+use crate::engine::protocol::names::{
+    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
+};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::version::VERSION_5;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
+use crate::engine::store::Store;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
+
+/// Most queues in one answer. Each queue takes more than 64 bytes, so more would not fit into a
+/// frame.
+pub(super) const MAX_ROWS: usize = MAX_FRAME_LEN / 64;
+
+/// GET_TOPIC_STATS_INFO (202).
+pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let TopicHeader { topic } = request.header()?;
+    let Some(settings) = broker.topics.get(&topic) else {
+        let remark = format!("topic[{topic}] not exist");
+        return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
+    };
+    await_dispatch(&broker.store);
+    let queues = queues_of(&broker.config(), &topic, settings.write_queue_nums);
+    let offset_table = queues.map(|queue| {
+        let min_offset = broker.store.min_offset(&topic, queue.queue_id).max(QueueOffset(0));
+        let max_offset = broker.store.max_offset(&topic, queue.queue_id).max(QueueOffset(0));
+        let last_update_timestamp = last_store_time(&broker.store, &queue, max_offset);
+        (queue, TopicOffset { last_update_timestamp, max_offset, min_offset })
+    });
+    let offset_table = offset_table.collect();
+    if !reads_fields_of_5(request) {
+        return Ok(Reply::with_body(TopicStatsTable { offset_table }.encode()));
+    }
+    let puts = broker.stats.figures(&broker.config().broker_cluster_name, "TOPIC_PUT_NUMS", &topic);
+    let topic_put_tps = puts.map_or(0.0, |puts| puts.stats_minute.tps);
+    Ok(Reply::with_body(TopicStats { offset_table, topic_put_tps }.encode()))
+}
+
+/// GET_CONSUME_STATS (208).
+pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let header: GetConsumeStatsHeader = request.header()?;
+    let group = header.consumer_group;
+    let listed = request.fields().get("topicList")?.filter(|list| !list.trim().is_empty());
+    let topics = match (listed, header.topic) {
+        (Some(list), _) => {
+            let known = list.split(';').filter(|topic| broker.topics.get(topic).is_some());
+            Vec::from_iter(known.map(TopicName::from).collect::<BTreeSet<_>>())
+        }
+        (None, Some(topic)) if !topic.trim().is_empty() => vec![topic],
+        _ => broker.offsets.topics_of(&group),
+    };
+    await_dispatch(&broker.store);
+    let stats = consume_stats(broker, &group, &topics)?;
+    if !reads_fields_of_5(request) {
+        return Ok(Reply::with_body(stats.encode()));
+    }
+    let rows = stats.offset_table.iter().map(|(queue, offsets)| {
+        let OffsetWrapper { broker_offset, consumer_offset, last_timestamp } = *offsets;
+        let progress = broker.pops.get(&queue.topic, &group);
+        let open = progress.map_or(0, |progress| progress.in_flight_in(queue.queue_id));
+        let pull_offset = consumer_offset.plus(open as i64);
+        (
+            queue.clone(),
+            QueueProgress { broker_offset, consumer_offset, last_timestamp, pull_offset },
+        )
+    });
+    let stats = GroupStats { consume_tps: stats.consume_tps, offset_table: rows.collect() };
+    Ok(Reply::with_body(stats.encode()))
+}
+
+/// Whether the sender of `request` reads the fields that RocketMQ 5 has added to the answer.
+pub(super) fn reads_fields_of_5(request: &Frame) -> bool {
+    request.version >= VERSION_5 || matches!(request.fields().get(FIELDS_OF_5), Ok(Some(_)))
+}
+
+/// The refusal of a request whose answer would have more than [`MAX_ROWS`] queues.
+pub(super) fn too_many_rows() -> Reply {
+    let remark = format!("the answer would have more than {MAX_ROWS} queues: ask for one topic");
+    Reply::refuse(ResponseCode::SystemError, remark)
+}
+
+/// Progress of `group` in `topics`. Skips topics that no longer exist and, if the group is online,
+/// topics that it does not subscribe to. Refuses more than [`MAX_ROWS`] queues.
+pub fn consume_stats(
+    broker: &Broker,
+    group: &GroupName,
+    topics: &[TopicName],
+) -> Result<ConsumeStats, Reply> {
+    let subscribed = broker.consumers.topics_of(group).filter(|topics| !topics.is_empty());
+    let mut stats = ConsumeStats::default();
+    for topic in topics {
+        let Some(settings) = broker.topics.get(topic) else { continue };
+        if subscribed.as_ref().is_some_and(|subscribed| !subscribed.contains(topic)) {
+            continue;
+        }
+        let queues = usize::try_from(settings.read_queue_nums).unwrap_or(0);
+        if stats.offset_table.len() + queues > MAX_ROWS {
+            return Err(too_many_rows());
+        }
+        for queue in queues_of(&broker.config(), topic, settings.read_queue_nums) {
+            let stored = broker.offsets.get(group, topic, queue.queue_id);
+            let oldest = || broker.store.min_offset(topic, queue.queue_id);
+            let consumer_offset = stored.unwrap_or_else(oldest).max(QueueOffset(0));
+            let broker_offset = broker.store.max_offset(topic, queue.queue_id).max(QueueOffset(0));
+            let last_timestamp = last_store_time(&broker.store, &queue, consumer_offset);
+            let progress = OffsetWrapper { broker_offset, consumer_offset, last_timestamp };
+            stats.offset_table.insert(queue, progress);
+        }
+        stats.consume_tps += broker.stats.consume_tps(group, topic);
+    }
+    Ok(stats)
+}
+
+/// QUERY_TOPIC_CONSUME_BY_WHO (300): the consumer groups of a topic.
+pub fn consumed_by_whom(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let TopicHeader { topic } = request.header()?;
+    let mut groups: BTreeSet<GroupName> =
+        broker.consumers.groups_of(&topic).into_iter().collect_sorted();
+    groups.extend(broker.offsets.groups_of(&topic));
+    Ok(Reply::with_body(GroupList { group_list: groups.into_iter().collect() }.encode()))
+}
+
+/// VIEW_BROKER_STATS_DATA (315).
+pub fn figures(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let ViewBrokerStatsHeader { stats_name: name, stats_key: key } = request.header()?;
+    let figures = broker.stats.figures(&broker.config().broker_cluster_name, &name, &key);
+    let figures = figures.ok_or_else(|| {
+        let remark = format!("The stats <{name}> <{key}> not exist");
+        Reply::refuse(ResponseCode::SystemError, remark)
+    })?;
+    Ok(Reply::with_body(figures.encode()))
+}
+
+/// The first `count` queues of a topic on this broker.
+pub(super) fn queues_of(
+    config: &BrokerConfig,
+    topic: &TopicName,
+    count: i32,
+) -> impl Iterator<Item = MessageQueue> + use<> {
+    let broker_name = BrokerName::from(config.broker_name.as_str());
+    let topic = topic.clone();
+    (0..count).map(move |id| MessageQueue {
+        broker_name: broker_name.clone(),
+        queue_id: QueueId(id),
+        topic: topic.clone(),
+    })
+}
+
+/// Store time of the message before `end`; 0 if it is unknown.
+fn last_store_time(store: &Store, queue: &MessageQueue, end: QueueOffset) -> TimestampMs {
+    let last = end.plus(-1);
+    let time = || store.store_time_at(&queue.topic, queue.queue_id, last);
+    if last.0 < 0 { None } else { time() }.unwrap_or_default()
+}

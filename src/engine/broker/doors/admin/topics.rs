@@ -1,0 +1,218 @@
+//! Handles the requests about topics. Request code 17 creates or changes a topic, 18 several topics,
+//! 215 deletes a topic, and 5002 several. 21 lists all topics, 305 lists the system topics, and 351 returns the settings of one
+//! topic.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{check_list_len, check_master, check_queues, not_saved};
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::failover::settings::{confirm, share};
+use crate::engine::broker::operations::lifecycle::{self, tables};
+use crate::engine::broker::parts::catalog::Topics;
+use crate::engine::broker::parts::catalog::settings::Settings;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::lists::TopicList;
+use crate::engine::protocol::bodies::topic_config::{
+    MESSAGE_TYPE, TopicConfig, TopicConfigList, TopicFilterType, TopicType,
+};
+use crate::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
+use crate::engine::protocol::names::TopicName;
+use crate::engine::protocol::request::ext::FieldList;
+use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::generics::SortIndirect;
+
+/// UPDATE_AND_CREATE_TOPIC (17). Answers after the name servers know the topic.
+pub fn update(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let header: UpdateTopicHeader = request.header()?;
+    let filter = header.topic_filter_type.as_deref().unwrap_or_default();
+    let Some(topic_filter_type) = TopicFilterType::from_name(filter) else {
+        let remark = format!("topicFilterType = [{filter}] value invalid");
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    };
+    check_master(broker)?;
+    let topic = TopicConfig {
+        topic_name: header.topic,
+        read_queue_nums: header.read_queue_nums,
+        write_queue_nums: header.write_queue_nums,
+        perm: header.perm,
+        topic_filter_type,
+        topic_sys_flag: header.topic_sys_flag.unwrap_or_default(),
+        order: false,
+        attributes: BTreeMap::new(),
+    };
+    let changes = header.attributes.as_deref().unwrap_or_default().split(',');
+    let topic = checked(&broker.topics, topic, changes)?;
+    tracing::info!(topic = %topic.topic_name, from = %connection.peer(), "topic created or changed");
+    let changed = broker
+        .topics
+        .table()
+        .try_put(vec![(topic.topic_name.clone(), topic)])
+        .map_err(not_saved)?;
+    confirm(broker)?;
+    broker.announcer().announce(&changed, Duration::MAX);
+    // Apache answers with this initial remark, because it never sets another one.
+    Ok(Reply::refuse(ResponseCode::Success, NO_REMARK))
+}
+
+/// UPDATE_AND_CREATE_TOPIC_LIST (18). Changes all topics or none.
+pub(in crate::engine::broker) fn update_all(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    check_master(broker)?;
+    let asked = TopicConfigList::decode(request.body())?.topic_config_list;
+    check_list_len(asked.len())?;
+    let mut topics = Vec::with_capacity(asked.len());
+    for topic in asked {
+        let change = |(name, value): (&String, &String)| match name.starts_with('-') {
+            true => name.clone(),
+            false => format!("+{}={value}", name.trim_start_matches('+')),
+        };
+        let changes: Vec<String> = topic.attributes.iter().map(change).collect();
+        let topic = checked(&broker.topics, topic, changes.iter().map(String::as_str))?;
+        topics.push((topic.topic_name.clone(), topic));
+    }
+    tracing::info!(topics = topics.len(), from = %connection.peer(), "topics created or changed");
+    let changed = broker.topics.table().try_put(topics).map_err(not_saved)?;
+    confirm(broker)?;
+    broker.announcer().announce(&changed, Duration::MAX);
+    Ok(Reply::success())
+}
+
+/// Checks the settings in a request. The result has the current attributes with `changes`.
+fn checked<'c>(
+    topics: &Topics,
+    topic: TopicConfig,
+    changes: impl Iterator<Item = &'c str>,
+) -> Result<TopicConfig, Reply> {
+    check_name(topics, &topic.topic_name)?;
+    check_queues("readQueueNums", topic.read_queue_nums)?;
+    check_queues("writeQueueNums", topic.write_queue_nums)?;
+    let before = topics.get(&topic.topic_name).map(|before| before.attributes.clone());
+    let mut attributes = before.unwrap_or_default();
+    for change in changes.map(str::trim).filter(|change| !change.is_empty()) {
+        change_attribute(&mut attributes, change)
+            .map_err(|remark| Reply::refuse(ResponseCode::SystemError, remark))?;
+    }
+    Ok(TopicConfig { attributes, ..topic })
+}
+
+/// Applies a change such as `+message.type=FIFO` or `-reserve.time`.
+fn change_attribute(attributes: &mut BTreeMap<String, String>, change: &str) -> Result<(), String> {
+    if let Some(name) = change.strip_prefix('-')
+        && (name == MESSAGE_TYPE || attributes.contains_key(name))
+    {
+        attributes.remove(name);
+        return Ok(());
+    }
+    let unsupported =
+        |name| format!("the attribute {name:?} is not supported, only {MESSAGE_TYPE}");
+    let Some((name, value)) = change.strip_prefix('+').and_then(|set| set.split_once('=')) else {
+        return Err(match change.strip_prefix('-') {
+            Some(name) => unsupported(name),
+            None => format!("the attribute must be +name=value or -name: {change}"),
+        });
+    };
+    match (name, value) {
+        _ if attributes.get(name).is_some_and(|known| known == value) => {}
+        (MESSAGE_TYPE, _) if TopicType::from_name(value).is_some() => {}
+        // Every topic without a type behaves like this.
+        (MESSAGE_TYPE, "MIXED" | "UNSPECIFIED")
+        | ("queue.type", "SimpleCQ")
+        | ("cleanup.policy", "DELETE") => {}
+        (MESSAGE_TYPE, _) => {
+            let known = "NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY or MIXED";
+            return Err(format!("{MESSAGE_TYPE} must be {known}, found {value:?}"));
+        }
+        _ => return Err(unsupported(name)),
+    }
+    attributes.insert(name.to_owned(), value.to_owned());
+    Ok(())
+}
+
+/// DELETE_TOPIC_IN_BROKER (215).
+pub fn delete(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let TopicHeader { topic } = request.header()?;
+    check_master(broker)?;
+    check_name(&broker.topics, &topic)?;
+    remove(broker, connection, topic).map(|()| Reply::success())
+}
+
+/// DELETE_TOPIC_IN_BROKER_LIST (5002). An invalid name deletes nothing. A later failure is not undone.
+pub(in crate::engine::broker) fn delete_all(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    check_master(broker)?;
+    let topics = TopicList::decode(request.body())?.topic_list;
+    check_list_len(topics.len())?;
+    if topics.is_empty() {
+        return Err(Reply::refuse(ResponseCode::INVALID_PARAMETER, "the list names no topic"));
+    }
+    let checked = topics.iter().try_for_each(|topic| check_name(&broker.topics, topic));
+    checked.map_err(|refusal| Reply { code: ResponseCode::INVALID_PARAMETER, ..refusal })?;
+    topics.into_iter().try_for_each(|topic| remove(broker, connection, topic))?;
+    Ok(Reply::success())
+}
+
+fn remove(broker: &Broker, connection: &Connection, topic: TopicName) -> Result<(), Reply> {
+    tracing::info!(%topic, from = %connection.peer(), "topic deleted");
+    broker.topics.remove(&topic);
+    confirm(broker)?;
+    lifecycle::forget_topic(broker, &topic);
+    tables::check_saved(broker)?;
+    let deleted = broker.store.delete_topic(&topic);
+    share(broker, |changed| changed.topics.insert(topic.to_string()))?;
+    deleted.map_err(|error| {
+        let remark = format!("the messages of the topic are not deleted; try again: {error}");
+        Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+    })?;
+    if broker.config().auto_delete_unused_stats {
+        broker.stats.forget_topic(&topic);
+    }
+    Ok(())
+}
+
+/// Refuses to create or delete topics with reserved or invalid names.
+fn check_name(topics: &Topics, topic: &str) -> Result<(), Reply> {
+    let checked = topics.system().check(topic);
+    checked.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))
+}
+
+/// GET_ALL_TOPIC_CONFIG (21).
+pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+    let table = TopicConfig::to_file(&broker.topics.snapshot());
+    Reply::with_body(table.encode()).and_fields(FieldList::default())
+}
+
+/// GET_TOPIC_CONFIG (351). This request is from RocketMQ 5, whose dashboard sends it to brokers of
+/// every version.
+pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let TopicHeader { topic } = request.header()?;
+    let settings = broker.topics.get(&topic).ok_or_else(|| {
+        let remark = format!("No topic in this broker. topic: {topic}");
+        Reply::refuse(ResponseCode::TopicNotExist, remark)
+    })?;
+    Ok(Reply::with_body(settings.encode()))
+}
+
+/// GET_SYSTEM_TOPIC_LIST_FROM_BROKER (305).
+pub fn system(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+    let mut topic_list: Vec<_> = broker.topics.system().names().cloned().collect();
+    topic_list.order();
+    Reply::with_body(TopicList { broker_addr: None, topic_list }.encode())
+}

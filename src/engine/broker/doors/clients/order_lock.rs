@@ -1,0 +1,74 @@
+//! Handles the requests of orderly consumers for queue locks: LOCK_BATCH_MQ (41) and
+//! UNLOCK_BATCH_MQ (42).
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Instant;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::parts::online::order_locks::OrderLocks;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+
+fn body(request: &Frame) -> Result<LockBatchBody, Reply> {
+    let body = LockBatchBody::decode(request.body())?;
+    body.check_names()?;
+    Ok(body)
+}
+
+/// Serves both requests. In a group they may wait for a majority, which needs a blocking thread.
+pub(crate) fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
+    let answer = |broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame| {
+        let handler =
+            if request.request_code() == RequestCode::LockBatchMq { lock } else { unlock };
+        connection.reply(&request, &handler(broker, connection, &request).into());
+    };
+    match broker.group.get() {
+        Some(_) => run_blocking(broker, connection, request, answer),
+        None => answer(broker, connection, request),
+    }
+}
+
+/// LOCK_BATCH_MQ (41). In a group, blocks until a majority knows a new owner, so that the next leader
+/// gives the queue to nobody else.
+pub fn lock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let LockBatchBody { client_id, consumer_group, mut mq_set } = body(request)?;
+    let mut named = HashSet::new();
+    mq_set.retain(|queue| named.insert(queue.clone()));
+    let (locks, group) = (&broker.order_locks, broker.group.get());
+    check_leader(&broker.config())?;
+    let held = locks.count_held(&consumer_group, &client_id, &mq_set);
+    let locked = locks.lock(&consumer_group, &client_id, mq_set, Instant::now());
+    if let Some(group) = group.filter(|_| locked.len() > held) {
+        group.changes.note_progress(|changed| changed.locks.insert(consumer_group));
+        group.changes.confirm()?;
+    }
+    Ok(Reply::with_body(LockBatchReply { lock_ok_mq_set: locked }.encode()))
+}
+
+/// UNLOCK_BATCH_MQ (42). In a group, blocks like [`lock`].
+pub fn unlock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let LockBatchBody { client_id, consumer_group, mq_set } = body(request)?;
+    check_leader(&broker.config())?;
+    let held = broker.order_locks.count_held(&consumer_group, &client_id, &mq_set);
+    broker.order_locks.unlock(&consumer_group, &client_id, &mq_set);
+    if let Some(group) = broker.group.get().filter(|_| held > 0) {
+        group.changes.note_progress(|changed| changed.locks.insert(consumer_group));
+        group.changes.confirm()?;
+    }
+    Ok(Reply::success())
+}
+
+fn check_leader(config: &BrokerConfig) -> Result<(), Reply> {
+    if config.enable_dleger_commit_log && config.is_slave() {
+        let remark = "queues are locked by the leader of the group, and none is known";
+        return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
+    }
+    Ok(())
+}

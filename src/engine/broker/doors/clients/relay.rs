@@ -1,0 +1,102 @@
+//! Forwards two kinds of requests to a consumer. Request 307 asks the consumer for its running
+//! information. Request 309 makes the consumer process one given message at once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::acl::Actions;
+use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::caller::Caller;
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::protocol::headers::clients::{
+    ConsumeMessageDirectlyHeader, ConsumerRunningInfoHeader,
+};
+use crate::engine::protocol::message::record::parse_offset_message_id;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::version::Language;
+use crate::engine::remoting::connection::{CallError, Connection};
+use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::remoting::passing::upstream::{answer_with, request_in, verbatim};
+use crate::engine::util::generics::spawn;
+
+/// Timeout for the consumer's answer.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// GET_CONSUMER_RUNNING_INFO (307).
+pub fn running_info(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
+    let forwarding = || {
+        let header: ConsumerRunningInfoHeader = request.header()?;
+        let asked = forwarded(&request)?;
+        forward(broker, connection, &request, (&header.consumer_group, &header.client_id), asked)
+    };
+    if let Err(refusal) = forwarding() {
+        connection.reply(&request, &refusal);
+    }
+}
+
+/// CONSUME_MESSAGE_DIRECTLY (309): forwards the request together with the stored message.
+pub fn consume_directly(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
+    run_blocking(broker, connection, request, |broker, connection, request| {
+        if let Err(refusal) = forward_message(broker, connection, &request) {
+            connection.reply(&request, &refusal);
+        }
+    });
+}
+
+fn forward_message(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<(), Reply> {
+    let header: ConsumeMessageDirectlyHeader = request.header()?;
+    let id = header.msg_id.as_deref().unwrap_or_default();
+    let place = parse_offset_message_id(id);
+    let message = place.and_then(|(_, offset)| broker.store.record_at(offset, None).ok().flatten());
+    let message = message.ok_or_else(|| {
+        let remark = format!("there is no message {id} on this broker");
+        Reply::refuse(ResponseCode::SystemError, remark)
+    })?;
+    Caller::of(&broker.acl, connection, request).check_record(&message, Actions::SUB)?;
+    let mut asked = forwarded(request)?;
+    asked.fields.set("brokerName", broker.config().broker_name.as_str());
+    asked.body = message;
+    // Like Apache, writes `null` in the remark if the request names no client.
+    let client = header.client_id.as_deref().unwrap_or("null");
+    forward(broker, connection, request, (&header.consumer_group, client), asked)
+}
+
+/// The request for the client, with all fields and the body of the original one.
+fn forwarded(request: &Frame) -> Result<Request, Reply> {
+    Ok(Request { language: Language::Java, ..request_in(request)? })
+}
+
+/// Sends `asked` to the client. The client's answer is forwarded unchanged when it arrives.
+fn forward(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+    (group, client): (&str, &str),
+    asked: Request,
+) -> Result<(), Reply> {
+    let member = broker.consumers.member(group, client).ok_or_else(|| {
+        let remark = format!("The Consumer <{group}> <{client}> not online");
+        Reply::refuse(ResponseCode::SystemError, remark)
+    })?;
+    let room = broker.relayed.take(request.wire_len()).ok_or_else(|| busy(OVERLOAD))?;
+    let (group, client) = (group.to_owned(), client.to_owned());
+    answer_with(connection, request, room, async move {
+        member.connection.call(&asked, PATIENCE).await.map(Some).map_err(|error| match error {
+            CallError::Timeout { .. } => {
+                let remark = format!("consumer <{group}> <{client}> Timeout: {error}");
+                Reply::refuse(ResponseCode::ConsumeMsgTimeout, remark)
+            }
+            _ => {
+                let remark = format!("invoke consumer <{group}> <{client}> Exception: {error}");
+                Reply::refuse(ResponseCode::SystemError, remark)
+            }
+        })
+    });
+    Ok(())
+}

@@ -1,0 +1,190 @@
+//! Passes requests of clients on to the leader of the group.
+//!
+//! Clients ask for a new route every 30 s. Until then, they send messages and offsets to the member
+//! that led before. This member passes them on, and returns the answers of the leader. It does the same
+//! with changes of accounts, which `mqadmin` sends to all brokers.
+//!
+//! During a planned change of the leader, no member can store messages. Clients retry at once, and would
+//! use up their attempts. The members therefore hold these requests until the next leader serves, for at
+//! most 2 s. Without a planned change, a member that knows no leader refuses them at once.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::failover::{GroupPlace, HeldRequests};
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::consensus::transport::{CLIENT_ADDRESS, CLIENT_REQUEST};
+use crate::engine::protocol::headers::members::ChangeMembersHeader;
+use crate::engine::protocol::headers::messages::pop::PopMessageHeader;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::connection::{Connection, Router};
+use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::remoting::limits::room::Taken;
+use crate::engine::remoting::passing::upstream::{answer_with, verbatim};
+use crate::engine::util::generics::{boxed, spawn};
+
+/// Timeout for the answer of the leader, as the send timeout of clients.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Longest time for which a broker holds a request for messages.
+const LONGEST_POLLING: Duration = Duration::from_secs(120);
+/// Pause between checks whether the next leader serves.
+const TRANSFER_CHECK: Duration = Duration::from_millis(2);
+
+impl GroupPlace {
+    /// Whether `request` has to wait for the next leader, or behind requests that do.
+    pub fn must_hold(&self, broker: &Broker, request: &Frame) -> bool {
+        is_for_leader(request)
+            && (self.is_leader_changing(broker.config().is_slave())
+                || !self.held.waiting.lock().is_empty())
+    }
+
+    /// Passes `request` to `handle` when the change of the leader has ended.
+    pub fn hold(
+        &self,
+        broker: &Arc<Broker>,
+        connection: &Arc<Connection>,
+        request: &Frame,
+        handle: impl FnOnce(&Arc<Connection>, Frame) + Send + 'static,
+    ) {
+        let Some(room) = broker.relayed.take(request.wire_len()) else {
+            return connection.reply(request, &busy(OVERLOAD));
+        };
+        let (connection, request) = (connection.clone(), request.detached());
+        let mut waiting = self.held.waiting.lock();
+        waiting.push(Box::new(move || {
+            drop(room);
+            handle(&connection, request);
+        }));
+        if waiting.len() == 1 {
+            self.held.runtime.spawn(boxed(self.clone().release(broker.clone())));
+        }
+    }
+
+    async fn release(self, broker: Arc<Broker>) {
+        while self.is_leader_changing(broker.config().is_slave()) {
+            tokio::time::sleep(TRANSFER_CHECK).await;
+        }
+        // Locked to the end, so that later requests do not overtake these.
+        self.held.waiting.lock().drain(..).for_each(|handle| handle());
+    }
+
+    /// The address of the leader for `request`, if another member has to handle it.
+    pub fn leader_for(&self, request: &Frame) -> Option<String> {
+        if !is_for_leader(request) {
+            return None;
+        }
+        let leader = self.leadership.borrow().leader?;
+        (leader != self.member.storage.member).then(|| self.member.members().remove(&leader))?
+    }
+
+    /// Passes `request` on to `leader` after the earlier ones, and answers it with the answer of the leader.
+    pub fn pass_on(
+        &self,
+        broker: &Broker,
+        connection: &Arc<Connection>,
+        request: &Frame,
+        leader: &str,
+    ) {
+        let Some(room) = broker.relayed.take(request.wire_len()) else {
+            return connection.reply(request, &busy(OVERLOAD));
+        };
+        let code = RequestCode::Unknown(CLIENT_REQUEST);
+        let mut passed_on = Request::bare(code).with_body(request.detached().into_bytes());
+        passed_on.fields.set(CLIENT_ADDRESS, connection.peer().to_string());
+        let patience = self.member.timing.scaled(PATIENCE) + polling_time(request);
+        let passing = self.keys.client().in_order(
+            leader.to_owned(),
+            (passed_on, request.is_oneway()),
+            patience,
+        );
+        answer_with(connection, request, room, async {
+            passing.await.map_err(|error| {
+                let remark = format!("the leader of the group does not answer: {error}");
+                Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+            })
+        });
+    }
+}
+
+/// Takes the requests that other members pass on from the thread of the group, in their order. A flood of
+/// them would delay its heartbeats until the leader is deposed.
+pub(in crate::engine::broker) struct PassedOn {
+    broker: Arc<Broker>,
+    queue: mpsc::UnboundedSender<(Arc<Connection>, Frame, Taken)>,
+}
+
+impl PassedOn {
+    /// Lets `router` handle the requests on the current runtime, until the result is dropped.
+    pub fn to(router: Arc<dyn Router>, broker: Arc<Broker>) -> Arc<Self> {
+        let (queue, mut waiting) = mpsc::unbounded_channel();
+        spawn(async move {
+            while let Some((connection, request, _room)) = waiting.recv().await {
+                // A panic is already reported, and must not end the service for all members.
+                drop(catch_unwind(AssertUnwindSafe(|| {
+                    router.handle(&connection, &mut vec![request])
+                })));
+            }
+        });
+        Arc::new(Self { broker, queue })
+    }
+}
+
+impl Router for PassedOn {
+    fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
+        for request in frames.drain(..) {
+            match self.broker.relayed.take(request.wire_len()) {
+                Some(room) => drop(self.queue.send((connection.clone(), request, room))),
+                None => connection.reply(&request, &busy(OVERLOAD)),
+            }
+        }
+    }
+}
+
+/// How long the leader may hold `request` until it has a message.
+fn polling_time(request: &Frame) -> Duration {
+    let is_pop = request.request_code() == RequestCode::PopMessage;
+    let header = is_pop.then(|| request.header::<PopMessageHeader<'_>>().ok()).flatten();
+    let ms = header.and_then(|header| u64::try_from(header.poll_time).ok());
+    Duration::from_millis(ms.unwrap_or(0)).min(LONGEST_POLLING)
+}
+
+/// Whether only the leader can handle `request`. Other requests for the leader come to it
+/// by the route of the clients.
+fn is_for_leader(request: &Frame) -> bool {
+    let code = request.request_code();
+    if code == RequestCode::ChangeGroupMembers {
+        // The last known leader can be among the lost members.
+        return request.header::<ChangeMembersHeader>().is_ok_and(|change| change.lost.is_none());
+    }
+    matches!(
+        code,
+        RequestCode::SendMessage
+            | RequestCode::SendMessageV2
+            | RequestCode::SendBatchMessage
+            | RequestCode::ConsumerSendMsgBack
+            | RequestCode::EndTransaction
+            | RequestCode::UpdateConsumerOffset
+            | RequestCode::LockBatchMq
+            | RequestCode::UnlockBatchMq
+            | RequestCode::PopMessage
+            | RequestCode::AckMessage
+            | RequestCode::BatchAckMessage
+            | RequestCode::ChangeInvisibleTime
+            | RequestCode::RecallMessage
+            | RequestCode::UpdateAndCreateAclConfig
+            | RequestCode::DeleteAclConfig
+            | RequestCode::UpdateGlobalWhiteAddrsConfig
+            | RequestCode::CreateUser
+            | RequestCode::UpdateUser
+            | RequestCode::DeleteUser
+            | RequestCode::CreateAcl
+            | RequestCode::UpdateAcl
+            | RequestCode::DeleteAcl
+            | RequestCode::TransferLeader
+    )
+}

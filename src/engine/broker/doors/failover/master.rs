@@ -1,0 +1,137 @@
+//! Finds out at which address the leader serves clients, and admits the connections that other members
+//! relay to it.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::parts::failover::{GroupPlace, Master};
+use crate::engine::broker::parts::registration::Registration;
+use crate::engine::consensus::leader::Leadership;
+use crate::engine::consensus::transport::{CLIENT_ADDRESS, for_broker};
+use crate::engine::consensus::types::MemberId;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply, Request};
+
+/// Request code, sent with [`for_broker`]: asks the leader for its address. It answers once it serves.
+const ASK_MASTER: i32 = 51_102;
+/// Request code on the port for clients: all further requests are those of the named client.
+pub const BEGIN_RELAY: i32 = 51_103;
+/// Field of [`BEGIN_RELAY`] with the number of the member that relays.
+pub const RELAYING_MEMBER: &str = "member";
+/// Request code on a relayed connection: the client has left.
+pub const END_RELAY: i32 = 51_104;
+/// Request code on a relayed connection: the client has all answers, and moves to another member.
+pub const MOVE_RELAY: i32 = 51_106;
+/// Timeout for the answer of the leader.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// Shortest and longest pause before the leader is asked again.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(500));
+
+/// Keeps [`GroupPlace::master`] up to date.
+pub async fn watch(broker: Arc<Broker>, place: GroupPlace) {
+    let (mut leadership, mut roles) = (place.leadership.clone(), broker.live_config.changes());
+    let mut asked = None;
+    loop {
+        let Leadership { term, leader, .. } = *leadership.borrow_and_update();
+        roles.mark_unchanged();
+        let other = leader.filter(|leader| *leader != place.member.storage.member);
+        if other.is_none() || asked != Some((term, other)) {
+            let serves = leader.is_some() && other.is_none() && !broker.config().is_slave();
+            publish(&place, if serves { Master::Here } else { Master::Unknown });
+            asked = None;
+        }
+        let asking = async {
+            if let Some(leader) = other.filter(|_| asked.is_none()) {
+                let address = address_of(&place, &broker.registration, leader).await;
+                publish(&place, Master::At(address.into()));
+                asked = Some((term, other));
+            }
+            pending::<()>().await;
+        };
+        tokio::select! {
+            () = asking => {}
+            _ = roles.changed() => {}
+            changed = leadership.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+fn publish(place: &GroupPlace, new: Master) {
+    let old = place.master.borrow().clone();
+    if old == new {
+        return;
+    }
+    let mut history = place.history.lock();
+    if old != Master::Unknown {
+        history.known_until = Some(Instant::now());
+    }
+    if old == Master::Here {
+        history.led_until = Some(Instant::now());
+    }
+    drop(history);
+    if new != Master::Unknown {
+        place.member.end_recovery();
+    }
+    place.master.send_replace(new);
+}
+
+/// Asks `leader` until it has named its address.
+async fn address_of(place: &GroupPlace, registration: &Registration, leader: MemberId) -> String {
+    let request = for_broker(&Request::bare(RequestCode::Unknown(ASK_MASTER)));
+    let mut pause = PAUSE.0;
+    loop {
+        tokio::time::sleep(pause).await;
+        pause = (pause * 5 / 4).min(PAUSE.1);
+        let Some(peer) = place.member.members().remove(&leader) else { continue };
+        let Ok(answer) =
+            place.keys.client().call(&peer, &request, place.member.timing.scaled(PATIENCE)).await
+        else {
+            continue;
+        };
+        let address = match answer.response_code() {
+            ResponseCode::Success => String::from_utf8(answer.body().to_vec()).ok(),
+            // A leader of an earlier release. The name servers know it after a moment.
+            ResponseCode::RequestCodeNotSupported if pause == PAUSE.1 => {
+                registration.master().borrow().clone()
+            }
+            _ => None,
+        };
+        if let Some(address) = address {
+            return address;
+        }
+    }
+}
+
+/// Answers `request` if it is the question for the address of the leader.
+pub fn answer(place: &GroupPlace, config: &BrokerConfig, request: &Frame) -> Option<Reply> {
+    (request.code == ASK_MASTER).then(|| {
+        if config.is_slave() {
+            return Reply::refuse(ResponseCode::ServiceNotAvailable, "this member does not serve");
+        }
+        // The member may have started, and lost what it kept in memory.
+        place.changes.note_progress(|changed| changed.is_whole = true);
+        Reply::with_body(config.broker_address())
+    })
+}
+
+/// Handles [`BEGIN_RELAY`].
+pub fn begin_relay(
+    place: &GroupPlace,
+    connection: &Connection,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let refuse = |reason: String| Reply::refuse(ResponseCode::NoPermission, reason);
+    place.addresses.admit(&place.keys, request, connection.peer().ip()).map_err(refuse)?;
+    let client = request.fields().get(CLIENT_ADDRESS)?.and_then(|address| address.parse().ok());
+    connection
+        .relay_for(client.ok_or_else(|| refuse("the address of the client is missing".into()))?);
+    if let Some(member) = request.fields().get(RELAYING_MEMBER)?.and_then(|id| id.parse().ok()) {
+        place.cut_off.relays.lock().insert(connection.id(), member);
+    }
+    Ok(Reply::success())
+}

@@ -1,0 +1,248 @@
+//! Starts and stops the membership of a broker in a group with automatic failover.
+
+pub mod forwarding;
+pub(in crate::engine::broker) mod master;
+pub(in crate::engine::broker) mod preference;
+pub(crate) mod relay;
+pub mod requests;
+mod role;
+pub mod settings;
+pub(in crate::engine::broker) mod shared;
+pub(crate) mod stable;
+pub mod thread;
+pub(in crate::engine::broker) mod wake_consumers;
+
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::{Duration, UNIX_EPOCH};
+
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, JoinSet};
+
+use self::settings::BrokerSettings;
+use self::thread::{FlushThread, GroupThread};
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::rules::GroupMember;
+use crate::engine::broker::config::start_error::{StartError, listen_address, not_bound};
+use crate::engine::broker::parts::failover::addresses::MemberAddresses;
+use crate::engine::broker::parts::failover::keys::{MemberKeys, SigningDial};
+use crate::engine::broker::parts::failover::{GroupPlace, HeldRequests, group_timing};
+use crate::engine::consensus::journal::Journal;
+use crate::engine::consensus::leader::Leadership;
+use crate::engine::consensus::local::Work;
+use crate::engine::consensus::member::Member;
+use crate::engine::consensus::storage::Storage;
+use crate::engine::consensus::transport::MemberRouter;
+use crate::engine::consensus::{catch_up, leader};
+use crate::engine::remoting::connection::Router;
+use crate::engine::remoting::frame::Frame;
+use crate::engine::remoting::server::Server;
+use crate::engine::remoting::tls::ServerTls;
+use crate::engine::store::{GROUP_DIR, GROUP_MARKS_DIR, OsDisk};
+use crate::engine::util::generics::{boxed, spawn};
+use crate::engine::util::platform;
+
+/// Number of entries in a file of the journal.
+const ENTRIES_PER_FILE: u64 = 1 << 20;
+/// A connection between members without traffic for this long is closed.
+const IDLE: Duration = Duration::from_secs(120);
+/// Time between attempts to remove old entries from the journal.
+const CLEANING: Duration = Duration::from_secs(10);
+/// Time between flushes of the journal.
+const FLUSHING: Duration = Duration::from_millis(500);
+/// Name of the port in errors.
+const GROUP_PORT: &str = "port of dLegerPeers";
+
+/// The running membership of a broker.
+pub struct Membership {
+    _thread: GroupThread,
+    place: GroupPlace,
+    server: Server,
+    /// Tasks that can be aborted at any point.
+    tasks: JoinSet<()>,
+    /// Runs the tasks of the role until `stop` is set.
+    role: JoinHandle<()>,
+    stop: watch::Sender<bool>,
+}
+
+impl Membership {
+    /// Joins the group, and keeps the role of `broker` up to date. `clients` handles the requests
+    /// that other members pass on.
+    pub async fn start(
+        broker: &Arc<Broker>,
+        group: GroupMember,
+        tls: &Arc<ServerTls>,
+        clients: Arc<dyn Router>,
+    ) -> Result<Self, StartError> {
+        let thread = GroupThread::start().map_err(failed)?;
+        let stop = watch::Sender::new(false);
+        let follower_id = group.follower_id();
+        let joining = Joining {
+            broker: broker.clone(),
+            group,
+            tls: tls.clone(),
+            clients,
+            held: Arc::new(HeldRequests::new(Handle::current())),
+            runtime: thread.handle().clone(),
+            stop: stop.subscribe(),
+        };
+        let joined = thread.handle().spawn(boxed(joining.join())).await.map_err(failed)?;
+        let (place, server, mut tasks) = joined?;
+        // The broker starts only once.
+        drop(broker.group.set(place.clone()));
+        let role = role::keep(broker.clone(), place.clone(), follower_id, stop.subscribe());
+        tasks.spawn(boxed(master::watch(broker.clone(), place.clone())));
+        if broker.config().group_address.is_some() {
+            tasks.spawn(boxed(wake_consumers::run(broker.clone(), place.clone())));
+        }
+        Ok(Self { _thread: thread, place, server, tasks, role: spawn(role), stop })
+    }
+
+    /// Leaves the group until the next start. Returns the member, which must know when the store is
+    /// closed.
+    pub async fn stop(mut self) -> Arc<Member> {
+        // So clients hardly notice that this broker stops.
+        self.place.hand_over().await;
+        self.stop.send_replace(true);
+        self.tasks.shutdown().await;
+        self.place.member.stop().await;
+        if let Err(error) = self.role.await {
+            tracing::error!(%error, "the tasks of the role ended badly");
+        }
+        self.server.stop().await;
+        self.place.member
+    }
+}
+
+/// What a broker needs to join its group.
+struct Joining {
+    broker: Arc<Broker>,
+    group: GroupMember,
+    tls: Arc<ServerTls>,
+    clients: Arc<dyn Router>,
+    held: Arc<HeldRequests>,
+    runtime: Handle,
+    stop: watch::Receiver<bool>,
+}
+
+impl Joining {
+    /// Starts the member, its server and its tasks on the current thread.
+    async fn join(self) -> Result<(GroupPlace, Server, JoinSet<()>), StartError> {
+        let Self { broker, group, tls, clients, held, runtime, stop } = self;
+        let config = broker.config();
+        let log = broker.store.group_log().ok_or_else(|| failed("the store has no group log"))?;
+        let journal = open_journal(&config).map_err(failed)?;
+        let (to_do, work) = mpsc::unbounded_channel();
+        let written = to_do.clone();
+        log.on_written(move |piece| drop(written.send(Work::Written(piece))));
+        let settings = BrokerSettings::watch(&broker, to_do.clone());
+        let storage = Storage {
+            member: group.id,
+            journal: Mutex::new(journal),
+            log,
+            settings: settings.clone(),
+            applied: AtomicU64::default(),
+            led: AtomicU64::default(),
+            closing: AtomicBool::default(),
+            flush: broker.store.config().flush,
+            flusher: Arc::new(FlushThread::start().map_err(failed)?),
+            boot: platform::boot_id().map_err(failed)?,
+        };
+        let (acl, dir) = (broker.acl.clone(), config.root().join(GROUP_DIR));
+        let keys =
+            Arc::new(MemberKeys::open(acl, broker.registration.tls(), &dir).map_err(failed)?);
+        settings.keys.get_or_init(|| keys.clone()).refresh();
+        let dial = SigningDial(keys.clone());
+        let member = Member::start(storage, dial.clone(), group_timing(&config));
+        let member = Arc::new(member.await.map_err(failed)?);
+        let address = &group.members[&group.id];
+        let port = address.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or(0);
+        let address = listen_address(&config, port)?;
+        let mut tasks = JoinSet::new();
+        let members = Arc::<MemberAddresses>::default();
+        tasks.spawn(boxed(
+            members.clone().keep(group.members.values().cloned().collect(), member.clone()),
+        ));
+        let (known, own_keys) = (members.clone(), keys.clone());
+        let admission = Box::new(move |frame: &Frame, peer| known.admit(&own_keys, frame, peer));
+        let router = MemberRouter { member: member.clone(), admission, clients };
+        let server = Server::bind_with(address, Arc::new(router), IDLE, tls).await;
+        let server = server.map_err(|source| not_bound(GROUP_PORT, address, source))?;
+        tasks.spawn(boxed(catch_up::run(member.clone(), dial.clone(), group.members)));
+        tasks.spawn(boxed(clean(member.clone(), to_do, stop.clone())));
+        tasks.spawn(boxed(flush(member.clone(), stop)));
+        let (sender, leadership) = watch::channel(Leadership::default());
+        tasks.spawn(boxed(leader::run(member.clone(), work, sender)));
+        let place = GroupPlace {
+            member,
+            leadership,
+            changes: settings.changes.clone(),
+            keys,
+            addresses: members,
+            master: watch::Sender::default(),
+            history: Arc::default(),
+            cut_off: Arc::default(),
+            sends_away: watch::Sender::default(),
+            handing_over: Arc::default(),
+            held,
+            runtime,
+        };
+        tasks.spawn(boxed(preference::run(broker, place.clone())));
+        Ok((place, server, tasks))
+    }
+}
+
+/// Opens the journal in the folder of the store. Only the owner can read it, since it contains the
+/// passwords of accounts.
+fn open_journal(config: &BrokerConfig) -> std::io::Result<Journal> {
+    let dir = Path::new(config.root()).join(GROUP_DIR);
+    std::fs::create_dir_all(&dir)?;
+    std::fs::set_permissions(&dir, Permissions::from_mode(0o700))?;
+    let mut journal = Journal::open(Arc::new(OsDisk), dir, ENTRIES_PER_FILE)?;
+    // This file is never replaced, and a copy of it has another time of creation. Not all file systems
+    // know this time.
+    let created = config.root().join(GROUP_MARKS_DIR).join("confirmed").metadata()?.created();
+    if let Some(time) = created.ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()) {
+        journal.note_identity(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))?;
+    }
+    Ok(journal)
+}
+
+/// Removes the journal of a broker that belongs to no group any more. Otherwise the broker would remove
+/// what it stores from now on if it joined the group again.
+pub fn forget(config: &BrokerConfig) -> std::io::Result<()> {
+    let dirs = [GROUP_DIR, GROUP_MARKS_DIR].map(|name| config.root().join(name));
+    // Another folder of this name is not a journal.
+    let has_state =
+        |dir: &Path| Ok::<_, std::io::Error>(dir.is_dir() && dir.join("state.json").try_exists()?);
+    if has_state(&dirs[0])? || has_state(&dirs[1])? {
+        tracing::warn!("this broker no longer belongs to a group, and keeps all messages");
+        dirs.iter().filter(|dir| dir.is_dir()).try_for_each(std::fs::remove_dir_all)?;
+    }
+    Ok(())
+}
+
+/// Removes old entries from the journal until `stop` is true.
+async fn clean(member: Arc<Member>, to_do: UnboundedSender<Work>, mut stop: watch::Receiver<bool>) {
+    while tokio::time::timeout(CLEANING, stop.wait_for(|stop| *stop)).await.is_err() {
+        member.clean(&to_do).await;
+    }
+}
+
+/// Flushes the journal as often as the store flushes its commit log, until `stop` is true.
+async fn flush(member: Arc<Member>, mut stop: watch::Receiver<bool>) {
+    while tokio::time::timeout(FLUSHING, stop.wait_for(|stop| *stop)).await.is_err() {
+        member.flush_journal();
+    }
+}
+
+fn failed(error: impl ToString) -> StartError {
+    StartError::Group(error.to_string())
+}

@@ -1,0 +1,54 @@
+//! Moves the leadership to a member that is better off: one that can store messages while the leader
+//! cannot, or one that can and that `preferredLeaderId` names.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::rules::member_id;
+use crate::engine::broker::parts::failover::GroupPlace;
+
+use crate::engine::protocol::request::responses::ResponseCode;
+
+use crate::engine::remoting::frame::Reply;
+use crate::engine::store::Store;
+
+/// Time between checks whether another member is better off.
+const PERIOD: Duration = Duration::from_secs(1);
+
+pub async fn run(broker: Arc<Broker>, place: GroupPlace) {
+    let member = &place.member;
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        let config = broker.config();
+        let names = config.preferred_leader_id.as_deref().unwrap_or_default().split(';');
+        let preferred: Vec<u64> = names.filter_map(member_id).collect();
+        drop(config);
+        let is_unfit = obstacle(&broker.store).is_some();
+        let is_wanted = preferred.is_empty() || preferred.contains(&member.storage.member);
+        if !member.raft.is_leader() || (is_wanted && !is_unfit) {
+            continue;
+        }
+        let (better, _) = place.fit_followers(|id| is_unfit || preferred.contains(&id)).await;
+        if better.is_empty() {
+            continue;
+        }
+        let _turn = place.handing_over.lock().await;
+        match member.hand_over(Some(&better)).await {
+            Ok(next) => tracing::info!(next, is_unfit, "another member has taken over"),
+            Err(error) => tracing::warn!(%error, "no other member takes over"),
+        }
+    }
+}
+
+fn obstacle(store: &Store) -> Option<String> {
+    store.group_log()?.obstacle().map(|reason| reason.to_string())
+}
+
+/// Answers `fitness::ASK_FIT`.
+pub fn answer(place: &GroupPlace, store: &Store) -> Reply {
+    match obstacle(store).or_else(|| place.member.abstention()) {
+        Some(reason) => Reply::refuse(ResponseCode::ServiceNotAvailable, reason),
+        None => Reply::success(),
+    }
+}

@@ -1,0 +1,355 @@
+//! Relays the connection of one client to the leader of the group, whichever member that is.
+//!
+//! The client keeps its connection when the leader changes. The relay remembers the last heartbeat and
+//! the requests without an answer, and sends them to the next leader. Resetting the connection instead
+//! would fail these requests, and a Java consumer pauses after a failed pull. After an unplanned change,
+//! a send that was stored but not answered is stored again, as it would be by a retry of the client.
+//!
+//! The leader checks each request with the signature and the address of the client.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use super::master::{BEGIN_RELAY, END_RELAY, MOVE_RELAY, RELAYING_MEMBER};
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::clients;
+use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::operations::caller::Refusal;
+use crate::engine::broker::operations::presence;
+use crate::engine::broker::parts::failover::{GroupPlace, Master};
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::consensus::transport::CLIENT_ADDRESS;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::connection::{Connection, Router};
+use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::remoting::limits::room::{Room, Taken};
+use crate::engine::remoting::passing::upstream::{LastHeartbeat, Upstream, is_poll, refuse};
+use crate::engine::util::generics::{SortIndirect, spawn};
+
+/// A connection that reaches no leader for this long is reset, so that the client tries another member.
+const NO_LEADER: Duration = Duration::from_secs(5);
+/// Age from which a request that does not wait for messages is not repeated: its client has given up.
+const GIVEN_UP: Duration = Duration::from_secs(5);
+/// Longest wait for the open answers before a planned change or a stop.
+const LAST_ANSWERS: Duration = Duration::from_secs(1);
+/// Time without requests after which a stopping member resets a connection.
+const QUIET: Duration = Duration::from_millis(2);
+/// Pause before the relay connects to the same leader again.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// A request of the client.
+struct Asked {
+    frame: Frame,
+    since: Instant,
+    _room: Taken,
+}
+
+impl Asked {
+    /// Whether the request may wait for messages, so that its answer is not awaited before a change.
+    fn is_poll(&self) -> bool {
+        is_poll(&self.frame)
+    }
+}
+
+#[derive(Default)]
+struct Inbox {
+    /// Whether this member serves the requests itself.
+    is_local: bool,
+    heartbeat: LastHeartbeat,
+    requests: Vec<Asked>,
+}
+
+/// A connection on `groupListenPort`, shared by its router and its relay.
+pub struct Client {
+    connection: Arc<Connection>,
+    inbox: Mutex<Inbox>,
+    /// Notified when the inbox has grown, or the connection has ended.
+    pub news: Notify,
+}
+
+impl Client {
+    pub fn new(connection: Arc<Connection>, is_local: bool) -> Arc<Self> {
+        let inbox = Mutex::new(Inbox { is_local, ..Inbox::default() });
+        Arc::new(Self { connection, inbox, news: Notify::new() })
+    }
+
+    /// Takes `frames` for the relay, with memory from `room`. Returns false if this member serves them.
+    pub fn take(&self, room: &Room, frames: &mut Vec<Frame>) -> bool {
+        let mut inbox = self.inbox.lock();
+        frames.iter().for_each(|frame| inbox.heartbeat.note(frame));
+        if inbox.is_local {
+            return false;
+        }
+        for frame in frames.drain(..) {
+            match room.take(frame.wire_len()) {
+                _ if matches!(frame.code, BEGIN_RELAY | END_RELAY | MOVE_RELAY) => {
+                    self.connection.reply(&frame, &Reply::not_supported(frame.code));
+                }
+                Some(_room) => inbox.requests.push(Asked {
+                    frame: frame.detached(),
+                    since: Instant::now(),
+                    _room,
+                }),
+                None => refuse(&self.connection, &frame, &busy(OVERLOAD)),
+            }
+        }
+        self.news.notify_one();
+        true
+    }
+}
+
+/// The task of one connection.
+pub struct Relay {
+    broker: Arc<Broker>,
+    group: GroupPlace,
+    local: Arc<dyn Router>,
+    client: Arc<Client>,
+    /// The requests that a leader has yet to answer, by their opaque numbers, each with its place in
+    /// their order.
+    open: HashMap<i32, (u64, Asked)>,
+    taken: u64,
+    is_reset: bool,
+}
+
+impl Relay {
+    pub fn new(
+        broker: Arc<Broker>,
+        group: GroupPlace,
+        local: Arc<dyn Router>,
+        client: Arc<Client>,
+    ) -> Self {
+        Self { broker, group, local, client, open: HashMap::new(), taken: 0, is_reset: false }
+    }
+
+    /// Runs until the client has left, or `leaves` is true.
+    pub async fn run(mut self, mut leaves: watch::Receiver<bool>) {
+        let (client, mut master) = (self.client.clone(), self.group.master.subscribe());
+        let (mut served, mut leaving_since) = (Instant::now(), None);
+        // A member that stops still waits a moment for the next leader, so that no request is dropped.
+        let mut is_late = |leaves: bool| {
+            leaves && leaving_since.get_or_insert_with(Instant::now).elapsed() >= LAST_ANSWERS / 2
+        };
+        loop {
+            let now = master.borrow_and_update().clone();
+            if now == Master::Here {
+                self.repeat_heartbeat_here().await;
+                self.serve_here();
+            } else if self.stop_serving_here() {
+                served = Instant::now();
+            }
+            if let Some(address) = now.address()
+                && let Some(upstream) = self.connect(address, master.clone()).await
+            {
+                let ended = self.relay(upstream, (&mut master, &mut leaves)).await;
+                served = Instant::now();
+                match ended {
+                    _ if self.is_reset => return,
+                    Ok(()) if !is_late(*leaves.borrow()) && !client.connection.is_closed() => {
+                        continue;
+                    }
+                    Ok(()) => {}
+                    Err(error) => {
+                        tracing::debug!(address, %error, "the connection to the leader has ended")
+                    }
+                }
+            }
+            if client.connection.is_closed() {
+                return;
+            }
+            let gives_up = match now {
+                Master::Here => *leaves.borrow(),
+                _ => is_late(*leaves.borrow()) || served.elapsed() > NO_LEADER,
+            };
+            if gives_up {
+                return self.reset();
+            }
+            tokio::select! {
+                _ = master.changed() => {}
+                _ = leaves.changed() => {}
+                () = client.news.notified(), if now == Master::Here => {}
+                () = tokio::time::sleep(PAUSE), if now != Master::Here => {}
+            }
+        }
+    }
+
+    /// The open requests that are still worth an answer, in their order.
+    fn take_open(&mut self) -> Vec<Asked> {
+        let mut open: Vec<_> = self.open.drain().map(|(_, asked)| asked).collect();
+        open.order_by_key(|(number, _)| *number);
+        let open = open.into_iter().map(|(_, asked)| asked);
+        open.filter(|asked| asked.is_poll() || asked.since.elapsed() < GIVEN_UP).collect()
+    }
+
+    /// Registers the client with this member, before that serves its pulls.
+    async fn repeat_heartbeat_here(&self) {
+        let heartbeat = {
+            let inbox = self.client.inbox.lock();
+            inbox.heartbeat.0.clone().filter(|_| !inbox.is_local)
+        };
+        let (Some(heartbeat), connection) = (heartbeat, self.client.connection.clone()) else {
+            return;
+        };
+        let registering = blocking(&self.broker, move |broker| {
+            if let Some(acl) = &broker.acl {
+                acl.check(&heartbeat, connection.peer().ip()).map_err(Refusal::Forbidden)?;
+            }
+            Ok(clients::heartbeat(broker, &connection, &heartbeat)?)
+        });
+        // The client learns of a refusal with its next heartbeat.
+        drop(registering.await);
+    }
+
+    /// Lets this member serve the connection, beginning with the open requests.
+    fn serve_here(&mut self) {
+        let (mut waiting, client) = (self.take_open(), self.client.clone());
+        // Locked to the end, so that later requests do not overtake these.
+        let mut inbox = client.inbox.lock();
+        if std::mem::replace(&mut inbox.is_local, true) {
+            return;
+        }
+        waiting.append(&mut inbox.requests);
+        let mut frames = waiting.into_iter().map(|asked| asked.frame).collect();
+        self.local.handle(&client.connection, &mut frames);
+        if !frames.is_empty() {
+            // The client does not read its answers.
+            client.connection.reset();
+        }
+    }
+
+    /// Takes the connection from this member, with its held pulls. Returns whether this member had it.
+    fn stop_serving_here(&mut self) -> bool {
+        let (broker, client) = (&self.broker, &self.client);
+        let mut inbox = client.inbox.lock();
+        if !std::mem::take(&mut inbox.is_local) {
+            return false;
+        }
+        let held = broker.long_polls.take_of(client.connection.id()).into_iter();
+        let since = Instant::now();
+        inbox.requests.extend(held.map(|pull| Asked {
+            frame: pull.frame,
+            since,
+            _room: pull.room,
+        }));
+        drop(inbox);
+        presence::leave(broker, &client.connection);
+        true
+    }
+
+    /// Opens a connection on which the leader takes this member for the client. Gives up when the
+    /// leader changes.
+    async fn connect(
+        &self,
+        address: &str,
+        mut master: watch::Receiver<Master>,
+    ) -> Option<Upstream> {
+        let connecting = async {
+            let mut begin = Request::bare(RequestCode::Unknown(BEGIN_RELAY));
+            begin.fields.set(CLIENT_ADDRESS, self.client.connection.peer().to_string());
+            begin.fields.set(RELAYING_MEMBER, self.group.member.storage.member.to_string());
+            let (tls, begin) = (self.broker.registration.tls(), self.group.keys.sign(&begin));
+            let client = self.client.connection.clone();
+            let (mut upstream, answer) = Upstream::open(client, address, tls, &begin).await?;
+            // Until the leader has agreed, it would check requests with the address of this member.
+            if answer.response_code() != ResponseCode::Success {
+                return Err(io::Error::other(answer.remark.unwrap_or_default()));
+            }
+            let heartbeat = self.client.inbox.lock().heartbeat.clone();
+            upstream.repeat(heartbeat).await?;
+            Ok(upstream)
+        };
+        let connected: io::Result<Upstream> = tokio::select! {
+            connected = tokio::time::timeout(NO_LEADER, connecting) => connected.ok()?,
+            _ = master.changed() => return None,
+        };
+        connected
+            .inspect_err(|error| tracing::debug!(address, %error, "cannot relay to the leader"))
+            .ok()
+    }
+
+    fn send(&mut self, upstream: &mut Upstream, asked: Asked) {
+        upstream.push(&asked.frame);
+        if !asked.frame.is_oneway() {
+            self.taken += 1;
+            self.open.insert(asked.frame.opaque, (self.taken, asked));
+        }
+    }
+
+    /// Relays until the leader changes, this member stops, or the client has left.
+    async fn relay(
+        &mut self,
+        mut upstream: Upstream,
+        (master, leaves): (&mut watch::Receiver<Master>, &mut watch::Receiver<bool>),
+    ) -> io::Result<()> {
+        let client = self.client.clone();
+        self.take_open().into_iter().for_each(|asked| self.send(&mut upstream, asked));
+        let (mut is_replaced, mut ends_at, mut last_use) = (false, None, Instant::now());
+        loop {
+            let has_left = client.connection.is_closed();
+            if !is_replaced && (has_left || upstream.has_room()) {
+                let requests = std::mem::take(&mut client.inbox.lock().requests);
+                requests.into_iter().for_each(|asked| self.send(&mut upstream, asked));
+            }
+            if has_left {
+                // While this member stops, it is the balancer that has closed the connection.
+                return if *leaves.borrow() {
+                    Ok(())
+                } else {
+                    upstream.close(Some(RequestCode::Unknown(END_RELAY))).await
+                };
+            }
+            if is_replaced || *leaves.borrow() {
+                let ends_at = *ends_at.get_or_insert_with(|| Instant::now() + LAST_ANSWERS);
+                let is_done =
+                    self.open.values().all(|(_, asked)| asked.is_poll()) && upstream.has_sent_all();
+                if is_done && !is_replaced && last_use.elapsed() >= QUIET {
+                    self.reset();
+                    return upstream.close(Some(RequestCode::Unknown(MOVE_RELAY))).await;
+                }
+                if Instant::now() >= ends_at || (is_done && is_replaced) {
+                    return Ok(());
+                }
+            }
+            tokio::select! {
+                transferred = upstream.transfer() => {
+                    transferred?;
+                    last_use = Instant::now();
+                }
+                () = client.news.notified() => last_use = Instant::now(),
+                _ = leaves.changed() => {}
+                () = tokio::time::sleep(QUIET), if ends_at.is_some() => {}
+                _ = master.changed(), if !is_replaced => match self.group.member.transferred_term() {
+                    Some(_) => is_replaced = true,
+                    None => return Ok(()),
+                },
+            }
+            while let Some(answer) = upstream.next_answer()? {
+                if self.open.remove(&answer.opaque).is_some() {
+                    client.connection.pass_on(answer);
+                }
+            }
+        }
+    }
+
+    /// Resets the connection. After the code for flow control, Java consumers pull again within 20 ms,
+    /// and not after seconds as after a failed pull.
+    fn reset(&mut self) {
+        self.stop_serving_here();
+        let mut waiting = self.take_open();
+        waiting.append(&mut self.client.inbox.lock().requests);
+        let moved = Reply::refuse(
+            ResponseCode::FlowControl,
+            "this member of the group does not serve any more",
+        );
+        for asked in waiting.iter().filter(|asked| asked.is_poll()) {
+            self.client.connection.reply(&asked.frame, &moved);
+        }
+        self.client.connection.reset();
+        self.is_reset = true;
+    }
+}

@@ -1,0 +1,74 @@
+//! Finds the consumers that a failed member has cut off, and notifies them through all members
+//! (`parts/membership/cut_off.rs`).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::failover::GroupPlace;
+use crate::engine::broker::parts::failover::cut_off::CutOff;
+use crate::engine::broker::parts::online::consumers::Consumers;
+use crate::engine::consensus::transport::for_broker;
+use crate::engine::protocol::names::{ClientId, GroupName};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::util::generics::spawn;
+
+/// Request code, sent with [`for_broker`]: asks a member to notify the consumers in the body.
+pub const WAKE: i32 = 51_105;
+/// Pause between two notifications.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Timeout for the answer of a member.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// Most consumers in one request.
+const BATCH: usize = 10_000;
+
+/// Runs on each member with `groupAddress`. Only a leader has consumers that are cut off.
+pub async fn run(broker: Arc<Broker>, place: GroupPlace) {
+    loop {
+        tokio::time::sleep(PAUSE).await;
+        let silent = place.member.silent_members();
+        let mut lost = Vec::new();
+        if !silent.is_empty() {
+            let mut relays = place.cut_off.relays.lock();
+            lost.extend(relays.extract_if(|_, member| silent.contains(member)));
+        }
+        for (connection, _) in lost {
+            note_lost(&broker.consumers, &place.cut_off, connection);
+        }
+        for batch in place.cut_off.due(Instant::now()).chunks(BATCH) {
+            batch.iter().for_each(|(group, client)| broker.consumers.notify(group, client));
+            tell_others(&place, batch);
+        }
+    }
+}
+
+/// Notes that the clients on a relayed connection are cut off.
+pub fn note_lost(consumers: &Consumers, cut_off: &CutOff, connection: u64) {
+    for (name, client) in consumers.on_connection(connection) {
+        if let Some(group) = consumers.connections(&name) {
+            cut_off.add((&name, &group), |other| *other == client, Instant::now());
+        }
+    }
+}
+
+fn tell_others(place: &GroupPlace, batch: &[(GroupName, ClientId)]) {
+    let Ok(body) = serde_json::to_vec(batch) else { return };
+    let request = for_broker(&Request::bare(RequestCode::Unknown(WAKE)).with_body(body));
+    let (own, silent) = (place.member.storage.member, place.member.silent_members());
+    for (member, address) in place.member.members() {
+        if member != own && !silent.contains(&member) {
+            let (client, request) = (place.keys.client(), request.clone());
+            // The next round repeats it.
+            spawn(async move { drop(client.call(&address, &request, PATIENCE).await) });
+        }
+    }
+}
+
+/// Handles [`WAKE`].
+pub fn answer(consumers: &Consumers, request: &Frame) -> Reply {
+    let named: Vec<(GroupName, ClientId)> =
+        serde_json::from_slice(request.body()).unwrap_or_default();
+    named.iter().for_each(|(group, client)| consumers.notify(group, client));
+    Reply::success()
+}

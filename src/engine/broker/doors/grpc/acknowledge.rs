@@ -1,0 +1,163 @@
+//! Handles the calls with receipt handles. A handle names the broker that has delivered the message.
+
+use std::sync::Arc;
+
+use super::caller::Call;
+use super::forward;
+use super::forward::Passed;
+use super::receive::{LONGEST_INVISIBLE, duration, ms};
+use super::routes::names::topic_and_group;
+use super::status::{Answer, not_acknowledged, ok, overall, refused, status};
+use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::operations::pop::receive::not_serving;
+use crate::engine::broker::operations::pop::save_progress::save;
+use crate::engine::broker::operations::retry::bury_at;
+use crate::engine::broker::parts::pop::Progress;
+use crate::engine::protocol::grpc::definition::{Code, Resource, Status};
+use crate::engine::protocol::grpc::service::{
+    AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry,
+    ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,
+    ForwardMessageToDeadLetterQueueRequest, StatusResponse,
+};
+use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
+use crate::engine::store::RefusedReason;
+
+/// Milliseconds for which a message is invisible while it becomes a dead letter.
+const BURIAL_MS: i64 = 30_000;
+
+fn parse(handle: &str) -> Result<ReceiptHandle, Status> {
+    let invalid = || status(Code::InvalidReceiptHandle, "the text is not a receipt handle");
+    ReceiptHandle::parse(handle).ok_or_else(invalid)
+}
+
+/// The names of a topic and a group, if the caller may consume there.
+async fn allowed(
+    call: &Call,
+    topic: &Option<Resource>,
+    group: &Option<Resource>,
+) -> Result<(String, String), Status> {
+    let (topic, group) = topic_and_group(call, topic.as_ref(), group.as_ref()).await;
+    call.caller.check_consumer(&topic, &group).map_err(refused)?;
+    Ok((topic, group))
+}
+
+/// AckMessage. Each series of entries for one broker is a call of its own.
+pub async fn acknowledge(
+    call: Call,
+    mut request: AckMessageRequest,
+) -> Result<AckMessageResponse, Status> {
+    let (topic, group) = allowed(&call, &request.topic, &request.group).await?;
+    let broker_of = |entry: &AckMessageEntry| {
+        ReceiptHandle::parse(&entry.receipt_handle).map(|handle| handle.broker_name)
+    };
+    let (all, mut entries) = (std::mem::take(&mut request.entries), Vec::new());
+    let series: Vec<_> = all.chunk_by(|a, b| broker_of(a) == broker_of(b)).collect();
+    for series in series {
+        request.entries = series.to_vec();
+        let broker = &broker_of(&series[0]).unwrap_or_default();
+        let passed = Passed { name: "AckMessage", request: &request, topic: &topic, broker };
+        let here = || acknowledge_here(&call, (&topic, &group), series);
+        let answer = forward::serve_unary(&call, passed, here).await;
+        match answer.unwrap_or_else(Answer::refused) {
+            answer if answer.entries.len() == series.len() => entries.extend(answer.entries),
+            AckMessageResponse { status, .. } => {
+                entries.extend(series.iter().map(|entry| result_of(entry, status.clone())));
+            }
+        }
+    }
+    Ok(answer_with(entries))
+}
+
+fn result_of(entry: &AckMessageEntry, status: Option<Status>) -> AckMessageResultEntry {
+    let AckMessageEntry { message_id, receipt_handle } = entry.clone();
+    AckMessageResultEntry { message_id, receipt_handle, status }
+}
+
+fn answer_with(entries: Vec<AckMessageResultEntry>) -> AckMessageResponse {
+    AckMessageResponse { status: Some(overall(entries.iter().map(|entry| &entry.status))), entries }
+}
+
+async fn acknowledge_here(
+    call: &Call,
+    (topic, group): (&str, &str),
+    entries: &[AckMessageEntry],
+) -> Result<AckMessageResponse, Status> {
+    let (mut results, mut noted) = (Vec::with_capacity(entries.len()), Vec::new());
+    for entry in entries {
+        let deliveries = call.broker.deliveries(topic, group);
+        let result = parse(&entry.receipt_handle)
+            .and_then(|handle| deliveries.acknowledge(&handle).map_err(not_acknowledged));
+        let status = result.map(|progress| noted.extend(progress)).err().unwrap_or_else(ok);
+        results.push(result_of(entry, Some(status)));
+    }
+    noted.dedup_by(|a, b| Arc::ptr_eq(a, b));
+    save_in_group(call, noted).await?;
+    Ok(answer_with(results))
+}
+
+/// In a group, waits until a majority has the acknowledgements of messages that it knows as open. The
+/// next leader would otherwise keep these messages invisible while their consumer is online.
+async fn save_in_group(call: &Call, noted: Vec<Arc<Progress>>) -> Result<(), Status> {
+    if noted.is_empty() || call.broker.group.get().is_none() {
+        return Ok(());
+    }
+    let saving = blocking(&call.broker, move |broker| {
+        let is_saved = noted.iter().all(|progress| save(broker, Some(progress)));
+        // Consumers must be able to drain a full disk.
+        let is_full = broker.store.refusal() == Some(RefusedReason::DiskFull);
+        if is_saved || is_full { Ok(()) } else { Err(not_serving().into()) }
+    });
+    saving.await.map_err(refused)
+}
+
+/// ChangeInvisibleDuration.
+pub async fn change_invisible(
+    call: Call,
+    request: ChangeInvisibleDurationRequest,
+) -> Result<ChangeInvisibleDurationResponse, Status> {
+    let (topic, group) = allowed(&call, &request.topic, &request.group).await?;
+    let time = request.invisible_duration.as_ref().map(duration).unwrap_or_default();
+    if time > LONGEST_INVISIBLE {
+        let reason = "the invisible duration must not be longer than 12 h";
+        return Err(status(Code::IllegalInvisibleTime, reason));
+    }
+    let handle = parse(&request.receipt_handle)?;
+    let (name, broker) = ("ChangeInvisibleDuration", &handle.broker_name);
+    let here = || async {
+        let deliveries = call.broker.deliveries(&topic, &group);
+        let hidden = deliveries.hide(handle.clone(), ms(time)).map_err(not_acknowledged)?;
+        let noted = Vec::from_iter(deliveries.progress_of(&hidden));
+        // The handle has changed, whether or not the next leader learns of it.
+        drop(save_in_group(&call, noted).await);
+        let receipt_handle = hidden.to_string();
+        Ok(ChangeInvisibleDurationResponse { status: Some(ok()), receipt_handle })
+    };
+    forward::serve_unary(&call, Passed { name, request: &request, topic: &topic, broker }, here)
+        .await
+}
+
+/// ForwardMessageToDeadLetterQueue.
+pub async fn bury(
+    call: Call,
+    request: ForwardMessageToDeadLetterQueueRequest,
+) -> Result<StatusResponse, Status> {
+    let (topic, group) = allowed(&call, &request.topic, &request.group).await?;
+    let handle = parse(&request.receipt_handle)?;
+    let (name, broker) = ("ForwardMessageToDeadLetterQueue", &handle.broker_name);
+    let here = || async {
+        // Only the current delivery of a message may end it.
+        let deliveries = call.broker.deliveries(&topic, &group);
+        let hidden = deliveries.hide(handle.clone(), BURIAL_MS).map_err(not_acknowledged)?;
+        let (caller, group) = (call.caller.clone(), group.clone());
+        let offset = hidden.physical_offset.unwrap_or_default();
+        let burying =
+            blocking(&call.broker, move |broker| bury_at(broker, &caller, &group, offset));
+        burying.await.map_err(refused)?;
+        let noted = deliveries.acknowledge(&hidden).map_err(not_acknowledged)?;
+        // The dead letter is stored, so the call must not be repeated.
+        drop(save_in_group(&call, Vec::from_iter(noted)).await);
+        Ok(StatusResponse { status: Some(ok()) })
+    };
+    forward::serve_unary(&call, Passed { name, request: &request, topic: &topic, broker }, here)
+        .await
+}

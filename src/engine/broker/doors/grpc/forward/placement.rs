@@ -1,0 +1,114 @@
+//! Chooses the broker and the queue of a message group, whose messages must all be in one queue.
+//!
+//! By Apache's rule, a local proxy keeps the broker that the SDK has chosen, and hashes over its own
+//! queues. Every other node hashes over the queues of all brokers, so that all SDKs agree. Topics that
+//! version 0.1.0 has written keep its rule (`rule.rs`).
+
+use std::sync::Arc;
+
+use super::rule::{self, Rule};
+use crate::engine::broker::doors::grpc::caller::Call;
+use crate::engine::broker::doors::grpc::status::{refused, status};
+use crate::engine::protocol::bodies::route::TopicRouteData;
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::grpc::definition::{Code, Status};
+use crate::engine::protocol::message::properties::push_property;
+use crate::engine::protocol::names::BrokerName;
+use crate::engine::remoting::passing::origin::Entrance;
+use crate::engine::util::java_hash::{jump_hash, string_hash};
+
+/// How the messages of one call are placed.
+#[derive(Default)]
+pub struct Placement {
+    rule: Rule,
+    /// The name of this broker and the route, if other brokers count.
+    among: Option<(BrokerName, Arc<TopicRouteData>)>,
+    /// Whether another broker has chosen this one.
+    is_placed: bool,
+}
+
+impl Placement {
+    /// Call it on the master.
+    pub async fn of(call: &Call, topic: &str, has_groups: bool) -> Result<Self, Status> {
+        match call.broker.topics.get(topic) {
+            Some(_) if !has_groups => Ok(Self::default()),
+            settings => Box::pin(Self::find(call, topic, settings)).await,
+        }
+    }
+
+    async fn find(
+        call: &Call,
+        topic: &str,
+        settings: Option<Arc<TopicConfig>>,
+    ) -> Result<Self, Status> {
+        let (broker, entrance, is_placed) =
+            (&call.broker, call.origin.entrance, call.origin.is_placed);
+        let own = BrokerName::from(broker.config().broker_name.as_str());
+        let route = broker.announcer().known_route(topic, None).await.ok().flatten();
+        let route = route.filter(|route| {
+            route.order_topic_conf.is_some()
+                || route.queue_datas.iter().any(|data| data.broker_name != own)
+        });
+        let known = match &settings {
+            Some(settings) => call.sessions.rules.here(broker, settings).await.map_err(refused)?,
+            None => None,
+        };
+        let rule = match (known, &route) {
+            (None, Some(route)) => match rule::elsewhere(broker, topic, route).await {
+                // Local proxies need not reach each other.
+                Err(_) if entrance == Entrance::LocalProxy => Rule::Apache,
+                rule => rule.map_err(|_| {
+                    status(Code::ProxyTimeout, "another broker of the topic does not answer")
+                })?,
+            },
+            _ => known.unwrap_or_default(),
+        };
+        let others_count = match (settings, rule) {
+            (None, _) => true,
+            (Some(settings), Rule::Apache) => {
+                rule::keep_apache(broker, &settings).await.map_err(refused)?;
+                entrance != Entrance::LocalProxy
+            }
+            (Some(settings), Rule::Early) => {
+                route.is_some()
+                    && (rule::begin_to_spread(broker, settings).await
+                        || entrance == Entrance::Proxy)
+            }
+        };
+        Ok(Self {
+            rule,
+            among: route.filter(|_| others_count).map(|route| (own, route)),
+            is_placed,
+        })
+    }
+
+    /// The broker that should store the messages; `None` for this one.
+    pub fn other_broker(&self, group: Option<&str>) -> Option<BrokerName> {
+        let (own, route) = self.among.as_ref().filter(|_| !self.is_placed)?;
+        let key = group.map_or_else(|| rand::random::<u64>().to_string(), str::to_owned);
+        let chosen = match self.rule {
+            Rule::Apache => route.queue_for(&key)?.0,
+            Rule::Early => route.writable_broker_for(&key)?,
+        };
+        (chosen != own).then(|| chosen.clone())
+    }
+
+    /// The queue of a message group on this broker.
+    pub fn queue(&self, group: &str, topic: &TopicConfig) -> i32 {
+        let queues = topic.write_queue_nums.max(1);
+        if self.rule == Rule::Early {
+            return (string_hash(group) % queues).abs();
+        }
+        let in_route = self.among.as_ref().and_then(|(own, route)| {
+            route.queue_for(group).filter(|(broker, queue)| *broker == own && *queue < queues)
+        });
+        in_route.map_or_else(|| jump_hash(group, queues), |(_, queue)| queue)
+    }
+
+    /// Notes the rule in the properties of a message with a message group.
+    pub fn mark(&self, properties: &mut String, topic: &TopicConfig) {
+        if self.rule == Rule::Apache {
+            push_property(properties, rule::MARK, &topic.topic_name);
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Delivers messages to consumers.
+
+use std::time::{Duration, Instant};
+
+use prost::Message as _;
+
+use super::caller::Call;
+use super::forward;
+use super::forward::Passed;
+use super::message::{timestamp, translate};
+use super::routes::names::topic_and_group;
+use super::status::{ok, refused, status};
+use crate::engine::broker::Phase;
+use crate::engine::broker::operations::pop::receive;
+use crate::engine::broker::operations::pop::receive::{Receipt, Subscription, Wish};
+use crate::engine::broker::parts::pop::cursor::{RENEWAL_MS, Recipient};
+use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_SQL92;
+use crate::engine::protocol::grpc::definition::{Code, FilterType, Resource, Status};
+use crate::engine::protocol::grpc::service::{
+    ReceiveMessageRequest, ReceiveMessageResponse, Received,
+};
+use crate::engine::protocol::headers::messages::pop::PopMessageReply;
+use crate::engine::protocol::message::received::ReceivedMessage;
+use crate::engine::protocol::version::version_number;
+use crate::engine::util::clock::TimestampMs;
+
+/// Time for an answer to reach the client before it gives up.
+const TRANSFER: Duration = Duration::from_millis(200);
+/// Longest time that a message is invisible (Apache's limit).
+pub const LONGEST_INVISIBLE: Duration = Duration::from_secs(12 * 60 * 60);
+pub fn duration(given: &prost_types::Duration) -> Duration {
+    let nanos = u32::try_from(given.nanos).unwrap_or(0).min(999_999_999);
+    Duration::new(u64::try_from(given.seconds).unwrap_or(0), nanos)
+}
+
+pub fn ms(time: Duration) -> i64 {
+    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
+}
+
+/// How long to wait for a message.
+fn polling_time(call: &Call, request: &ReceiveMessageRequest) -> Result<Duration, Status> {
+    let left = call.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+    // Older SDKs only set a deadline: the time to wait plus their timeout for requests.
+    let by_deadline = || Some(left?.saturating_sub(*call.session.request_timeout.lock() / 2));
+    let asked = request.long_polling_timeout.as_ref().map(duration).or_else(by_deadline);
+    let (shortest, longest) = call.broker.live_config.added().polling_limits();
+    let wait = asked.unwrap_or(longest).clamp(shortest, longest);
+    match left {
+        // A call that was passed on has used a part of its time.
+        Some(left) if left < shortest && call.origin.hops == 0 => {
+            let reason = format!("{left:?} until the deadline are too short to wait for messages");
+            let knows_code = !(version_number("5.0.0")..version_number("5.0.3"))
+                .contains(&call.session.version());
+            Err(status(
+                if knows_code { Code::IllegalPollingTime } else { Code::BadRequest },
+                reason,
+            ))
+        }
+        Some(left) => Ok(wait.min(left.saturating_sub(TRANSFER))),
+        None => Ok(wait),
+    }
+}
+
+/// ReceiveMessage: the parts of the answer.
+pub async fn receive(
+    call: Call,
+    mut request: ReceiveMessageRequest,
+) -> Result<Vec<ReceiveMessageResponse>, Status> {
+    let wait = polling_time(&call, &request)?;
+    request.long_polling_timeout = wait.try_into().ok();
+    let until = Instant::now() + wait;
+    let call = Call { deadline: Some(until + TRANSFER), ..call };
+    let queue = request.message_queue.clone().unwrap_or_default();
+    let (topic, group) = topic_and_group(&call, queue.topic.as_ref(), request.group.as_ref()).await;
+    call.caller.check_consumer(&topic, &group).map_err(refused)?;
+    let size = request.encoded_len();
+    let room = call.broker.long_polls.room_for(size);
+    let _room = room.ok_or_else(|| status(Code::TooManyRequests, "too many consumers wait"))?;
+    let broker = queue.broker.as_ref().map_or("", |broker| &broker.name);
+    let passed = Passed { name: "ReceiveMessage", request: &request, topic: &topic, broker };
+    let here = || receive_here(&call, &request, (&topic, &group), until);
+    let mut phase = call.broker.phase.subscribe();
+    tokio::select! {
+        biased;
+        received = forward::serve(&call, passed, here) => received,
+        // The client asks again at once, and reaches another broker. After an error it would pause.
+        _ = phase.wait_for(|phase| *phase == Phase::Closing) => Ok(in_parts(nothing())),
+    }
+}
+
+fn nothing() -> Vec<Received> {
+    vec![Received::Status(status(Code::MessageNotFound, "no new message"))]
+}
+
+pub fn in_parts(mut parts: Vec<Received>) -> Vec<ReceiveMessageResponse> {
+    parts.push(Received::DeliveryTimestamp(timestamp(TimestampMs::now())));
+    parts.into_iter().map(|part| ReceiveMessageResponse { content: Some(part) }).collect()
+}
+
+async fn receive_here(
+    call: &Call,
+    request: &ReceiveMessageRequest,
+    (topic, group): (&str, &str),
+    deadline: Instant,
+) -> Result<Vec<ReceiveMessageResponse>, Status> {
+    let shortest =
+        Duration::from_millis(call.broker.live_config.added().min_invisible_time_mills_for_recv);
+    let invisible_time = match &request.invisible_duration {
+        _ if request.auto_renew => RENEWAL_MS,
+        Some(time) if (shortest..=LONGEST_INVISIBLE).contains(&duration(time)) => {
+            ms(duration(time))
+        }
+        _ => {
+            let reason = format!("the invisible duration must be between {shortest:?} and 12 h");
+            return Err(status(Code::IllegalInvisibleTime, reason));
+        }
+    };
+    let filter = request.filter_expression.clone().unwrap_or_default();
+    let is_sql = filter.r#type == i32::from(FilterType::Sql);
+    let subscription = Subscription {
+        topic,
+        group,
+        only: None,
+        filter: (is_sql.then_some(EXPRESSION_SQL92), Some(&filter.expression)),
+        peer: call.caller.peer,
+    };
+    let wish = Wish {
+        max: request.batch_size,
+        invisible_ms: invisible_time,
+        in_order: None,
+        starts_at_first: false,
+        recipient: Recipient {
+            owner: call.path.clone().filter(|_| request.auto_renew),
+            attempt: request.attempt_id.as_deref().map(Into::into),
+        },
+        deadline,
+    };
+    // When the client cancels its call, this future is dropped.
+    let received = receive::receive(&call.broker, subscription, wish, &|| false).await;
+    let topic = request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref());
+    Ok(in_parts(match received {
+        Ok(Some(receipt)) => delivered(call, receipt, topic),
+        Ok(None) => nothing(),
+        Err(refusal) => vec![Received::Status(refused(refusal))],
+    }))
+}
+
+/// The status and the messages of an answer. `topic` is the name that the consumer uses.
+fn delivered(call: &Call, mut receipt: Receipt, topic: Option<&Resource>) -> Vec<Received> {
+    let (pop_time, invisible_time) = (receipt.popped, receipt.invisible_ms);
+    let revive_qid = receipt.source();
+    let delivery =
+        PopMessageReply { pop_time, invisible_time, revive_qid, ..PopMessageReply::default() };
+    let mut parts = vec![Received::Status(ok())];
+    for taken in receipt.hand_over() {
+        let message = match ReceivedMessage::decode(&taken.counted_record()) {
+            Ok(message) => message,
+            Err(error) => {
+                // It becomes a dead letter, like any message that is never acknowledged.
+                tracing::error!(%error, "a message cannot be delivered to a gRPC client");
+                continue;
+            }
+        };
+        let handle = delivery.handle_of(&message, &call.broker.config().broker_name);
+        let mut translated = translate(&message, topic.cloned());
+        if let Some(properties) = &mut translated.system_properties {
+            properties.receipt_handle = Some(handle.to_string());
+            let (seconds, nanos) = (invisible_time / 1000, 0);
+            properties.invisible_duration = Some(prost_types::Duration { seconds, nanos });
+        }
+        parts.push(Received::Message(Box::new(translated)));
+    }
+    parts
+}

@@ -1,0 +1,417 @@
+//! Stores messages of producers, and recalls delayed ones.
+
+use std::io::Read;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flate2::read::{GzDecoder, ZlibDecoder};
+use md5::{Digest as _, Md5};
+use sha1::Sha1;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+use super::caller::Call;
+use super::forward;
+use super::forward::Passed;
+use super::forward::placement::Placement;
+use super::message::{is_reserved, milliseconds, type_of};
+use super::routes::names::topic_name;
+use super::status::{of_code, ok, overall, refused, status};
+use super::transaction::transaction_id;
+use crate::engine::broker::acl::Actions;
+use crate::engine::broker::config::added::AddedKeys;
+use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::operations::send::Sends;
+use crate::engine::broker::operations::send::checks::{NO_LITE_TOPICS, NotAccepted, Outgoing};
+use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
+use crate::engine::broker::operations::timers::recall;
+use crate::engine::broker::parts::timers;
+use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
+use crate::engine::protocol::grpc::definition::{
+    Code, DigestType, Encoding, Message, MessageType, Status, SystemProperties,
+};
+use crate::engine::protocol::grpc::service::{
+    RecallMessageRequest, RecallMessageResponse, SendMessageRequest, SendMessageResponse,
+    SendResultEntry,
+};
+use crate::engine::protocol::headers::messages::send::SendMessageHeader;
+use crate::engine::protocol::message::compression::{DEFLATED_FLAGS, MAX_PLAIN_LEN, deflate};
+use crate::engine::protocol::message::properties::{
+    NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR, property, push_property,
+};
+use crate::engine::protocol::message::recall_handle::RecallHandle;
+use crate::engine::protocol::message::record::upper_hex;
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::protocol::names::{QueueId, RETRY_TOPIC_PREFIX};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::passing::origin::Origin;
+use crate::engine::store::Appended;
+use crate::engine::util::clock::TimestampMs;
+
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
+/// SendMessage.
+pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessageResponse, Status> {
+    let Some(first) = request.messages.first() else {
+        return Err(status(Code::TopicNotFound, "the request has no message"));
+    };
+    if request.messages.iter().any(|message| message.topic != first.topic) {
+        return Err(status(Code::BadRequest, "the messages have different topics"));
+    }
+    let topic = &topic_name(&call, first.topic.as_ref()).await;
+    let is_retry = topic.starts_with(RETRY_TOPIC_PREFIX);
+    call.caller
+        .check(topic, if is_retry { Actions::SUB } else { Actions::PUB })
+        .map_err(refused)?;
+    let passed = |broker| Passed { name: "SendMessage", request: &request, topic, broker };
+    let here = || async {
+        let message_group = request
+            .messages
+            .iter()
+            .find_map(|message| message_group(message.system_properties.as_ref()?));
+        let placement = Placement::of(&call, topic, message_group.is_some()).await?;
+        let Some(other) = placement.other_broker(message_group) else {
+            return store(&call, topic, &placement, &request.messages).await;
+        };
+        let call = Call { origin: Origin { is_placed: true, ..call.origin }, ..call.clone() };
+        let passed = Passed { broker: &other, ..passed("") };
+        Box::pin(forward::serve_unary(&call, passed, || {
+            store(&call, topic, &placement, &request.messages)
+        }))
+        .await
+    };
+    forward::serve_unary(&call, passed(""), here).await
+}
+
+fn message_group(system: &SystemProperties) -> Option<&str> {
+    system.message_group.as_deref().filter(|group| !group.is_empty())
+}
+
+/// Receives the result of each message with its number: where the message is stored, or the refusal.
+#[derive(Clone)]
+struct Collector(UnboundedSender<(usize, Result<Appended, Status>)>);
+
+impl Producer for Collector {
+    type Request = usize;
+
+    fn answer(&self, _: When, all: impl FnOnce(Answer<'_, usize>)) {
+        all(&mut |number, result| {
+            let result = match result {
+                Ok(Stored { code: ResponseCode::Success, messages: [message], .. }) => Ok(*message),
+                Ok(Stored { code, .. }) => Err(of_code(code, String::new())),
+                Err(refusal) => Err(refused(refusal.clone())),
+            };
+            // The client may have cancelled its call.
+            drop(self.0.send((*number, result)));
+        });
+    }
+}
+
+/// Stores messages on this broker.
+async fn store(
+    call: &Call,
+    topic: &str,
+    placement: &Placement,
+    messages: &[Message],
+) -> Result<SendMessageResponse, Status> {
+    let missing = || status(Code::TopicNotFound, format!("the topic {topic} does not exist"));
+    let settings = call.broker.topics.get(topic).ok_or_else(missing)?;
+    let max_body = usize::try_from(call.broker.config().max_message_size).unwrap_or(0);
+    let checks_type = call.broker.config().enable_topic_message_type_check;
+    let mut room = Room {
+        max_body,
+        inflated: MAX_PLAIN_LEN,
+        checks_type,
+        keys: Arc::clone(&call.broker.live_config.added()),
+    };
+    let prepared =
+        messages.iter().map(|message| Prepared::of(message, &settings, placement, &mut room));
+    let prepared: Vec<Prepared<'_>> = prepared.collect::<Result<_, _>>()?;
+    let (collector, mut results) = unbounded_channel();
+    let size = prepared.iter().map(|message| message.body.len()).sum();
+    let mut sends = Sends::new(&call.broker, (prepared.len(), size));
+    for (number, Prepared { header, body, .. }) in prepared.iter().enumerate() {
+        let (header, producer) = (header.clone(), call.caller.peer);
+        let send = Outgoing { header, body, is_batch: false, retrying_version: None, producer };
+        let refusal = match sends.add(send, number, true) {
+            Ok(()) => continue,
+            Err(NotAccepted::Refused(refusal)) => refused(refusal),
+            Err(NotAccepted::Unprepared) => missing(),
+        };
+        drop(collector.send((number, Err(refusal))));
+    }
+    sends.submit(move || Collector(collector));
+    let mut entries = vec![None; prepared.len()];
+    for _ in &prepared {
+        let Some((number, result)) = results.recv().await else { break };
+        entries[number] = Some(match result {
+            Ok(stored) => prepared[number].entry(&stored, &call.broker.config().broker_name),
+            Err(refusal) => SendResultEntry { status: Some(refusal), ..SendResultEntry::default() },
+        });
+    }
+    let unknown = || status(Code::InternalServerError, "the store has not answered");
+    let entries: Vec<SendResultEntry> =
+        entries.into_iter().collect::<Option<_>>().ok_or_else(unknown)?;
+    let status = Some(overall(entries.iter().map(|entry| &entry.status)));
+    Ok(SendMessageResponse { status, entries })
+}
+
+/// Limits for the messages of one call. Sizes are in bytes.
+struct Room {
+    /// Whether a message must have the type of its topic.
+    checks_type: bool,
+    max_body: usize,
+    keys: Arc<AddedKeys>,
+    /// What decompressing may still produce.
+    inflated: usize,
+}
+
+/// A checked message.
+struct Prepared<'m> {
+    header: SendMessageHeader<'m>,
+    body: Bytes,
+    id: &'m str,
+    kind: MessageType,
+    /// When a delayed message is due.
+    due: Option<TimestampMs>,
+}
+
+impl<'m> Prepared<'m> {
+    fn of(
+        message: &'m Message,
+        topic: &'m TopicConfig,
+        placement: &Placement,
+        room: &mut Room,
+    ) -> Result<Self, Status> {
+        let system = message.system_properties.as_ref();
+        let Some(system) = system.filter(|system| !system.message_id.trim().is_empty()) else {
+            return Err(status(Code::IllegalMessageId, "the message has no id"));
+        };
+        let (body, compression) = body(message.body.clone(), system, room)?;
+        let mut properties = user_properties(&message.user_properties, &room.keys)?;
+        push_system_properties(&mut properties, system, &topic.topic_name, &room.keys)?;
+        let due = match system.delivery_timestamp {
+            Some(_) => due(&properties)?,
+            None => None,
+        };
+        let kind = type_of(&properties);
+        if room.checks_type {
+            check_type(topic, kind)?;
+        }
+        let group = message_group(system);
+        let queue = group.map_or(-1, |group| placement.queue(group, topic));
+        let is_half = kind == MessageType::Transaction;
+        if group.is_some() && !is_half {
+            placement.mark(&mut properties, topic);
+        }
+        let header = SendMessageHeader {
+            producer_group: topic.topic_name.as_str().into(),
+            topic: topic.topic_name.as_str().into(),
+            queue_id: QueueId(queue),
+            sys_flag: compression | if is_half { sys_flag::TRANSACTION_PREPARED } else { 0 },
+            born_timestamp: system.born_timestamp.as_ref().map(milliseconds).unwrap_or_default(),
+            properties: Some(properties.into()),
+            ..SendMessageHeader::default()
+        };
+        Ok(Self { header, body, id: &system.message_id, kind, due })
+    }
+
+    /// The result for the client.
+    fn entry(&self, stored: &Appended, broker: &str) -> SendResultEntry {
+        let handle = |due| RecallHandle::new(&self.header.topic, broker, due, self.id).to_string();
+        let place = (stored.queue_offset, stored.physical_offset);
+        let transaction =
+            (self.kind == MessageType::Transaction).then(|| transaction_id(self.id, place, broker));
+        SendResultEntry {
+            status: Some(ok()),
+            message_id: self.id.to_owned(),
+            transaction_id: transaction.unwrap_or_else(|| self.id.to_owned()),
+            offset: stored.queue_offset.0,
+            recall_handle: self.due.map(handle).unwrap_or_default(),
+        }
+    }
+}
+
+/// When a message with these properties is due, if that is not over.
+fn due(properties: &str) -> Result<Option<TimestampMs>, Status> {
+    let now = TimestampMs::now();
+    let due = timers::due(properties, now)
+        .map_err(|error| status(Code::IllegalDeliveryTime, error.to_string()))?;
+    Ok(due.filter(|due| *due > now))
+}
+
+/// Checks and decompresses the body. Also returns its bits of `sysFlag`: a body that only fits when it
+/// is compressed is stored with zlib.
+fn body(body: Bytes, system: &SystemProperties, room: &mut Room) -> Result<(Bytes, i32), Status> {
+    let max = room.max_body;
+    let too_large = || status(Code::MessageBodyTooLarge, format!("a body may have {max} bytes"));
+    if body.is_empty() && room.keys.enable_message_body_empty_check {
+        return Err(status(Code::MessageBodyEmpty, "the message has no body"));
+    }
+    if body.len() > max {
+        return Err(too_large());
+    }
+    check_digest(&body, system)?;
+    if system.body_encoding != i32::from(Encoding::Gzip) {
+        return Ok((body, 0));
+    }
+    // The C++ SDK sends the zlib format with this label.
+    let is_gzip = body.starts_with(&GZIP_MAGIC);
+    let decoder: Box<dyn Read> = match is_gzip {
+        true => Box::new(GzDecoder::new(&*body)),
+        false => Box::new(ZlibDecoder::new(&*body)),
+    };
+    let mut plain = Vec::new();
+    let limited = decoder.take(room.inflated as u64 + 1).read_to_end(&mut plain);
+    limited.map_err(|error| status(Code::MessageCorrupted, error.to_string()))?;
+    room.inflated = room.inflated.checked_sub(plain.len()).ok_or_else(|| {
+        let reason =
+            format!("the bodies of a call may have {MAX_PLAIN_LEN} bytes when decompressed");
+        status(Code::MessageBodyTooLarge, reason)
+    })?;
+    Ok(match (plain.len() <= max, is_gzip) {
+        (true, _) => (plain.into(), 0),
+        (false, true) => (deflate(&plain).into(), DEFLATED_FLAGS),
+        (false, false) => (body, DEFLATED_FLAGS),
+    })
+}
+
+fn check_digest(body: &[u8], system: &SystemProperties) -> Result<(), Status> {
+    let Some(digest) = &system.body_digest else { return Ok(()) };
+    let actual = match DigestType::try_from(digest.r#type) {
+        Ok(DigestType::Crc32) => upper_hex(&crc32fast::hash(body).to_be_bytes()),
+        Ok(DigestType::Md5) => upper_hex(&Md5::digest(body)),
+        Ok(DigestType::Sha1) => upper_hex(&Sha1::digest(body)),
+        _ => return Ok(()),
+    };
+    // Some clients write the checksum as a number, without leading zeros.
+    let significant = |text: &str| text.trim_start_matches('0').to_ascii_uppercase();
+    if digest.checksum.is_empty() || significant(&digest.checksum) == significant(&actual) {
+        return Ok(());
+    }
+    Err(status(Code::MessageCorrupted, "the body does not match its checksum"))
+}
+
+fn user_properties(
+    given: &std::collections::HashMap<String, String>,
+    keys: &AddedKeys,
+) -> Result<String, Status> {
+    let (most, most_bytes) = (keys.user_property_max_num, keys.max_user_property_size);
+    let len: usize = given.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if given.len() as u64 > most || len as u64 > most_bytes {
+        let limits = format!("a message may have {most} properties with {most_bytes} bytes");
+        return Err(status(Code::MessagePropertiesTooLarge, limits));
+    }
+    let mut text = String::new();
+    for (name, value) in given {
+        if is_reserved(name) || has_separator(name) || has_separator(value) {
+            let reason = format!("the property {name:?} is reserved or has control characters");
+            return Err(status(Code::IllegalMessagePropertyKey, reason));
+        }
+        push_property(&mut text, name, value);
+    }
+    Ok(text)
+}
+
+fn has_separator(text: &str) -> bool {
+    text.contains([NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR])
+}
+
+fn push_system_properties(
+    text: &mut String,
+    system: &SystemProperties,
+    topic: &str,
+    keys: &AddedKeys,
+) -> Result<(), Status> {
+    let is_illegal = |value: &str| value.trim().is_empty() || has_separator(value);
+    push_property(text, property::UNIQUE_KEY, &system.message_id);
+    if let Some(tag) = system.tag.as_deref().filter(|tag| !tag.is_empty()) {
+        if is_illegal(tag) || tag.contains('|') {
+            return Err(status(Code::IllegalMessageTag, format!("the tag {tag:?} is not allowed")));
+        }
+        push_property(text, property::TAGS, tag);
+    }
+    if !system.keys.is_empty() {
+        if let Some(key) = system.keys.iter().find(|key| is_illegal(key)) {
+            return Err(status(Code::IllegalMessageKey, format!("the key {key:?} is not allowed")));
+        }
+        push_property(text, property::KEYS, &system.keys.join(" "));
+    }
+    if let Some(group) = message_group(system) {
+        let limit = keys.max_message_group_size;
+        if is_illegal(group) || (1..=group.len() as u64).contains(&limit) {
+            let reason =
+                format!("a message group has less than {limit} bytes and no control characters");
+            return Err(status(Code::IllegalMessageGroup, reason));
+        }
+        push_property(text, property::SHARDING_KEY, group);
+    }
+    if system.lite_topic.as_ref().is_some_and(|lite_topic| !lite_topic.is_empty()) {
+        return Err(status(Code::BadRequest, NO_LITE_TOPICS));
+    }
+    if let Some(priority) = system.priority {
+        if priority < 0 {
+            return Err(status(Code::BadRequest, format!("the priority {priority} is negative")));
+        }
+        push_property(text, property::PRIORITY, &priority.to_string());
+    }
+    if let Some(due) = &system.delivery_timestamp {
+        push_property(text, property::TIMER_DELIVER_MS, &milliseconds(due).to_string());
+    }
+    if let Some(context) = system.trace_context.as_deref().filter(|context| !is_illegal(context)) {
+        push_property(text, property::TRACE_CONTEXT, context);
+    }
+    if !is_illegal(&system.born_host) {
+        push_property(text, property::BORN_HOST, &system.born_host);
+    }
+    if system.message_type == i32::from(MessageType::Transaction) {
+        push_property(text, property::TRANSACTION_PREPARED, "true");
+        push_property(text, property::PRODUCER_GROUP, topic);
+        if let Some(age) = &system.orphaned_transaction_recovery_duration {
+            push_property(text, property::CHECK_IMMUNITY_SECONDS, &age.seconds.to_string());
+        }
+    }
+    Ok(())
+}
+
+/// Refuses messages that the topic does not accept.
+fn check_type(topic: &TopicConfig, kind: MessageType) -> Result<(), Status> {
+    let accepted = match topic.message_type() {
+        None if kind == MessageType::Priority => {
+            let reason = "priorities need a topic of that type: `rmq topic create --type priority`";
+            return Err(status(Code::MessagePropertyConflictWithType, reason));
+        }
+        None => return Ok(()),
+        Some(TopicType::Priority) => MessageType::Priority,
+        Some(TopicType::Normal) => MessageType::Normal,
+        Some(TopicType::Fifo) => MessageType::Fifo,
+        Some(TopicType::Delay) => MessageType::Delay,
+        Some(TopicType::Transaction) => MessageType::Transaction,
+    };
+    if kind == accepted {
+        return Ok(());
+    }
+    let reason = format!("the topic accepts {accepted:?} messages, this is a {kind:?} message");
+    Err(status(Code::MessagePropertyConflictWithType, reason))
+}
+
+/// RecallMessage.
+pub async fn recall(
+    call: Call,
+    request: RecallMessageRequest,
+) -> Result<RecallMessageResponse, Status> {
+    let topic = topic_name(&call, request.topic.as_ref()).await;
+    call.caller.check(&topic, Actions::PUB).map_err(refused)?;
+    let handle = RecallHandle::parse(&request.recall_handle);
+    let broker = handle.as_ref().map_or("", |handle| &handle.broker_name);
+    let here = || async {
+        let (topic, handle) = (topic.clone(), request.recall_handle.clone());
+        let recalling =
+            blocking(&call.broker, move |broker| recall::recall(broker, &topic, &handle));
+        Ok(RecallMessageResponse {
+            status: Some(ok()),
+            message_id: recalling.await.map_err(refused)?,
+        })
+    };
+    let passed = Passed { name: "RecallMessage", request: &request, topic: &topic, broker };
+    forward::serve_unary(&call, passed, here).await
+}

@@ -1,0 +1,223 @@
+//! Exchanges settings with clients, and registers the clients in their groups.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prost_types::Duration;
+
+use super::caller::Call;
+use super::forward;
+use super::receive::{duration, ms};
+use super::routes::names::{full_name, plain_name, topic_and_group, topic_name};
+use super::status::{ok, refused, status};
+use crate::engine::broker::acl::Actions;
+use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
+use crate::engine::broker::operations::presence::join;
+use crate::engine::broker::operations::send::checks::NO_LITE_TOPICS;
+use crate::engine::protocol::bodies::groups::heartbeat::{
+    ConsumeType, ConsumerData, EXPRESSION_SQL92, HeartbeatData, ProducerData, SubscriptionData,
+};
+use crate::engine::protocol::bodies::groups::retry_policy::{GroupRetryPolicy, RetryPolicyType};
+use crate::engine::protocol::delay_level::DelayLevels;
+use crate::engine::protocol::grpc::definition::{
+    Backoff, ClientType, Code, CustomizedBackoff, ExponentialBackoff, FilterExpression, FilterType,
+    Metric, Resource, RetryPolicy, Role, Settings, Status, Subscription, SubscriptionEntry,
+};
+use crate::engine::protocol::grpc::service::{
+    HeartbeatRequest, NotifyClientTerminationRequest, StatusResponse,
+};
+use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
+use crate::engine::remoting::frame::Reply;
+use crate::engine::remoting::limits;
+use crate::engine::util::clock::TimestampMs;
+
+/// Completes the settings of a client, and registers it.
+pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Status> {
+    let (broker, keys) = (&call.broker, Arc::clone(&call.broker.live_config.added()));
+    // All later types are consumers of lite topics.
+    if settings.client_type.is_some_and(|kind| ClientType::try_from(kind).is_err()) {
+        return Err(status(Code::UnrecognizedClientType, NO_LITE_TOPICS));
+    }
+    let groups = Arc::new(groups_of(call, &settings).await?);
+    register(call, groups.clone()).await?;
+    match &mut settings.pub_sub {
+        Some(Role::Publishing(publishing)) => {
+            publishing.max_body_size = broker.config().max_message_size;
+            publishing.validate_message_type = broker.config().enable_topic_message_type_check;
+            let backoff = ExponentialBackoff {
+                initial: Some(pause(keys.grpc_client_producer_backoff_initial_millis)),
+                max: Some(pause(keys.grpc_client_producer_backoff_max_millis)),
+                multiplier: keys.grpc_client_producer_backoff_multiplier.max(1) as f32,
+            };
+            let strategy = Some(Backoff::Exponential(backoff));
+            settings.backoff_policy = Some(RetryPolicy {
+                max_attempts: keys.grpc_client_producer_max_attempts.max(1),
+                strategy,
+            });
+        }
+        Some(Role::Subscription(subscription)) => {
+            let name = groups.consumer_data_set.first().map(|data| data.group_name.clone());
+            let name = name.unwrap_or_default();
+            let group = broker.groups.get(&name).ok_or_else(|| {
+                status(Code::ConsumerGroupNotFound, format!("the group {name} does not exist"))
+            })?;
+            subscription.fifo = Some(group.consume_message_orderly);
+            subscription.receive_batch_size =
+                Some(keys.grpc_client_consumer_long_polling_batch_size.max(1));
+            subscription.long_polling_timeout = Some(pause(ms(keys.polling_limits().1)));
+            settings.backoff_policy = Some(RetryPolicy {
+                max_attempts: group.retry_max_times.saturating_add(1),
+                strategy: Some(backoff(&group.group_retry_policy.clone().unwrap_or_default())),
+            });
+        }
+        None => return Err(status(Code::UnrecognizedClientType, "neither producer nor consumer")),
+    }
+    settings.metric.get_or_insert(Metric::default());
+    *call.session.groups.lock() = Some(groups);
+    if let Some(timeout) = &settings.request_timeout {
+        *call.session.request_timeout.lock() = duration(timeout);
+    }
+    Ok(settings)
+}
+
+fn pause(ms: i64) -> Duration {
+    let ms = ms.clamp(0, LONGEST_INVISIBLE_MS);
+    Duration { seconds: ms / 1000, nanos: (ms % 1000) as i32 * 1_000_000 }
+}
+
+/// The pauses between attempts to consume a message.
+fn backoff(policy: &GroupRetryPolicy) -> Backoff {
+    if policy.kind == RetryPolicyType::Exponential {
+        let pauses = policy.exponential_retry_policy.unwrap_or_default();
+        return Backoff::Exponential(ExponentialBackoff {
+            initial: Some(pause(pauses.initial)),
+            max: Some(pause(pauses.max)),
+            multiplier: pauses.multiplier.max(1) as f32,
+        });
+    }
+    let next = match policy.customized_retry_policy.as_ref().filter(|list| !list.next.is_empty()) {
+        Some(list) => list.next.iter().copied().map(pause).collect(),
+        None => DelayLevels::default().iter().map(|(_, delay)| pause(ms(delay))).collect(),
+    };
+    Backoff::Customized(CustomizedBackoff { next })
+}
+
+/// Registers the client in its groups.
+async fn register(call: &Call, groups: Arc<HeartbeatData>) -> Result<(), Status> {
+    call.caller.check_known().map_err(refused)?;
+    for group in &groups.consumer_data_set {
+        call.caller.check(&retry_topic(&group.group_name), Actions::SUB).map_err(refused)?;
+        let mut topics = group.subscription_data_set.iter().map(|wanted| &wanted.topic);
+        topics.try_for_each(|topic| call.caller.check(topic, Actions::SUB)).map_err(refused)?;
+    }
+    for producer in &groups.producer_data_set {
+        call.caller.check_policy(&producer.group_name, Actions::PUB).map_err(refused)?;
+    }
+    let member = call.session.member();
+    let joining = blocking(&call.broker, move |broker| {
+        join(broker, &member, groups.consumer_data_set.clone(), &groups.producer_data_set)
+    });
+    joining.await.map_err(refused)
+}
+
+/// The groups in the settings of a client, as in a heartbeat of RocketMQ 4.
+async fn groups_of(call: &Call, settings: &Settings) -> Result<HeartbeatData, Status> {
+    let client_id = call.session.client.clone();
+    let mut data = HeartbeatData { client_id, ..HeartbeatData::default() };
+    match &settings.pub_sub {
+        // A producer has no group. Transactions use the name of the topic.
+        Some(Role::Publishing(publishing)) => {
+            check_lookups(publishing.topics.iter())?;
+            for topic in &publishing.topics {
+                let group_name = GroupName::from(topic_name(call, Some(topic)).await);
+                data.producer_data_set.push(ProducerData { group_name });
+            }
+        }
+        Some(Role::Subscription(subscription)) => {
+            let is_push = settings.client_type == Some(ClientType::PushConsumer.into());
+            let kind = if is_push { ConsumeType::Passively } else { ConsumeType::Actively };
+            data.consumer_data_set = consumers_of(call, subscription, kind).await?;
+        }
+        None => {}
+    }
+    data.check_names().map_err(|error| refused(Reply::from(error)))?;
+    Ok(data)
+}
+
+fn check_lookups<'t>(topics: impl Iterator<Item = &'t Resource>) -> Result<(), Status> {
+    if topics.filter(|topic| !topic.resource_namespace.is_empty()).count() > limits::MAX_LOOKUPS {
+        let reason = format!("a client may use {} topics of a namespace", limits::MAX_LOOKUPS);
+        return Err(status(Code::BadRequest, reason));
+    }
+    Ok(())
+}
+
+/// The settings of a consumer, as in a heartbeat of RocketMQ 4. It has two groups if only some of its
+/// topics exist in its namespace.
+async fn consumers_of(
+    call: &Call,
+    subscription: &Subscription,
+    consume_type: ConsumeType,
+) -> Result<Vec<ConsumerData>, Status> {
+    check_lookups(subscription.subscriptions.iter().filter_map(|entry| entry.topic.as_ref()))?;
+    let (version, group) = (TimestampMs::now().0, subscription.group.as_ref());
+    let mut groups: BTreeMap<String, Vec<SubscriptionData>> = BTreeMap::new();
+    for entry in &subscription.subscriptions {
+        let (topic, group) = topic_and_group(call, entry.topic.as_ref(), group).await;
+        groups.entry(group).or_default().push(subscribed(entry, topic.into(), version)?);
+    }
+    if groups.is_empty() {
+        let (full, plain) = (full_name(group), plain_name(group));
+        let is_plain =
+            call.broker.groups.get(&full).is_none() && call.broker.groups.get(plain).is_some();
+        groups.insert(if is_plain { plain.to_owned() } else { full }, Vec::new());
+    }
+    let consumers = groups.into_iter().map(|(name, subscription_data_set)| ConsumerData {
+        group_name: name.into(),
+        consume_type,
+        subscription_data_set,
+        ..ConsumerData::default()
+    });
+    Ok(consumers.collect())
+}
+
+fn subscribed(
+    entry: &SubscriptionEntry,
+    topic: TopicName,
+    version: i64,
+) -> Result<SubscriptionData, Status> {
+    let all = FilterExpression::default();
+    let filter = entry.expression.as_ref().unwrap_or(&all);
+    if filter.r#type == i32::from(FilterType::Sql) {
+        return Ok(SubscriptionData {
+            topic,
+            sub_string: filter.expression.clone(),
+            sub_version: version,
+            expression_type: EXPRESSION_SQL92.to_owned(),
+            ..SubscriptionData::default()
+        });
+    }
+    let illegal = || status(Code::IllegalFilterExpression, "the tag expression has no tags");
+    SubscriptionData::by_tags(&topic, &filter.expression, version).ok_or_else(illegal)
+}
+
+/// Heartbeat.
+pub async fn heartbeat(call: Call, request: HeartbeatRequest) -> Result<StatusResponse, Status> {
+    call.caller.check_known().map_err(refused)?;
+    let groups = call.session.groups.lock().clone();
+    forward::repeat(call.clone(), "Heartbeat", request);
+    let missing = || status(Code::UnrecognizedClientType, "the client has sent no settings");
+    register(&call, groups.ok_or_else(missing)?).await?;
+    Ok(StatusResponse { status: Some(ok()) })
+}
+
+/// NotifyClientTermination.
+pub async fn terminate(
+    call: Call,
+    request: NotifyClientTerminationRequest,
+) -> Result<StatusResponse, Status> {
+    call.sessions.forget(&call.identity);
+    forward::repeat(call, "NotifyClientTermination", request);
+    Ok(StatusResponse { status: Some(ok()) })
+}

@@ -1,0 +1,111 @@
+//! Translates response codes of the broker to the codes that clients of RocketMQ 5 expect.
+
+use crate::engine::broker::operations::caller::Refusal;
+use crate::engine::broker::operations::pop::acknowledge::NotAcknowledged;
+use crate::engine::protocol::grpc::definition::{Code, Status};
+use crate::engine::protocol::grpc::service::{
+    AckMessageResponse, ChangeInvisibleDurationResponse, QueryAssignmentResponse,
+    QueryRouteResponse, RecallMessageResponse, ReceiveMessageResponse, Received,
+    SendMessageResponse, StatusResponse,
+};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+
+/// A status with a code and an explanation.
+pub fn status(code: Code, message: impl Into<String>) -> Status {
+    Status { code: code.into(), message: message.into() }
+}
+
+/// The status of a successful call.
+pub fn ok() -> Status {
+    status(Code::Ok, "OK")
+}
+
+/// The status of a call with several results: that of the results if it is the same for all.
+pub fn overall<'s>(mut results: impl Iterator<Item = &'s Option<Status>>) -> Status {
+    let first = results.next().cloned().flatten().unwrap_or_else(ok);
+    match results.all(|result| result.as_ref() == Some(&first)) {
+        true => first,
+        false => status(Code::MultipleResults, "the messages have different results"),
+    }
+}
+
+/// An answer that can consist of a status only.
+pub trait Answer: prost::Message + Default + 'static {
+    fn refused(status: Status) -> Self;
+
+    /// The status, if this part of an answer has one.
+    fn status(&self) -> Option<&Status>;
+}
+
+macro_rules! answers {
+    ($($answer:ident),*) => {$(
+        impl Answer for $answer {
+            fn refused(status: Status) -> Self {
+                let mut answer = Self::default();
+                answer.status.replace(status);
+                answer
+            }
+
+            fn status(&self) -> Option<&Status> {
+                self.status.as_ref()
+            }
+        }
+    )*};
+}
+
+answers!(
+    QueryRouteResponse,
+    QueryAssignmentResponse,
+    SendMessageResponse,
+    AckMessageResponse,
+    ChangeInvisibleDurationResponse,
+    RecallMessageResponse,
+    StatusResponse
+);
+
+impl Answer for ReceiveMessageResponse {
+    fn refused(status: Status) -> Self {
+        Self { content: Some(Received::Status(status)) }
+    }
+
+    fn status(&self) -> Option<&Status> {
+        match &self.content {
+            Some(Received::Status(status)) => Some(status),
+            _ => None,
+        }
+    }
+}
+
+/// The status for the refusal of an operation.
+pub fn refused(refusal: impl Into<Refusal>) -> Status {
+    match refusal.into() {
+        Refusal::Forbidden(reason) => status(Code::Forbidden, reason),
+        Refusal::Rejected(reply) => of_code(reply.code, reply.remark.unwrap_or_default().into()),
+    }
+}
+
+/// The status for a receipt handle that had no effect.
+pub fn not_acknowledged(error: NotAcknowledged) -> Status {
+    let is_invalid = !matches!(error, NotAcknowledged::NotServing);
+    let status = refused(Reply::from(error));
+    if is_invalid { Status { code: Code::InvalidReceiptHandle.into(), ..status } } else { status }
+}
+
+/// The status for a response code.
+pub fn of_code(code: ResponseCode, remark: String) -> Status {
+    let code = match code {
+        ResponseCode::Success => return ok(),
+        ResponseCode::SystemBusy | ResponseCode::FlowControl => Code::TooManyRequests,
+        ResponseCode::FlushDiskTimeout => Code::MasterPersistenceTimeout,
+        ResponseCode::FlushSlaveTimeout => Code::SlavePersistenceTimeout,
+        ResponseCode::SlaveNotAvailable => Code::HaNotAvailable,
+        ResponseCode::MessageIllegal => Code::MessageBodyTooLarge,
+        ResponseCode::NoPermission => Code::Forbidden,
+        ResponseCode::TopicNotExist => Code::TopicNotFound,
+        ResponseCode::SubscriptionGroupNotExist => Code::ConsumerGroupNotFound,
+        ResponseCode::SubscriptionParseFailed => Code::IllegalFilterExpression,
+        _ => Code::InternalServerError,
+    };
+    status(code, remark)
+}

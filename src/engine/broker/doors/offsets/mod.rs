@@ -1,0 +1,131 @@
+//! Handles the requests that read and change committed offsets (request codes 14 and 15).
+
+pub mod reset_offsets;
+
+use std::sync::Arc;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::parts::catalog::offsets::Offsets;
+use crate::engine::broker::parts::online::consumers::Consumers;
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::headers::offsets::{
+    OffsetReply, QueryConsumerOffsetHeader, UpdateConsumerOffsetHeader,
+};
+use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::protocol::request::ext::FieldList;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+
+/// Commits an offset that a client or an operator has sent. Refuses it if the table is full, has no
+/// offset for this group and queue yet, and the broker does not know the group or the queue.
+pub fn commit(
+    broker: &Broker,
+    group: &str,
+    topic: &str,
+    queue: QueueId,
+    offset: QueueOffset,
+) -> Result<(), Reply> {
+    let offsets = &broker.offsets;
+    let is_known = || {
+        let has_queue = |topic: Arc<TopicConfig>| {
+            (0..topic.read_queue_nums.max(topic.write_queue_nums)).contains(&queue.0)
+        };
+        broker.groups.get(group).is_some() && broker.topics.get(topic).is_some_and(has_queue)
+    };
+    if offsets.is_full() && offsets.get(group, topic, queue).is_none() && !is_known() {
+        let remark = format!(
+            "the broker does not know group [{group}] or queue {queue} of topic [{topic}], and has \
+             no room for more offsets of unknown ones"
+        );
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    }
+    if broker.config().is_slave() && broker.group.get().is_none() {
+        let is_first = offsets.get(group, topic, queue).is_none() && broker.is_young(topic, queue);
+        offsets.commit_on_slave((group, topic, queue), is_first.then_some(QueueOffset(0)), offset);
+    } else {
+        offsets.commit(group, topic, queue, offset);
+    }
+    Ok(())
+}
+
+/// QUERY_CONSUMER_OFFSET (14), by the rules of `broker.md` 5.7.
+pub fn query(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let header: QueryConsumerOffsetHeader = request.header()?;
+    let QueryConsumerOffsetHeader { consumer_group, topic, queue_id } = header;
+    // A negative offset counts as none, as in Apache's ConsumerManageProcessor.
+    let stored = broker.offsets.get(&consumer_group, &topic, queue_id);
+    if let Some(offset) = stored.filter(|offset| offset.0 >= 0) {
+        return Ok(Reply::with_header(&OffsetReply { offset: Some(offset) }));
+    }
+    let wants_default =
+        request.fields().get("setZeroIfNotFound")?.is_none_or(|text| text != "false");
+    if wants_default && broker.is_young(&topic, queue_id) {
+        return Ok(Reply::with_header(&OffsetReply { offset: Some(QueueOffset(0)) }));
+    }
+    let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
+    Err(Reply::refuse(ResponseCode::QueryNotFound, remark).and_fields(FieldList::default()))
+}
+
+/// Whether the sender of a commit is a member of the consumer group.
+fn is_member(consumers: &Consumers, group: &str, connection: &Connection) -> bool {
+    consumers.members(group).iter().any(|member| member.connection.id() == connection.id())
+}
+
+/// Serves UPDATE_CONSUMER_OFFSET (15). The commit of an operator is answered when it is saved, if its loss
+/// would skip messages; in a group always, and when a majority has it.
+pub(crate) fn serve_update(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
+    let may_move = !request.is_oneway() && !broker.config().is_slave();
+    let header = may_move.then(|| request.header::<UpdateConsumerOffsetHeader>().ok()).flatten();
+    let moved = header
+        .filter(|header| !is_member(&broker.consumers, &header.consumer_group, connection))
+        .inspect(|header| broker.offsets.note_move(&header.consumer_group, &header.topic));
+    // The second condition is for a repeated request, after a move that could not be saved.
+    let goes_back = |header: &UpdateConsumerOffsetHeader| {
+        let committed = broker.offsets.get(&header.consumer_group, &header.topic, header.queue_id);
+        committed > Some(header.commit_offset)
+            || (committed == Some(header.commit_offset) && !broker.offsets.file.is_saved())
+    };
+    match moved.filter(|header| broker.group.get().is_some() || goes_back(header)) {
+        None => connection.reply(&request, &update(broker, connection, &request).into()),
+        Some(UpdateConsumerOffsetHeader { consumer_group, topic, .. }) => {
+            run_blocking(broker, connection, request, move |broker, connection, request| {
+                let reply = update(broker, connection, &request).and_then(|reply| {
+                    lifecycle::confirm_moves(broker, &consumer_group, &[topic]).map(|()| reply)
+                });
+                connection.reply(&request, &reply.into());
+            });
+        }
+    }
+}
+
+/// UPDATE_CONSUMER_OFFSET (15).
+pub fn update(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let UpdateConsumerOffsetHeader { consumer_group, topic, queue_id, commit_offset } =
+        request.header()?;
+    let place = (&*consumer_group, &*topic, queue_id);
+    if broker.offsets.resets.is_pending(place) {
+        // A commit that another broker passes on has no member, but operators wait for an answer.
+        if request.is_oneway() || is_member(&broker.consumers, &consumer_group, connection) {
+            return Ok(Reply::success().and_fields(FieldList::default()));
+        }
+        broker.offsets.resets.take(place);
+    }
+    let committed = commit(broker, &consumer_group, &topic, queue_id, commit_offset);
+    // Members commit what they have consumed. Anybody else moves the group, which then receives the
+    // acknowledged messages after that offset again.
+    if committed.is_ok()
+        && let Some(progress) = broker.pops.get(&topic, &consumer_group)
+        && !is_member(&broker.consumers, &consumer_group, connection)
+    {
+        progress.move_to(&broker.offsets, queue_id, commit_offset.max(QueueOffset(0)));
+    }
+    let reply = Reply::from(committed.map(|()| Reply::success()));
+    Ok(reply.and_fields(FieldList::default()))
+}

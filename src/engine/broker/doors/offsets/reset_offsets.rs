@@ -1,0 +1,227 @@
+//! Resets and reads the offsets of online consumers. On INVOKE_BROKER_TO_RESET_OFFSET (222), the
+//! broker uses request 220 to send new offsets to the members of a group. On
+//! INVOKE_BROKER_TO_GET_CONSUMER_STATUS (223), the broker uses request 221 to ask the members for
+//! their current offsets (`remoting.md` 2.2). A master also moves the group itself, because members
+//! that acknowledge each message keep no offsets. The tools of RocketMQ 5 expect the broker alone to
+//! move the group, whether or not it is online.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::pull::by_time::first_stored_since;
+use crate::engine::broker::operations::lifecycle;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::offsets::{ConsumerStatusBody, ResetOffsetBody};
+use crate::engine::protocol::bodies::json::queue_map::QueueMap;
+use crate::engine::protocol::headers::clients::ConsumerStatusHeader;
+use crate::engine::protocol::headers::offsets::{ResetOffsetHeader, ResetQueueHeader};
+use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
+use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::version::Language;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::store::Store;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{CollectSorted, boxed, spawn};
+
+/// The timestamp that stands for the end of the queue.
+const END_OF_QUEUE: TimestampMs = TimestampMs(-1);
+/// Timeout for a client to send its offsets.
+const STATUS_PATIENCE: Duration = Duration::from_secs(5);
+
+/// INVOKE_BROKER_TO_RESET_OFFSET (222).
+pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let header: ResetOffsetHeader = request.header()?;
+    if let ResetQueueHeader { queue_id: Some(queue), offset } = request.header()? {
+        return reset_in_broker(broker, &header, queue, offset.filter(|offset| offset.0 != -1));
+    }
+    let offset_table = targets(broker, &header)?;
+    let members = broker.consumers.members(&header.group);
+    if members.is_empty() {
+        let remark = format!(
+            "Consumer not online, so can not reset offset, Group: {} Topic: {} Timestamp: {}",
+            header.group, header.topic, header.timestamp
+        );
+        return Err(Reply::refuse(ResponseCode::ConsumerNotOnline, remark));
+    }
+    if !broker.config().is_slave() {
+        for (queue, offset) in &offset_table.0 {
+            let place = (&*header.group, &*header.topic, queue.queue_id);
+            broker.offsets.resets.take(place);
+            broker.pops.move_group(&broker.offsets, place, *offset);
+        }
+        lifecycle::confirm_moves(broker, &header.group, std::slice::from_ref(&header.topic))?;
+    }
+    let body = ResetOffsetBody { offset_table };
+    let (answer, for_members) = (
+        body.encode(),
+        match request.language {
+            Language::Cpp => body.encode_list(),
+            _ => body.encode(),
+        },
+    );
+    // Like Apache, forwards all fields except `isForce`.
+    let header = ResetOffsetHeader { is_force: false, ..header };
+    let push = Request::new(RequestCode::ResetConsumerClientOffset, &header).with_body(for_members);
+    for member in members {
+        tracing::info!(group = %header.group, topic = %header.topic, client = %member.client_id,
+            "a member is told to reset its offsets");
+        member.connection.send_oneway(&push);
+    }
+    let mut reply = Reply::refuse(ResponseCode::Success, NO_REMARK);
+    reply.body = answer.into();
+    Ok(reply)
+}
+
+/// Moves the group in `queue`, or in all queues if that is negative.
+fn reset_in_broker(
+    broker: &Broker,
+    header: &ResetOffsetHeader,
+    queue: QueueId,
+    offset: Option<QueueOffset>,
+) -> Result<Reply, Reply> {
+    let (ResetOffsetHeader { topic, group, .. }, config) = (header, broker.config());
+    if config.is_slave() {
+        return Err(Reply::refuse(ResponseCode::SystemError, "offsets are reset on the master"));
+    }
+    let unknown =
+        |code, what: &str, name: &str| Reply::refuse(code, format!("{what} {name} does not exist"));
+    let settings = broker.topics.get(topic);
+    let settings = settings.ok_or_else(|| unknown(ResponseCode::TopicNotExist, "Topic", topic))?;
+    if broker.groups.get(group).is_none() {
+        return Err(unknown(ResponseCode::SubscriptionGroupNotExist, "Group", group));
+    }
+    let (count, mut body) = (settings.read_queue_nums, ResetOffsetBody::default());
+    if queue.0 >= count {
+        return Err(unknown(ResponseCode::SystemError, "Queue", &queue.to_string()));
+    }
+    for queue_id in (if queue.0 < 0 { 0..count } else { queue.0..queue.0 + 1 }).map(QueueId) {
+        let target = target_in(&broker.store, header, queue_id, offset.filter(|_| queue.0 >= 0))?;
+        let (broker_name, topic) = (config.broker_name.as_str().into(), topic.clone());
+        body.offset_table.insert(MessageQueue { broker_name, queue_id, topic }, target);
+    }
+    let subscribed = broker.consumers.subscription(group, topic);
+    let is_broadcast = subscribed.as_ref().is_some_and(|subscribed| subscribed.broadcasting);
+    let pulls = subscribed.is_some() && !is_broadcast;
+    for (queue, offset) in &body.offset_table.0 {
+        let place = (&**group, &**topic, queue.queue_id);
+        match pulls {
+            true => broker.offsets.resets.note(place, *offset),
+            false => drop(broker.offsets.resets.take(place)),
+        }
+        broker.pops.move_group(&broker.offsets, place, *offset);
+    }
+    lifecycle::confirm_moves(broker, group, std::slice::from_ref(topic))?;
+    if is_broadcast {
+        // Each member has offsets of its own in every queue.
+        let push = Request::new(RequestCode::ResetConsumerClientOffset, header);
+        let push = push.with_body(body.encode());
+        for member in broker.consumers.members(group) {
+            member.connection.send_oneway(&push);
+        }
+    }
+    Ok(Reply::with_body(body.encode()))
+}
+
+/// Checks `offset`, or finds the offset at the requested time.
+fn target_in(
+    store: &Store,
+    ResetOffsetHeader { topic, timestamp, .. }: &ResetOffsetHeader,
+    queue: QueueId,
+    offset: Option<QueueOffset>,
+) -> Result<QueueOffset, Reply> {
+    let (min, max) = (store.min_offset(topic, queue), store.max_offset(topic, queue));
+    match offset {
+        // Apache also accepts the offset after the end, which would skip the next message.
+        Some(offset) if (min..=max.plus(1)).contains(&offset) => Ok(offset.min(max)),
+        Some(offset) => {
+            let remark =
+                format!("the offset {offset} is outside the queue, which has {min} to {max}");
+            Err(Reply::refuse(ResponseCode::SystemError, remark))
+        }
+        None if timestamp.0 < 0 => Ok(max),
+        None => Ok(first_stored_since(store, (topic, queue), *timestamp)?),
+    }
+}
+
+/// The offset from which the group must continue, for each queue: the one at the requested time.
+/// Without `isForce`, offsets only move back, never forward.
+fn targets(broker: &Broker, header: &ResetOffsetHeader) -> Result<QueueMap<QueueOffset>, Reply> {
+    let (topic, group) = (&header.topic, &header.group);
+    let refuse = |remark| Reply::refuse(ResponseCode::SystemError, remark);
+    let settings = broker.topics.get(topic).ok_or_else(|| {
+        refuse(format!(
+            "[reset-offset] reset offset failed, no topic in this broker. topic={topic}"
+        ))
+    })?;
+    let broker_name = BrokerName::from(broker.config().broker_name.as_str());
+    let mut offsets = QueueMap::default();
+    let committed = broker.offsets.of_group(group, topic);
+    if committed.is_empty() {
+        return Err(refuse(format!("THe consumer group <{group}> not exist")));
+    }
+    for queue_id in (0..settings.write_queue_nums.max(settings.read_queue_nums)).map(QueueId) {
+        let first = || broker.store.min_offset(topic, queue_id);
+        let current = committed.get(&queue_id).copied().unwrap_or_else(first);
+        let asked = if header.timestamp == END_OF_QUEUE {
+            broker.store.max_offset(topic, queue_id)
+        } else {
+            broker.store.search_time(topic, queue_id, header.timestamp)?
+        };
+        let target = if header.is_force { asked } else { asked.min(current) };
+        let (broker_name, topic) = (broker_name.clone(), topic.clone());
+        offsets.insert(MessageQueue { broker_name, queue_id, topic }, target);
+    }
+    Ok(offsets)
+}
+
+/// INVOKE_BROKER_TO_GET_CONSUMER_STATUS (223). Members that do not answer are left out.
+pub fn status(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
+    if let Err(refusal) = ask_members(broker, connection, &request) {
+        connection.reply(&request, &refusal);
+    }
+}
+
+/// Asks the members of a group for their offsets. The request is answered when all have answered.
+fn ask_members(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<(), Reply> {
+    let header: ConsumerStatusHeader = request.header()?;
+    let members = broker.consumers.members(&header.group);
+    if members.is_empty() {
+        let remark = format!("No Any Consumer online in the consumer group: [{}]", header.group);
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    }
+    let only = header.client_addr.clone().filter(|client| !client.trim().is_empty());
+    let header = ConsumerStatusHeader { client_addr: None, ..header };
+    let question = Arc::new(Request::new(RequestCode::GetConsumerStatusFromClient, &header));
+    let mut asked = JoinSet::new();
+    for member in members {
+        if only.as_ref().is_none_or(|only| *only == member.client_id) {
+            let question = question.clone();
+            asked.spawn(boxed(async move {
+                let answer = member.connection.call(&question, STATUS_PATIENCE).await.ok()?;
+                let body = ConsumerStatusBody::decode(answer.body()).ok()?;
+                (answer.response_code() == ResponseCode::Success)
+                    .then_some((member.client_id, body.message_queue_table))
+            }));
+        }
+    }
+    let (connection, request) = (connection.clone(), request.for_answer());
+    spawn(async move {
+        let answers = asked.join_all().await;
+        let consumer_table: BTreeMap<_, _> = answers.into_iter().flatten().collect_sorted();
+        let body = ConsumerStatusBody { consumer_table, ..ConsumerStatusBody::default() };
+        let mut reply = Reply::refuse(ResponseCode::Success, NO_REMARK);
+        reply.body = body.encode().into();
+        connection.reply(&request, &reply);
+    });
+    Ok(())
+}

@@ -1,0 +1,106 @@
+//! Lets producers leave a broker that is about to stop, so that no send fails.
+//!
+//! Producers ask for new routes every 30 s. The broker therefore registers its topics as read-only, and goes
+//! on serving until all producers have noticed it. Topics that no other broker can take stay writable.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::parts::failover::{GroupPlace, Master};
+use crate::engine::broker::{Broker, Phase};
+use crate::engine::protocol::bodies::route::TopicRouteData;
+use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
+
+/// Time in which a load balancer notices that `/readyz` fails.
+const BALANCER: Duration = Duration::from_millis(1500);
+/// A member that knows no leader for this long cannot serve its clients.
+const NO_LEADER: Duration = Duration::from_secs(1);
+/// Pause between two checks whether the clients have left.
+const CHECK: Duration = Duration::from_millis(50);
+
+impl Broker {
+    /// Lets producers leave for `drainSeconds`. Ends at once if that is 0, if no other broker takes their
+    /// messages, and on a slave. The leader of a group hands over, and then serves the clients that still
+    /// use its address, for up to `groupDrainSeconds`.
+    pub async fn drain(self: &Arc<Self>) {
+        let config = self.config();
+        let time = Duration::from_secs(config.drain_seconds.max(0).unsigned_abs().into());
+        let until = Instant::now() + time;
+        if let Some(group) = self.group.get() {
+            self.phase.send_replace(Phase::Leaving);
+            return leave_group(group, &config, until).await;
+        }
+        if time.is_zero() || config.is_slave() {
+            return;
+        }
+        let mut elsewhere = BTreeSet::new();
+        for topic in self.topics.snapshot().entries.keys() {
+            // The rest of the time is for the producers.
+            if until.saturating_duration_since(Instant::now()) < time / 2 {
+                break;
+            }
+            let route = self.announcer().route(topic).await;
+            if route.is_some_and(|route| has_other_writable(&route, &config.broker_name)) {
+                elsewhere.insert(topic.clone());
+            }
+        }
+        if elsewhere.is_empty() {
+            return;
+        }
+        let (topics, seconds) = (elsewhere.len(), time.as_secs());
+        tracing::info!(topics, seconds, "producers are asked to leave before the broker stops");
+        self.registration.close_for_producers(elsewhere);
+        // Name servers ignore topics whose version they know.
+        self.topics.touch();
+        tokio::time::sleep_until(until).await;
+    }
+}
+
+/// Hands over, and waits while clients may need this member. A leader waits at least `until` then.
+async fn leave_group(group: &GroupPlace, config: &BrokerConfig, until: Instant) {
+    let noticed =
+        Instant::now() + if config.group_address.is_some() { BALANCER } else { Duration::ZERO };
+    let has_led = group.hand_over().await;
+    if has_led {
+        // The history has the end of the leadership once the role has changed.
+        let mut master = group.master.subscribe();
+        drop(tokio::time::timeout(NO_LEADER, master.wait_for(|now| *now != Master::Here)).await);
+    }
+    // Before a balancer notices the stop: it would close the connections with their requests open.
+    if *group.master.borrow() != Master::Here {
+        group.sends_away.send_replace(true);
+    }
+    tokio::time::sleep_until(if has_led { noticed.max(until) } else { noticed }).await;
+    let limit = Duration::from_secs(config.group_drain_seconds.max(0).unsigned_abs().into());
+    let is_needed = || {
+        let leads_on = *group.master.borrow() != Master::Here && !group.lacks_master_for(NO_LEADER);
+        let history = group.history.lock();
+        leads_on
+            && !history.users.is_empty()
+            && history.led_until.is_some_and(|at| at.elapsed() < limit)
+    };
+    if is_needed() {
+        tracing::info!(
+            ?limit,
+            "serving the clients that do not know the new leader yet; a second signal stops at once"
+        );
+    }
+    while is_needed() {
+        tokio::time::sleep(CHECK).await;
+    }
+}
+
+/// Whether a master of another name accepts messages for the topic.
+fn has_other_writable(route: &TopicRouteData, own: &str) -> bool {
+    route.queue_datas.iter().any(|queues| {
+        let has_master = || {
+            let broker = route.broker(&queues.broker_name);
+            broker.is_some_and(|broker| broker.master_addr().is_some())
+        };
+        *queues.broker_name != *own && queues.perm & PERM_WRITE != 0 && has_master()
+    })
+}

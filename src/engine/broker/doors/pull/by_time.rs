@@ -1,0 +1,65 @@
+//! Finds messages by their store time, as the tools of RocketMQ 5 ask for them.
+
+use bytes::Bytes;
+
+use crate::engine::protocol::headers::messages::query::QueryMessageHeader;
+use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+use crate::engine::store::{Store, StoreError, tags_hash};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
+
+/// Most queue units that one search by tag reads: 200 MB.
+const MAX_SEARCHED: i64 = 10_000_000;
+const UNITS_AT_ONCE: i64 = 4096;
+
+/// The offset of the first message that was stored at `time` or later, or the end of the queue. Blocks.
+pub fn first_stored_since(
+    store: &Store,
+    (topic, queue): (&str, QueueId),
+    time: TimestampMs,
+) -> Result<QueueOffset, StoreError> {
+    let closest = store.search_time(topic, queue, time)?;
+    let is_earlier = store.time_at(topic, queue, closest)?.is_some_and(|stored| stored < time);
+    Ok(closest.plus(is_earlier.into()))
+}
+
+/// The newest `most` messages whose tag is the key of `query`. The index has no tags, so this searches
+/// the `queues` of the topic. Blocks.
+pub fn with_tag(
+    store: &Store,
+    query: &QueryMessageHeader,
+    queues: i32,
+    most: usize,
+) -> Result<Vec<Bytes>, Reply> {
+    let refuse = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
+    let (topic, code) = (&*query.topic, tags_hash(Some(&query.key)));
+    let (mut found, mut searched) = (Vec::new(), 0);
+    for queue in (0..queues).map(QueueId) {
+        let start = first_stored_since(store, (topic, queue), query.begin_timestamp)?;
+        let after = TimestampMs(query.end_timestamp.0.saturating_add(1));
+        let (mut end, enough) =
+            (first_stored_since(store, (topic, queue), after)?, found.len() + most);
+        while end > start && found.len() < enough {
+            let len = end.since(start).min(UNITS_AT_ONCE);
+            (end, searched) = (end.plus(-len), searched + len);
+            if searched > MAX_SEARCHED {
+                return Err(refuse("the time range has too many messages: narrow it".to_owned()));
+            }
+            let units = store.units(topic, queue, end, len as usize)?;
+            found.extend(units.into_iter().filter(|unit| unit.tags_code == code));
+        }
+        found.order_by_key(|unit| std::cmp::Reverse(unit.physical_offset));
+        found.truncate(most);
+    }
+    let has_tag = |bytes: &Bytes| {
+        Record::decode(bytes).is_ok_and(|record| {
+            property_value(record.properties, property::TAGS) == Some(&query.key)
+        })
+    };
+    let records: Result<Vec<_>, _> = found.iter().rev().map(|unit| store.record_of(unit)).collect();
+    Ok(records?.into_iter().flatten().filter(has_tag).collect())
+}

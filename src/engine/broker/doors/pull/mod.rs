@@ -1,0 +1,318 @@
+//! Handles PULL_MESSAGE (11) and LITE_PULL_MESSAGE (361): returns messages, or holds the request
+//! until a message arrives (`broker.md` 5.5).
+
+pub mod by_time;
+pub mod offset_moved;
+pub mod query;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::read_checks::{NotServed, check, create_group, read_limits};
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::broker::parts::waiting::long_poll::{HeldPull, refuse, refuse_all};
+use crate::engine::broker::stats::counter::Count;
+use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::protocol::names::QueueOffset;
+use crate::engine::protocol::request::ext::{FieldSink, Header, Spelling};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Head, HeaderForm, Reply};
+use crate::engine::store::{ReadResult, ReadStatus};
+use crate::engine::util::generics::spawn;
+
+/// Interval at which held pulls are checked for timeouts.
+const TICK: Duration = Duration::from_millis(100);
+/// Maximum time that a pull is held, even if it asks for more. Clients ask for 20 s or less, and
+/// pull again if there was no message.
+pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(120);
+
+/// Most held pulls that one task answers. A message for more consumers is sent by several threads.
+const WOKEN_BY_TASK: usize = 64;
+
+/// Whether a pull runs for the first time, which decides what it may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Attempt {
+    /// The pull was just received: it may commit an offset, and may be held.
+    First,
+    /// The pull was held before: it is answered now, even without messages.
+    Woken,
+}
+
+/// PULL_MESSAGE (11). Does not block: data that may have to be loaded from disk is read on a blocking
+/// thread before it is written to the socket.
+pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
+    serve_on(broker, connection, request, Attempt::First, Thread::OfConnection);
+}
+
+/// The thread that runs a pull.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Thread {
+    /// A thread that serves connections and must not block.
+    OfConnection,
+    /// A thread that may block on disk I/O.
+    Blocking,
+}
+
+fn serve_on(
+    broker: &Arc<Broker>,
+    connection: &Arc<Connection>,
+    frame: Frame,
+    attempt: Attempt,
+    thread: Thread,
+) {
+    match run(broker, connection, &frame, attempt, thread) {
+        Ok(Outcome::Held) => {}
+        Ok(Outcome::Answer(answer)) => write(connection, &frame, answer),
+        Err(NotServed::Refused(refusal)) => refuse(connection, &frame, refusal),
+        Err(NotServed::UnknownGroup) => create_group_and_serve(broker, connection, frame, attempt),
+        Err(NotServed::MayWait) => {
+            run_blocking(broker, connection, frame, move |broker, connection, frame| {
+                serve_on(broker, connection, frame, attempt, Thread::Blocking);
+            });
+        }
+    }
+}
+
+fn create_group_and_serve(
+    broker: &Arc<Broker>,
+    connection: &Arc<Connection>,
+    frame: Frame,
+    attempt: Attempt,
+) {
+    run_blocking(broker, connection, frame, move |broker, connection, frame| {
+        let created =
+            frame.header::<PullMessageHeader<'_>>().map_err(Reply::from).and_then(|header| {
+                create_group(&broker.groups, &broker.config(), &header.consumer_group)
+            });
+        match created {
+            Ok(()) => serve_on(broker, connection, frame, attempt, Thread::OfConnection),
+            Err(refusal) => refuse(connection, &frame, refusal),
+        }
+    });
+}
+
+enum Outcome {
+    Held,
+    Answer(Answer),
+}
+
+struct Answer {
+    form: HeaderForm,
+    code: ResponseCode,
+    header: PullMessageReply,
+    read: ReadResult,
+}
+
+fn run(
+    broker: &Arc<Broker>,
+    connection: &Arc<Connection>,
+    frame: &Frame,
+    attempt: Attempt,
+    thread: Thread,
+) -> Result<Outcome, NotServed> {
+    let header: PullMessageHeader<'_> = frame.header()?;
+    broker.long_polls.check_open()?;
+    let config = broker.config();
+    let (group, filter) = check(broker, &config, &header, connection.peer())?;
+    let (topic, queue, group_name) = (&*header.topic, header.queue_id, &*header.consumer_group);
+    check_not_moved(broker, &header)?;
+    let limits = read_limits(&config, header.max_msg_nums);
+    let (began, place) = (Instant::now(), (topic, queue, header.queue_offset));
+    let mut read = if thread == Thread::Blocking {
+        broker.store.load_queue(topic, queue, header.queue_offset);
+        broker.store.try_read(place, &limits, &filter)?
+    } else if filter.needs_record() && broker.store.max_offset(topic, queue) > header.queue_offset {
+        return Err(NotServed::MayWait);
+    } else {
+        broker.store.read_in_memory(place, &limits, &filter).ok_or(NotServed::MayWait)?
+    };
+    let mut code = code_of(read.status, header.queue_offset);
+    if config.is_slave() && !config.offset_check_in_slave {
+        code = keep_offset(&mut read, code, header.queue_offset);
+    }
+    let is_first = attempt == Attempt::First;
+    let may_commit = is_first && !config.is_slave();
+    if may_commit && header.sys_flag & sys_flag::PULL_COMMIT_OFFSET != 0 {
+        broker.offsets.advance(group_name, topic, queue, header.commit_offset);
+    }
+    if read.records.is_empty() {
+        broker.stats.missed();
+    } else {
+        let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let count = Count::call(read.records.len() as u64, read.total_bytes as u64);
+        broker.stats.got(group_name, topic, queue, Count { took_ms, ..count });
+        broker.stats.by_topic.pulled(group_name, topic, queue, read.next_offset);
+    }
+    let may_wait = is_first && header.sys_flag & sys_flag::PULL_SUSPEND != 0;
+    if may_wait && code == ResponseCode::PullNotFound {
+        hold(broker, &config, connection, frame, &header, filter)?;
+        return Ok(Outcome::Held);
+    }
+    if code == ResponseCode::PullOffsetMoved {
+        tracing::info!(group = group_name, topic, %queue, asked = %header.queue_offset,
+            next = %read.next_offset, status = ?read.status, "a pull asked for an offset out of range");
+        let moved = (header.queue_offset, read.next_offset);
+        offset_moved::tell(&broker.appender, &config, group_name, (topic, queue), moved);
+    }
+    let suggest_which_broker_id = match (config.slave_read_enable, read.slow_consumer) {
+        (false, _) => 0,
+        (true, true) => group.which_broker_when_consume_slowly,
+        (true, false) => group.broker_id,
+    };
+    let header = PullMessageReply {
+        suggest_which_broker_id,
+        next_begin_offset: read.next_offset,
+        min_offset: read.min_offset,
+        max_offset: read.max_offset,
+    };
+    let form = if is_first { frame.form } else { HeaderForm::Json };
+    Ok(Outcome::Answer(Answer { form, code, header, read }))
+}
+
+/// Redirects the first pull after the broker has moved the group.
+fn check_not_moved(broker: &Broker, header: &PullMessageHeader<'_>) -> Result<(), Reply> {
+    let (topic, queue) = (&*header.topic, header.queue_id);
+    let moved = broker.offsets.resets.take((&header.consumer_group, topic, queue));
+    let Some(next_begin_offset) = moved.filter(|moved| *moved != header.queue_offset) else {
+        return Ok(());
+    };
+    let header = PullMessageReply {
+        suggest_which_broker_id: 0,
+        next_begin_offset,
+        min_offset: broker.store.min_offset(topic, queue),
+        max_offset: broker.store.max_offset(topic, queue),
+    };
+    Err(Reply { code: ResponseCode::PullOffsetMoved, ..Reply::with_header(&header) })
+}
+
+/// Makes the consumer continue at the offset it `asked` for if that is out of range. Used on slaves
+/// with `offsetCheckInSlave` off: they may not have all messages of the master yet.
+fn keep_offset(read: &mut ReadResult, code: ResponseCode, asked: QueueOffset) -> ResponseCode {
+    let read_something = matches!(
+        read.status,
+        ReadStatus::Found | ReadStatus::NoMatchedMessage | ReadStatus::MessageWasRemoving
+    );
+    if !read_something {
+        read.next_offset = asked;
+    }
+    match code {
+        ResponseCode::PullOffsetMoved => ResponseCode::PullRetryImmediately,
+        code => code,
+    }
+}
+
+fn write(connection: &Connection, frame: &Frame, answer: Answer) {
+    if frame.is_oneway() {
+        return;
+    }
+    let Answer { form, code, header, read } = answer;
+    let status = match read.status {
+        ReadStatus::NoMatchedLogicQueue => ReadStatus::NoMessageInQueue,
+        status => status,
+    };
+    let head = Head { form, ..Head::answer(frame, code, Some(status.name())) };
+    let fields = |sink: &mut dyn FieldSink| header.write(Spelling::Long, sink);
+    connection
+        .write_with_slices(|out| head.write(out, Some(&fields), read.total_bytes), read.records);
+    connection.log_answer(frame, code);
+}
+
+/// Registers the pull as held. Then checks the queue once more, for messages that arrived before
+/// the registration. Refuses the pull if the broker holds too many.
+fn hold(
+    broker: &Arc<Broker>,
+    config: &BrokerConfig,
+    connection: &Arc<Connection>,
+    frame: &Frame,
+    header: &PullMessageHeader<'_>,
+    filter: MessageFilter,
+) -> Result<(), Reply> {
+    let wait_ms = if config.long_polling_enable {
+        header.suspend_timeout_millis
+    } else {
+        config.short_polling_time_mills
+    };
+    let wait = Duration::from_millis(u64::try_from(wait_ms).unwrap_or(0)).min(LONGEST_WAIT);
+    let frame = frame.without_body();
+    let room = broker.long_polls.room_for(frame.wire_len()).ok_or_else(|| busy(OVERLOAD))?;
+    let pull = HeldPull {
+        connection: connection.clone(),
+        frame,
+        offset: header.queue_offset,
+        filter,
+        deadline: Instant::now() + wait,
+        room,
+    };
+    let (topic, queue) = (&*header.topic, header.queue_id);
+    broker.long_polls.hold(topic, queue, pull)?;
+    let max_offset = broker.store.max_offset(topic, queue);
+    if max_offset > header.queue_offset {
+        wake(broker, broker.long_polls.passed_by(topic, queue, max_offset));
+    }
+    Ok(())
+}
+
+/// Answers held pulls when messages arrive or their time has passed. When `stop` is true, refuses
+/// all of them and ends.
+pub async fn answer_held(
+    broker: Arc<Broker>,
+    mut woken: UnboundedReceiver<Vec<HeldPull>>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut tick = tokio::time::interval(TICK);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            Some(pulls) = woken.recv() => wake(&broker, pulls),
+            _ = tick.tick() => wake(&broker, broker.long_polls.expired(Instant::now())),
+            _ = stop.wait_for(|stop| *stop) => break,
+        }
+    }
+    broker.long_polls.close();
+    woken.close();
+    while let Some(pulls) = woken.recv().await {
+        refuse_all(pulls);
+    }
+}
+
+/// Runs held pulls again. Each of them is answered now, even without messages.
+fn wake(broker: &Arc<Broker>, mut pulls: Vec<HeldPull>) {
+    while pulls.len() > WOKEN_BY_TASK {
+        let (broker, part) = (broker.clone(), pulls.split_off(pulls.len() - WOKEN_BY_TASK));
+        spawn(async move { wake(&broker, part) });
+    }
+    for HeldPull { connection, frame, room, .. } in pulls {
+        serve_on(broker, &connection, frame, Attempt::Woken, Thread::OfConnection);
+        drop(room);
+    }
+}
+
+/// The response code for the result of a read, as in Apache's `PullMessageProcessor`.
+fn code_of(status: ReadStatus, asked: QueueOffset) -> ResponseCode {
+    match status {
+        ReadStatus::Found => ResponseCode::Success,
+        ReadStatus::MessageWasRemoving | ReadStatus::NoMatchedMessage => {
+            ResponseCode::PullRetryImmediately
+        }
+        ReadStatus::NoMatchedLogicQueue | ReadStatus::NoMessageInQueue if asked.0 != 0 => {
+            ResponseCode::PullOffsetMoved
+        }
+        ReadStatus::NoMatchedLogicQueue
+        | ReadStatus::NoMessageInQueue
+        | ReadStatus::OffsetFoundNull
+        | ReadStatus::OffsetOverflowOne => ResponseCode::PullNotFound,
+        ReadStatus::OffsetOverflowBadly | ReadStatus::OffsetTooSmall => {
+            ResponseCode::PullOffsetMoved
+        }
+    }
+}

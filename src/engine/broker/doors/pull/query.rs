@@ -1,0 +1,208 @@
+//! Handles queries for stored messages, and for the offsets and store times of a queue (request
+//! codes 12, 29 to 33, and 321).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+
+use super::by_time::{first_stored_since, with_tag};
+use crate::engine::broker::Broker;
+use crate::engine::broker::acl::Actions;
+use crate::engine::broker::operations::caller::Caller;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
+use crate::engine::protocol::headers::messages::query::{
+    QueryConsumeQueueHeader, QueryMessageHeader, QueryMessageReply, ViewMessageHeader,
+};
+use crate::engine::protocol::headers::offsets::{
+    EarliestStoreTimeReply, OffsetReply, SearchOffsetHeader, TopicQueueHeader,
+};
+use crate::engine::protocol::names::QueueOffset;
+use crate::engine::protocol::request::ext::Header;
+use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
+use crate::engine::store::{Store, StoreError, Unit};
+use crate::engine::util::clock::TimestampMs;
+
+/// Maximum time that an answer waits for dispatch, which usually takes a few milliseconds.
+const DISPATCH_PATIENCE: Duration = Duration::from_millis(100);
+/// Maximum number of queue units in an answer, and of messages in the result of a query by key.
+const MAX_UNITS: usize = 100_000;
+/// Bytes reserved for the header of an answer.
+const HEADER_ROOM: usize = 64 * 1024;
+
+/// QUERY_MESSAGE (12). The index only contains hashes of keys, so the answer may include messages
+/// with other keys. Clients filter them out. With `indexType=T`, the key is a tag.
+pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let header: QueryMessageHeader = request.header()?;
+    let config = broker.config();
+    let wanted = match header.unique_key {
+        Some(true) => config.default_query_max_num,
+        _ => header.max_num,
+    };
+    let most = usize::try_from(wanted.min(config.max_msgs_num_batch)).unwrap_or(0).min(MAX_UNITS);
+    let (begin, end) = (header.begin_timestamp, header.end_timestamp);
+    let is_tag = request.fields().get("indexType")?.is_some_and(|kind| kind == "T");
+    // The answer to a search by tag only needs to know where the index ends.
+    let of_index = if is_tag { 0 } else { most };
+    let (mut found, failure) =
+        broker.store.search_index((&header.topic, &header.key), of_index, (begin, end));
+    failure.map_or(Ok(()), Err)?;
+
+    if is_tag {
+        let queues = broker.topics.get(&header.topic).map_or(0, |topic| topic.read_queue_nums);
+        await_dispatch(&broker.store);
+        found.records = with_tag(&broker.store, &header, queues, most)?;
+    }
+    let body = joined(&found.records);
+    let reply = if body.is_empty() {
+        let remark = "can not find message, maybe time range not correct";
+        Reply::refuse(ResponseCode::QueryNotFound, remark)
+    } else {
+        Reply::with_body(body)
+    };
+    let fields = QueryMessageReply {
+        index_last_update_timestamp: found.last_update_timestamp,
+        index_last_update_physical_offset: found.last_update_offset,
+    };
+    let empty = reply.code != ResponseCode::Success;
+    let reply = reply.and_fields(fields.to_list());
+    // Like Apache, sends messages with a JSON header, even if that of the request was binary.
+    Ok(if empty { reply } else { reply.in_json() })
+}
+
+/// Concatenates the records, as many as fit into one frame.
+fn joined(records: &[Bytes]) -> Bytes {
+    let mut body = BytesMut::new();
+    for record in records {
+        if body.len() + record.len() > MAX_FRAME_LEN - HEADER_ROOM {
+            break;
+        }
+        body.extend_from_slice(record);
+    }
+    body.freeze()
+}
+
+/// VIEW_MESSAGE_BY_ID (33).
+pub fn by_id(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let ViewMessageHeader { offset } = request.header()?;
+    let record = match broker.store.record_at(offset, None) {
+        Ok(Some(record)) => record,
+        Err(error @ StoreError::Io { .. }) => return Err(error.into()),
+        found => {
+            // Clients can send any offset, so this is not an error of the store.
+            if let Err(error) = found {
+                tracing::debug!(%offset, %error, "no record starts there");
+            }
+            let remark = format!("can not find message by the offset, {offset}");
+            return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        }
+    };
+    Caller::of(&broker.acl, connection, request)
+        .check_record(&record, Actions::SUB.or(Actions::GET))?;
+    Ok(Reply::with_body(record).in_json())
+}
+
+/// QUERY_CONSUME_QUEUE (321): the units of a queue, without their messages.
+pub fn consume_queue(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let header: QueryConsumeQueueHeader = request.header()?;
+    let QueryConsumeQueueHeader { topic, queue_id, index, count, consumer_group } = header;
+    let Some(queue) = broker.store.find_queue(&topic, queue_id) else {
+        let remark = format!("{queue_id}@{topic} is not exist!");
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    };
+    let most = usize::try_from(count).unwrap_or(0).min(MAX_UNITS);
+    let units = broker.store.units(&topic, queue_id, index, most)?;
+    if units.is_empty() {
+        let remark = format!("Index {index} of {queue_id}@{topic} is not exist!");
+        return Ok(Reply::refuse(ResponseCode::Success, remark));
+    }
+    let data = |unit: Unit| ConsumeQueueData {
+        physical_offset: unit.physical_offset,
+        physical_size: unit.size,
+        tags_code: unit.tags_code,
+        ..ConsumeQueueData::default()
+    };
+    let mut body = ConsumeQueueBody {
+        max_queue_index: queue.max(),
+        min_queue_index: queue.min(),
+        queue_data: Some(units.into_iter().map(data).collect()),
+        ..ConsumeQueueBody::default()
+    };
+    if let Some(group) = consumer_group {
+        match broker.consumers.subscription(&group, &topic) {
+            Some(subscribed) => {
+                body.subscription_data = Some(subscribed.subscription.data.clone());
+            }
+            None => body.filter_data = Some(format!("{group}@{topic} is not online!")),
+        }
+    }
+    let mut reply = Reply::refuse(ResponseCode::Success, NO_REMARK);
+    reply.body = body.encode().into();
+    Ok(reply)
+}
+
+/// SEARCH_OFFSET_BY_TIMESTAMP (29).
+pub fn search_offset(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let SearchOffsetHeader { topic, queue_id, timestamp } = request.header()?;
+    let since = |time| first_stored_since(&broker.store, (&topic, queue_id), time);
+    // Clients of RocketMQ 5 ask for the first message since the time, or for the last one until then.
+    Ok(offset_reply(match request.fields().get("boundaryType")? {
+        None => broker.store.search_time(&topic, queue_id, timestamp)?,
+        Some(boundary) if boundary.eq_ignore_ascii_case("upper") => {
+            since(TimestampMs(timestamp.0.saturating_add(1)))?.plus(-1).max(QueueOffset(0))
+        }
+        Some(_) => since(timestamp)?,
+    }))
+}
+
+/// Blocks until the queues contain all messages that were acknowledged before this call, but at
+/// most for `DISPATCH_PATIENCE`.
+pub fn await_dispatch(store: &Store) {
+    store.wait_for_dispatch(DISPATCH_PATIENCE);
+}
+
+/// GET_MAX_OFFSET (30). Unlike Apache's, the result includes every message that was acknowledged
+/// before the request, unless dispatch takes longer than `DISPATCH_PATIENCE`. Under SYNC_FLUSH this
+/// applies to messages whose producer waits for the flush.
+pub fn max_offset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let header: TopicQueueHeader = request.header()?;
+    await_dispatch(&broker.store);
+    Ok(offset_reply(broker.store.max_offset(&header.topic, header.queue_id)))
+}
+
+/// GET_MIN_OFFSET (31).
+pub fn min_offset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let header: TopicQueueHeader = request.header()?;
+    Ok(offset_reply(broker.store.min_offset(&header.topic, header.queue_id)))
+}
+
+/// GET_EARLIEST_MSG_STORETIME (32).
+pub fn earliest_store_time(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let TopicQueueHeader { topic, queue_id } = request.header()?;
+    let first = broker.store.earliest_store_time_of(&topic, queue_id);
+    let timestamp = first.unwrap_or(TimestampMs(-1));
+    Ok(Reply::with_header(&EarliestStoreTimeReply { timestamp }))
+}
+
+fn offset_reply(offset: QueueOffset) -> Reply {
+    Reply::with_header(&OffsetReply { offset: Some(offset) })
+}

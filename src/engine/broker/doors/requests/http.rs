@@ -1,0 +1,43 @@
+//! Serves HTTP on the port for clients: the calls of RocketMQ 5 clients, and the pages for monitoring.
+
+use std::sync::Arc;
+
+use hyper::body::Incoming;
+use hyper::{Method, Request};
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::grpc;
+use crate::engine::broker::doors::grpc::Sessions;
+use crate::engine::remoting::http::{Answering, Arrival, HttpService, boxed};
+use crate::engine::util::addresses::Ends;
+use crate::engine::util::monitor::Monitor;
+
+/// What the broker serves over HTTP.
+pub struct BrokerHttp {
+    sessions: Arc<Sessions>,
+    monitor: Arc<Monitor<Broker>>,
+}
+
+impl BrokerHttp {
+    /// Serves the pages of `broker`, and the clients in `sessions`.
+    pub fn new(broker: &Arc<Broker>, sessions: Arc<Sessions>) -> Self {
+        Self { sessions, monitor: Arc::new(Monitor::new(broker)) }
+    }
+}
+
+impl HttpService for BrokerHttp {
+    fn answer(&self, mut request: Request<Incoming>, ends: Ends) -> Answering {
+        // Pages are requested with GET or HEAD.
+        if request.method() == Method::POST {
+            Arrival::attach_to_call(&mut request);
+            return grpc::answer(&self.sessions, ends, request);
+        }
+        let (sessions, monitor) = (self.sessions.clone(), self.monitor.clone());
+        Box::pin(async move {
+            match monitor.answer(&request).await {
+                Some(page) => boxed(page),
+                None => grpc::answer(&sessions, ends, request).await,
+            }
+        })
+    }
+}

@@ -1,0 +1,8 @@
+//! Passes received requests to their handlers, selects the threads on which the handlers run, and
+//! limits the load.
+
+pub mod flow_control;
+pub mod http;
+pub(super) mod proxied;
+
+pub mod router;

@@ -1,0 +1,255 @@
+//! Passes each request to its handler. The request table defines the handler for each request code.
+//!
+//! If several send requests were read together, their messages are appended together. Pulls are
+//! handled at once, and so are requests that need no access to files. Requests that may access
+//! files run on a limited number of blocking threads. Requests that wait for an append or for
+//! another client are answered later, without blocking a thread.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::proxied;
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::clients::{order_lock, relay};
+use crate::engine::broker::doors::failover::master::{BEGIN_RELAY, END_RELAY, MOVE_RELAY};
+use crate::engine::broker::doors::failover::{
+    master, preference, requests as members, wake_consumers,
+};
+use crate::engine::broker::doors::offsets::reset_offsets;
+use crate::engine::broker::doors::peers::repair;
+use crate::engine::broker::doors::pull::query;
+use crate::engine::broker::doors::send::{SendGroup, reply_message, send_back};
+use crate::engine::broker::doors::timers::{delay, recall};
+use crate::engine::broker::doors::transactions::check;
+use crate::engine::broker::doors::{
+    admin, clients, offsets, pop, pull, send, timers, transactions,
+};
+use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::caller::Refusal;
+use crate::engine::broker::operations::presence;
+use crate::engine::broker::parts::failover::GroupPlace;
+use crate::engine::broker::parts::failover::fitness::ASK_FIT;
+use crate::engine::protocol::request::table::{Execution, RequestCode, and_added};
+use crate::engine::remoting::connection::{Connection, Router};
+use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::remoting::http::HttpService;
+use crate::for_each_request;
+
+/// The port on which a connection was accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Port {
+    /// `listenPort`: serves all requests.
+    Main,
+    /// `listenPort - 2`: serves all requests except pulls.
+    Vip,
+    /// The port of `dLegerPeers`: serves requests that another member of the group has checked and
+    /// passed on.
+    Group,
+    /// No port: requests whose signatures were verified before.
+    Gateway,
+}
+
+/// Handles the requests that arrive on one port.
+pub struct BrokerRouter {
+    broker: Arc<Broker>,
+    port: Port,
+    /// Serves clients that speak HTTP.
+    http: Option<Arc<dyn HttpService>>,
+}
+
+type Handler = fn(&Arc<Broker>, &Arc<Connection>, &Frame) -> Reply;
+
+/// Runs the handler of a row in the request table. Its column `execution` determines where the
+/// handler runs and what it receives.
+macro_rules! run {
+    ($execution:ident [-] $request:ident $broker:ident $connection:ident $sends:ident) => {
+        refuse_unknown($connection, &$request)
+    };
+    (send [$($handler:tt)+] $request:ident $broker:ident $connection:ident $sends:ident) => {
+        $($handler)+($sends, $request)
+    };
+    (pull [$($handler:tt)+] $request:ident $broker:ident $connection:ident $sends:ident) => {
+        $($handler)+($broker, $connection, $request)
+    };
+    (later [$($handler:tt)+] $request:ident $broker:ident $connection:ident $sends:ident) => {
+        $($handler)+($broker, $connection, $request)
+    };
+    (now [$($handler:tt)+] $request:ident $broker:ident $connection:ident $sends:ident) => {
+        $connection.reply(&$request, &$($handler)+($broker, $connection, &$request).into())
+    };
+    ($threads:ident [$($handler:tt)+] $request:ident $broker:ident $connection:ident $sends:ident) => {
+        run_on_thread($broker, $connection, $request, |broker, connection, request| {
+            $($handler)+(broker, connection, request).into()
+        })
+    };
+}
+
+macro_rules! run_by_code {
+    ([$request:ident $broker:ident $connection:ident $sends:ident]
+        $($code:literal $name:ident $apache:literal $execution:ident
+        namesrv $n:tt broker $handler:tt client $c:tt;)*) => {
+        match $request.request_code() {
+            $( RequestCode::$name => {
+                run!($execution $handler $request $broker $connection $sends)
+            } )*
+            RequestCode::Unknown(_) => refuse_unknown($connection, &$request),
+        }
+    };
+}
+
+fn run_on_thread(
+    broker: &Arc<Broker>,
+    connection: &Arc<Connection>,
+    request: Frame,
+    handler: Handler,
+) {
+    run_blocking(broker, connection, request, move |broker, connection, request| {
+        connection.reply(&request, &handler(broker, connection, &request));
+    });
+}
+
+fn refuse_unknown(connection: &Connection, request: &Frame) {
+    connection.reply(request, &Reply::not_supported(request.code));
+}
+
+impl BrokerRouter {
+    pub fn new(broker: Arc<Broker>, port: Port) -> Arc<Self> {
+        Arc::new(Self { broker, port, http: None })
+    }
+
+    /// Like [`BrokerRouter::new`] for the main port, on which `http` serves clients too.
+    pub fn with_http(broker: Arc<Broker>, http: Arc<dyn HttpService>) -> Arc<Self> {
+        Arc::new(Self { broker, port: Port::Main, http: Some(http) })
+    }
+
+    /// Handles a request. A send is only added to `sends`.
+    fn handle_one<'b>(
+        &'b self,
+        connection: &'b Arc<Connection>,
+        request: Frame,
+        sends: &mut SendGroup<'b>,
+    ) {
+        let broker = &self.broker;
+        if self.port == Port::Main && proxied::begin(broker.acl.as_deref(), connection, &request) {
+            return;
+        }
+        if let Some(group) = broker.group.get()
+            && self.is_for_group(group, connection, &request)
+        {
+            return;
+        }
+        if let Some(acl) = &broker.acl {
+            let peer = connection.peer().ip();
+            let allowed = match self.port {
+                Port::Group => Ok(()),
+                Port::Gateway => acl.check_verified(&request, peer),
+                Port::Main | Port::Vip => acl.check(&request, peer),
+            };
+            if let Err(reason) = allowed {
+                tracing::debug!(code = request.code, %peer, reason, "not allowed");
+                return connection.reply(&request, &Refusal::by(acl, reason).into());
+            }
+        }
+        if self.port == Port::Vip && request.request_code().execution() == Execution::Pull {
+            return refuse_unknown(connection, &request);
+        }
+        if let Some(group) = broker.group.get()
+            && group.must_hold(broker, &request)
+        {
+            let router = Self::new(broker.clone(), self.port);
+            return group.hold(broker, connection, &request, move |connection, request| {
+                let mut sends = SendGroup::new(&router.broker, connection, &[]);
+                router.serve(connection, request, &mut sends);
+                sends.submit();
+            });
+        }
+        self.serve(connection, request, sends);
+    }
+
+    /// Handles `request` if members of a group send it to each other, and returns whether they do. Notes
+    /// the clients that use the own address of this member.
+    fn is_for_group(&self, group: &GroupPlace, connection: &Connection, request: &Frame) -> bool {
+        let broker = &self.broker;
+        let reply = match (self.port, request.code) {
+            (Port::Group, wake_consumers::WAKE) => {
+                Some(wake_consumers::answer(&broker.consumers, request))
+            }
+            (Port::Group, ASK_FIT) => Some(preference::answer(group, &broker.store)),
+            (Port::Group, _) => master::answer(group, &broker.config(), request),
+            (Port::Main, BEGIN_RELAY) => {
+                Some(master::begin_relay(group, connection, request).into())
+            }
+            (Port::Main, MOVE_RELAY) if connection.is_relayed() => {
+                group.cut_off.relays.lock().remove(&connection.id());
+                Some(Reply::success())
+            }
+            (Port::Main, END_RELAY) if connection.is_relayed() => {
+                presence::leave(broker, connection);
+                Some(Reply::success())
+            }
+            _ => {
+                let code = request.request_code();
+                let is_use = matches!(code.execution(), Execution::Send | Execution::Pull)
+                    || code == RequestCode::PopMessage;
+                let is_own = || {
+                    !connection.is_relayed()
+                        && i32::from(connection.local().port()) != broker.config().group_listen_port
+                };
+                if is_use && connection.mark() && is_own() {
+                    group.history.lock().users.insert(connection.id());
+                }
+                None
+            }
+        };
+        reply.inspect(|reply| connection.reply(request, reply)).is_some()
+    }
+
+    /// Handles a request that is allowed, or passes it on to the leader of the group.
+    fn serve<'b>(
+        &'b self,
+        connection: &'b Arc<Connection>,
+        request: Frame,
+        sends: &mut SendGroup<'b>,
+    ) {
+        let broker = &self.broker;
+        // A request is passed on only once, even if two members disagree about the leader.
+        if self.port != Port::Group
+            && let Some(group) = broker.group.get()
+            && let Some(leader) = group.leader_for(&request)
+        {
+            return group.pass_on(broker, connection, &request, &leader);
+        }
+        for_each_request!(and_added run_by_code request broker connection sends)
+    }
+}
+
+impl Router for BrokerRouter {
+    fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
+        connection.answer_log.get_or_init(|| self.broker.stats.requests.clone());
+        let now = Instant::now();
+        frames.iter_mut().for_each(|frame| _ = frame.arrived.get_or_insert(now));
+        let mut sends = SendGroup::new(&self.broker, connection, frames);
+        // Answers to sends are short, so sends are handled even if the client has not read earlier
+        // answers.
+        let may_be_long = |request: &Frame| request.request_code().execution() != Execution::Send;
+        connection.hand_over(frames, may_be_long, |request| {
+            self.handle_one(connection, request, &mut sends);
+        });
+        sends.submit();
+    }
+
+    fn http(&self) -> Option<Arc<dyn HttpService>> {
+        self.http.clone()
+    }
+
+    fn closed(&self, connection: &Arc<Connection>) {
+        if let Some(group) = self.broker.group.get() {
+            group.history.lock().users.remove(&connection.id());
+            let was_relayed = group.cut_off.relays.lock().remove(&connection.id()).is_some();
+            if was_relayed && !self.broker.config().is_slave() {
+                wake_consumers::note_lost(&self.broker.consumers, &group.cut_off, connection.id());
+            }
+        }
+        clients::closed(&self.broker, connection);
+    }
+}

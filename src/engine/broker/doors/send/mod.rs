@@ -1,0 +1,216 @@
+//! Handles the send requests (request codes 10, 310 and 320). Requests that were read together are
+//! stored together and answered with one write.
+
+pub mod reply_message;
+pub mod send_back;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use smallvec::SmallVec;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::operations::blocking::run_blocking_group;
+use crate::engine::broker::operations::send::Sends;
+use crate::engine::broker::operations::send::checks::{
+    NotAccepted, Outgoing, create_topics, prepare,
+};
+use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
+use crate::engine::broker::stats::requests::Exchange;
+use crate::engine::protocol::headers::messages::send::SendMessageHeader;
+use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::message::record::OffsetMessageIds;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::version::{Language, VERSION_5};
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{FLAG_RESPONSE, Frame, Head, HeaderForm, Reply};
+
+/// What the answer to a send request repeats.
+#[derive(Clone)]
+struct Asked {
+    form: HeaderForm,
+    opaque: i32,
+    is_oneway: bool,
+    code: RequestCode,
+    /// The id of the message, which clients of RocketMQ 5 get as `transactionId`.
+    id: Option<Box<str>>,
+}
+
+/// Writes the answers to a connection.
+#[derive(Clone)]
+struct Answers {
+    broker: Arc<Broker>,
+    connection: Arc<Connection>,
+    arrived: Instant,
+}
+
+/// The sends that were read together, until they are submitted to the append thread.
+pub struct SendGroup<'b> {
+    broker: &'b Arc<Broker>,
+    connection: &'b Arc<Connection>,
+    sends: Sends<'b, Asked>,
+    /// Sends that need a new topic or group.
+    unprepared: Vec<Frame>,
+    /// When the first of the sends has arrived.
+    arrived: Option<Instant>,
+}
+
+/// SEND_MESSAGE (10, 310), SEND_BATCH_MESSAGE (320): adds a send to those that were read together
+/// with it. A refused send is answered at once. Sends that need a new topic or group are stored by a
+/// blocking thread, which creates them first.
+pub fn add(group: &mut SendGroup<'_>, request: Frame) {
+    let (broker, connection) = (group.broker, group.connection);
+    match group.add(&request) {
+        Ok(()) if group.sends.is_large() => {
+            std::mem::replace(group, SendGroup::new(broker, connection, &[])).submit();
+        }
+        Ok(()) => {}
+        Err(NotAccepted::Refused(refusal)) => connection.reply(&request, &refusal),
+        Err(NotAccepted::Unprepared) => group.unprepared.push(request),
+    }
+}
+
+/// Decodes a send request.
+pub fn outgoing<'f>(connection: &Connection, request: &'f Frame) -> Result<Outgoing<'f>, Reply> {
+    let (header, code): (SendMessageHeader<'f>, _) = (request.header()?, request.request_code());
+    let is_single = matches!(code, RequestCode::SendMessage | RequestCode::SendMessageV2);
+    Ok(Outgoing {
+        // The C++ client sends batches with the code of single messages.
+        is_batch: header.batch || code == RequestCode::SendBatchMessage,
+        header,
+        body: request.body(),
+        retrying_version: is_single.then_some(request.version),
+        producer: connection.peer(),
+    })
+}
+
+fn prepare_and_send(broker: &Arc<Broker>, connection: &Arc<Connection>, requests: Vec<Frame>) {
+    create_topics(broker.announcer(), requests.iter().filter_map(|request| request.header().ok()));
+    let mut group = SendGroup::new(broker, connection, &requests);
+    for request in requests {
+        let prepared = outgoing(connection, &request)
+            .and_then(|send| prepare(broker.announcer(), &broker.groups, &send));
+        match prepared.map_err(NotAccepted::Refused).and_then(|()| group.add(&request)) {
+            Ok(()) => {}
+            Err(NotAccepted::Refused(refusal)) => connection.reply(&request, &refusal),
+            Err(NotAccepted::Unprepared) => {
+                let remark = "the topic was deleted while it was being created";
+                connection.reply(&request, &Reply::refuse(ResponseCode::TopicNotExist, remark));
+            }
+        }
+    }
+    group.submit();
+}
+
+impl<'b> SendGroup<'b> {
+    /// Creates an empty group for the sends in `frames`, which were read from `connection`.
+    pub fn new(broker: &'b Arc<Broker>, connection: &'b Arc<Connection>, frames: &[Frame]) -> Self {
+        let expected = (frames.len(), frames.iter().map(Frame::wire_len).sum());
+        Self {
+            broker,
+            connection,
+            sends: Sends::new(broker, expected),
+            unprepared: Vec::new(),
+            arrived: None,
+        }
+    }
+
+    fn add(&mut self, request: &Frame) -> Result<(), NotAccepted> {
+        self.arrived = self.arrived.or(request.arrived);
+        let is_oneway = request.is_oneway();
+        let send = outgoing(self.connection, request)?;
+        let properties = send.header.properties.as_deref().filter(|_| request.version >= VERSION_5);
+        let id =
+            properties.and_then(|text| property_value(text, property::UNIQUE_KEY)).map(Box::from);
+        let asked = Asked {
+            form: request.form,
+            opaque: request.opaque,
+            is_oneway,
+            code: request.request_code(),
+            id,
+        };
+        self.sends.add(send, asked, !is_oneway)
+    }
+
+    /// Submits the group to the append thread, and the sends that need a new topic to a blocking
+    /// thread.
+    pub fn submit(self) {
+        let Self { broker, connection, sends, unprepared, arrived } = self;
+        if !unprepared.is_empty() {
+            run_blocking_group(broker, connection, unprepared, prepare_and_send);
+        }
+        sends.submit(|| Answers {
+            broker: broker.clone(),
+            connection: connection.clone(),
+            arrived: arrived.unwrap_or_else(Instant::now),
+        });
+    }
+}
+
+impl Producer for Answers {
+    type Request = Asked;
+
+    fn answer(&self, when: When, all: impl FnOnce(Answer<'_, Asked>)) {
+        let (config, ids) = (self.broker.config(), &self.broker.message_ids);
+        // Sends that were read together mostly have the same answer, and are counted together.
+        let mut series: SmallVec<[(Exchange, u64); 2]> = SmallVec::new();
+        let fill = |out: &mut Vec<u8>| {
+            all(&mut |asked, result| {
+                let code =
+                    result.as_ref().map_or_else(|refusal| refusal.code, |stored| stored.code);
+                let exchange = Exchange::Remoting(asked.code, code);
+                match series.last_mut() {
+                    Some((last, times)) if *last == exchange => *times += 1,
+                    _ => series.push((exchange, 1)),
+                }
+                match result {
+                    _ if asked.is_oneway => {}
+                    Ok(stored) => write_stored(out, (&config, ids), asked, &stored),
+                    Err(refusal) => {
+                        let form = if refusal.always_json { HeaderForm::Json } else { asked.form };
+                        refusal.encode_for(form, asked.opaque, out);
+                    }
+                }
+            });
+        };
+        match when {
+            When::Now => self.connection.write(fill),
+            When::Soon => self.connection.write_later(fill),
+        }
+        for (exchange, times) in series {
+            self.broker.stats.requests.add(exchange, self.arrived.elapsed(), times);
+        }
+    }
+}
+
+fn write_stored(
+    out: &mut Vec<u8>,
+    (config, ids): (&BrokerConfig, &OffsetMessageIds),
+    asked: &Asked,
+    stored: &Stored<'_>,
+) {
+    let (&Asked { form, opaque, .. }, code) = (asked, stored.code.code());
+    let head =
+        Head { form, code, opaque, flag: FLAG_RESPONSE, remark: None, language: Language::Java };
+    let queue_offset = stored.messages.first().map_or(0, |first| first.queue_offset.0);
+    let ids = ids.joined(stored.messages.iter().map(|message| message.physical_offset));
+    head.write(
+        out,
+        Some(&|sink| {
+            sink.text("msgId", &ids);
+            sink.number("queueId", i64::from(stored.queue_id.0));
+            sink.number("queueOffset", queue_offset);
+            if let Some(id) = &asked.id {
+                sink.text("transactionId", id);
+            }
+            if let Some(handle) = stored.recall_handle {
+                sink.text("recallHandle", &handle.to_string());
+            }
+            sink.text("MSG_REGION", &config.region_id);
+            sink.text("TRACE_ON", if config.trace_on { "true" } else { "false" });
+        }),
+        0,
+    );
+}

@@ -1,0 +1,141 @@
+//! Handles CONSUMER_SEND_MSG_BACK (36), which a consumer sends when it could not process a message.
+//! The broker stores the message in the retry topic of the consumer group. The delay grows with
+//! each retry. After the last retry, the message goes to the dead-letter topic (`broker.md` 5.4).
+
+use std::sync::Arc;
+
+use rand::RngExt;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::acl::Actions;
+use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::caller::Caller;
+use crate::engine::broker::operations::retry::{bury, put_again};
+use crate::engine::broker::operations::send::checks::{
+    DEAD_LETTER_QUEUE, group_not_exist, most_retries,
+};
+use crate::engine::broker::parts::appends::{NotPut, Outcome};
+use crate::engine::broker::parts::catalog::SYS_FLAG_UNIT_SUB;
+use crate::engine::broker::parts::registration::announcer::Announcer;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
+use crate::engine::protocol::headers::messages::send_back::SendMessageBackHeader;
+use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{GroupName, QueueId, TopicName, retry_topic};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::generics::spawn;
+
+/// Delay level of the first retry, by default 10 s. Each further retry uses the next level.
+const FIRST_RETRY_LEVEL: i32 = 3;
+
+/// Serves one request on a blocking thread, because it may create topics and reads the log. Answers
+/// when the message is stored.
+pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
+    run_blocking(broker, connection, request, |broker, connection, request| {
+        match send_back(broker, connection, &request) {
+            Err(answer) => connection.reply(&request, &answer),
+            Ok((outcome, group, topic)) => {
+                let (broker, connection) = (broker.clone(), connection.clone());
+                let request = request.for_answer();
+                spawn(async move {
+                    let answer = match outcome.first().await {
+                        Ok(_) => {
+                            // Producers can set this topic in a property, so it may not exist.
+                            if broker.topics.get(&topic).is_some() {
+                                broker.stats.sent_back(&group, &topic);
+                            }
+                            Reply::success()
+                        }
+                        Err(error) => not_put(error),
+                    };
+                    connection.reply(&request, &answer);
+                });
+            }
+        }
+    });
+}
+
+/// Submits the message to the retry or dead-letter topic. Returns the pending result, the consumer
+/// group and the topic from which the group first received the message. The error is the answer if
+/// nothing was submitted, which can be a success.
+fn send_back(
+    broker: &Arc<Broker>,
+    connection: &Connection,
+    request: &Frame,
+) -> Result<(Outcome, GroupName, TopicName), Reply> {
+    let header: SendMessageBackHeader = request.header()?;
+    let config = broker.config();
+    let group = Some(&header.group).filter(|group| !group.is_empty());
+    let group = group.and_then(|group| broker.groups.find(&config, group));
+    let group = group.ok_or_else(|| group_not_exist(&header.group))?;
+    if config.broker_permission & PERM_WRITE == 0 {
+        let remark = format!("the broker[{}] sending message is forbidden", config.broker_ip1);
+        return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+    }
+    if group.retry_queue_nums <= 0 {
+        return Err(Reply::success());
+    }
+    if config.is_slave() {
+        return Err(Reply::refuse(ResponseCode::SystemError, "SERVICE_NOT_AVAILABLE"));
+    }
+    let retries = retries(broker.announcer(), &group, header.unit_mode)?;
+    let bytes = broker.store.record_at(header.offset, None).ok().flatten();
+    if let Some(bytes) = &bytes {
+        Caller::of(&broker.acl, connection, request).check_record(bytes, Actions::SUB)?;
+    }
+    let record = bytes.as_ref().and_then(|bytes| Record::decode(bytes).ok());
+    let Some(record) = record else {
+        let remark = format!("look message by offset failed, {}", header.offset);
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    };
+    let most = most_retries(&group, request.version, header.max_reconsume_times);
+    let (topic, queue_id, level) = if record.reconsume_times >= most || header.delay_level < 0 {
+        let topic = broker
+            .announcer()
+            .dead_letters(&group.group_name)
+            .ok_or_else(|| cannot_create("%DLQ%", &group))?;
+        (topic, DEAD_LETTER_QUEUE, 0)
+    } else {
+        let queue = rand::rng().random_range(0..group.retry_queue_nums);
+        let level = match header.delay_level {
+            0 => FIRST_RETRY_LEVEL.saturating_add(record.reconsume_times),
+            level => level,
+        };
+        (retries, QueueId(queue), level)
+    };
+    let outcome =
+        put_again(broker, &record, (&topic.topic_name, queue_id), level).map_err(not_put)?;
+    let first = property_value(record.properties, property::RETRY_TOPIC).unwrap_or(record.topic);
+    Ok((outcome, header.group, TopicName::from(first)))
+}
+
+/// The retry topic of the group, which is created if it does not exist.
+fn retries(
+    announcer: Announcer<'_>,
+    group: &SubscriptionGroupConfig,
+    unit_mode: bool,
+) -> Result<Arc<TopicConfig>, Reply> {
+    let name = retry_topic(&group.group_name);
+    let flag = if unit_mode { SYS_FLAG_UNIT_SUB } else { 0 };
+    let queues = group.retry_queue_nums;
+    let topic = announcer.create(&name, queues, flag);
+    let topic = topic.ok_or_else(|| cannot_create("%RETRY%", group))?;
+    if topic.perm & PERM_WRITE == 0 {
+        let remark = format!("the topic[{name}] sending message is forbidden");
+        return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+    }
+    Ok(topic)
+}
+
+fn cannot_create(prefix: &str, group: &SubscriptionGroupConfig) -> Reply {
+    let remark = format!("topic[{prefix}{}] not exist", group.group_name);
+    Reply::refuse(ResponseCode::SystemError, remark)
+}
+
+fn not_put(error: NotPut) -> Reply {
+    tracing::warn!(%error, "a message sent back is not stored");
+    Reply::refuse(ResponseCode::SystemError, error.apache_name())
+}

@@ -1,0 +1,45 @@
+//! Saves the progress of the delay levels, and reports it (request code 45).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::timers::apache;
+use crate::engine::broker::parts::timers::levels::{Delay, queue_of};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::generics::spawn_blocking;
+
+/// Pause between two checks whether the log is flushed far enough to save the progress.
+const FLUSH_LOOK: Duration = Duration::from_millis(200);
+
+/// Saves the progress every `flushDelayOffsetInterval`, after the deliveries that it includes are
+/// flushed.
+pub async fn keep_saved(broker: Arc<Broker>) {
+    let period = broker.config().flush_delay_offset_interval.max(1).unsigned_abs();
+    loop {
+        tokio::time::sleep(Duration::from_millis(period)).await;
+        let Some(table) = broker.delay.unsaved() else { continue };
+        let reader = broker.clone();
+        let for_apache = spawn_blocking(move || apache::advanced(&reader)).await;
+        let end = broker.store.max_physical_offset();
+        while broker.store.flushed_to() < end {
+            tokio::time::sleep(FLUSH_LOOK).await;
+        }
+        let saver = broker.clone();
+        // A panic while saving is already reported. The next round tries again.
+        let saving = spawn_blocking(move || {
+            saver.delay.save(table);
+            if let Ok(Some(checkpoint)) = for_apache {
+                apache::save(&saver, checkpoint);
+            }
+        });
+        drop(saving.await);
+    }
+}
+
+/// GET_ALL_DELAY_OFFSET (45).
+pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+    Reply::with_body(broker.delay.to_table().encode())
+}

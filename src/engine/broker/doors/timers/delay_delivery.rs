@@ -1,0 +1,232 @@
+//! Delivers delayed and timer messages when they are due.
+//!
+//! One task serves all delay levels and the timers. The task sleeps until the next message is due or
+//! a new one arrives. If a message cannot be stored yet, the later messages of the same level wait
+//! too. Messages of other levels are still delivered.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::timers::apache;
+use crate::engine::broker::parts::appends::Appender;
+use crate::engine::broker::parts::appends::copies::{Undeliverable, add_copy, store_each};
+use crate::engine::broker::parts::timers::levels::{Delay, queue_of};
+use crate::engine::broker::parts::timers::state::{NotDelivered, SAVE_PERIOD};
+use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::store::Store;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::spawn_blocking;
+
+/// Most messages of a level that are delivered together.
+const BATCH: usize = 256;
+/// Size of the records at which a batch ends, in bytes.
+const BATCH_BYTES: usize = 4 << 20;
+/// Pause before a failed delivery is retried.
+const RETRY: Duration = Duration::from_millis(100);
+/// Longest sleep. What is due depends on the wall clock, which can be changed during the sleep.
+const LONGEST_SLEEP: Duration = Duration::from_secs(1);
+
+/// A delay level and its state of delivery.
+struct Level {
+    number: i32,
+    queue: QueueId,
+    delay_ms: i64,
+    next: QueueOffset,
+    head: Head,
+}
+
+/// State of a level's next message.
+#[derive(Clone, Copy)]
+enum Head {
+    /// Not read yet; it may not exist.
+    Unknown,
+    /// Due at this time.
+    Due(TimestampMs),
+    /// Delivery failed, and is retried at this time.
+    Blocked(Instant),
+}
+
+/// Delivers messages until `stop` is true.
+pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
+    let (mut levels, mut had_failed) = (Vec::new(), false);
+    let starting = broker.clone();
+    // A panic is already reported.
+    drop(spawn_blocking(move || apache::take_over(&starting)).await);
+    while !*stop.borrow() {
+        let working = broker.clone();
+        let round = spawn_blocking(move || (round(&working, &mut levels), levels)).await;
+        // After a panic, which is already reported, the levels are loaded again.
+        let result;
+        (result, levels) = round.unwrap_or((Ok(LONGEST_SLEEP), Vec::new()));
+        if let (Err(error), false) = (&result, std::mem::replace(&mut had_failed, result.is_err()))
+        {
+            tracing::error!(%error, "timer messages cannot be delivered yet");
+        }
+        let pause = result.unwrap_or(RETRY);
+        if !pause.is_zero() {
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                () = broker.delay.news.notified() => {}
+                () = broker.timers.news.notified() => {}
+                _ = stop.wait_for(|stop| *stop) => {}
+            }
+        }
+    }
+    let closing = spawn_blocking(move || {
+        let state = broker.timers.state.lock().take();
+        broker.timers.publish(&broker.store, None);
+        if let Some(Err(error)) = state.map(|mut state| state.save(&broker.appender, &broker.delay))
+        {
+            tracing::warn!(%error, "the latest timer messages will be delivered again");
+        }
+    });
+    drop(closing.await);
+}
+
+/// Delivers one batch of each level and of the timers. Returns the time until the next round. Blocks.
+fn round(broker: &Broker, levels: &mut Vec<Level>) -> Result<Duration, NotDelivered> {
+    let mut state = broker.timers.state.lock();
+    if !*broker.pops.is_ready.borrow() {
+        // The progress is being handed over to the next leader.
+        return Ok(RETRY);
+    }
+    let state = state.get_or_insert_with(|| broker.load_timers());
+    let (appender, delays) = (&broker.appender, &*broker.delay);
+    // First, because the steps below take a deleted message for a lost one.
+    broker.rescue().restore(state)?;
+    if levels.is_empty() {
+        let numbered = broker.delay.levels().iter();
+        levels.extend(
+            numbered.map(|(number, delay)| Level::new(&broker.store, delays, number, delay)),
+        );
+    }
+    levels.iter_mut().for_each(|level| level.deliver(appender, delays, state.delivered().kept));
+    let next_timer = state.deliver_due(appender);
+    broker.timers.publish(&broker.store, Some(state));
+    if state.may_save() {
+        state.save(appender, delays)?;
+    }
+    let now = broker.store.now();
+    let pauses = levels.iter().map(|level| level.pause(&broker.store, now));
+    let pauses = pauses.chain(next_timer?.map(|due| time_until(due, now)));
+    let saving = state.is_unsaved().then_some(SAVE_PERIOD);
+    Ok(pauses.chain(saving).fold(LONGEST_SLEEP, Duration::min))
+}
+
+fn time_until(due: TimestampMs, now: TimestampMs) -> Duration {
+    Duration::from_millis(due.since(now).max(0).unsigned_abs())
+}
+
+impl Level {
+    fn new(store: &Store, delays: &Delay, number: i32, delay: Duration) -> Self {
+        let next = delays.next_of(number, store);
+        let delay_ms = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
+        Self { number, queue: queue_of(number), delay_ms, next, head: Head::Unknown }
+    }
+
+    fn may_be_due(&self, store: &Store) -> bool {
+        match self.head {
+            Head::Unknown => store.max_offset(SCHEDULE_TOPIC, self.queue) > self.next,
+            Head::Due(at) => {
+                let now = store.now();
+                self.due(at, now) <= now
+            }
+            Head::Blocked(until) => until <= Instant::now(),
+        }
+    }
+
+    /// How long nothing has to be done for this level if no message arrives.
+    fn pause(&self, store: &Store, now: TimestampMs) -> Duration {
+        match self.head {
+            Head::Unknown if self.may_be_due(store) => Duration::ZERO,
+            Head::Unknown => LONGEST_SLEEP,
+            Head::Due(at) => time_until(at, now),
+            Head::Blocked(until) => until.saturating_duration_since(Instant::now()),
+        }
+    }
+
+    /// Delivers one batch of due messages. Those before `kept` in the log have become timer
+    /// messages. Blocks.
+    fn deliver(&mut self, appender: &Appender, delays: &Delay, kept: PhysicalOffset) {
+        if !self.may_be_due(&appender.store) {
+            return;
+        }
+        let was_blocked = matches!(self.head, Head::Blocked(_));
+        self.head = Head::Unknown;
+        if let Err(error) = self.deliver_batch(appender, delays, kept) {
+            self.head = Head::Blocked(Instant::now() + RETRY);
+            if !was_blocked {
+                tracing::error!(level = self.number, next = %self.next, %error,
+                    "a delayed message cannot be delivered yet");
+            }
+        }
+    }
+
+    fn deliver_batch(
+        &mut self,
+        appender: &Appender,
+        delays: &Delay,
+        kept: PhysicalOffset,
+    ) -> Result<(), NotDelivered> {
+        let store = &*appender.store;
+        let units = store.units(SCHEDULE_TOPIC, self.queue, self.next, BATCH)?;
+        if units.is_empty() {
+            // The next messages may have been deleted with expired files.
+            self.next = self.next.max(store.min_offset(SCHEDULE_TOPIC, self.queue));
+        }
+        let now = store.now();
+        let mut puts = appender.puts();
+        // For each record in `puts`, the offset at which delivery continues once the record is
+        // stored.
+        let mut nexts = Vec::with_capacity(units.len());
+        let (mut end, mut read) = (self.next, Ok(()));
+        for unit in units {
+            let due = self.due(TimestampMs(unit.tags_code), now);
+            let is_copied = unit.physical_offset < kept;
+            if due > now && !is_copied {
+                self.head = Head::Due(due);
+                break;
+            }
+            if puts.bytes() >= BATCH_BYTES {
+                break;
+            }
+            let place = (unit.physical_offset, unit.size.unsigned_abs());
+            let needs_copy = !is_copied && !unit.is_blank();
+            let added = if needs_copy { add_copy(store, place, &mut puts) } else { Ok(false) };
+            match added {
+                Ok(is_added) => {
+                    end = end.plus(1);
+                    nexts.extend(is_added.then_some(end));
+                }
+                Err(error) => {
+                    read = Err(error);
+                    break;
+                }
+            }
+        }
+        for (next, result) in nexts.into_iter().zip(store_each(puts)?) {
+            result?;
+            self.reached(delays, next);
+        }
+        self.reached(delays, end);
+        Ok(read?)
+    }
+
+    /// The time at which a message is due: `stored`, the time in its queue unit. If that is further
+    /// ahead than the delay of the level, the clock was set back after the message was stored, and
+    /// the message is due now.
+    fn due(&self, stored: TimestampMs, now: TimestampMs) -> TimestampMs {
+        if stored.since(now) > self.delay_ms { now } else { stored }
+    }
+
+    fn reached(&mut self, delays: &Delay, next: QueueOffset) {
+        if next != self.next {
+            self.next = next;
+            delays.delivered_to(self.number, next);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Answers the questions about timer messages that slaves and tools of RocketMQ 5 ask.
+
+use std::sync::Arc;
+
+use bytes::BufMut;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::admin::census;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::data_version::DataVersion;
+use crate::engine::protocol::bodies::five::timers::{TimerCount, TimerMetrics};
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+
+/// GET_TIMER_CHECK_POINT (60): up to which time and offset the timer messages are delivered. A slave of
+/// Apache continues there when it becomes a master.
+pub(crate) fn checkpoint(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+    let progress = broker.delay.timer_progress();
+    let slot = i64::from(broker.config().timer_precision_ms.max(1));
+    let (time, next) = (progress.until.0 / slot * slot, progress.next.0);
+    let mut body = Vec::new();
+    // The last three numbers are a version, which changes with the content.
+    for number in [time, 0, next, next, 0, time, next] {
+        body.put_i64(number);
+    }
+    Reply::with_body(body)
+}
+
+/// GET_TIMER_METRICS (61): the waiting timer messages of each topic.
+pub(crate) fn counts(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+    let (now, counts) = (broker.store.now(), census::timers(broker).by_topic);
+    let counts = counts.into_iter().filter(|(_, count)| *count > 0);
+    let count =
+        |count| TimerCount { count: i64::try_from(count).unwrap_or(i64::MAX), time_stamp: now };
+    let metrics = TimerMetrics {
+        data_version: DataVersion { counter: 0, timestamp: now },
+        timing_count: counts.map(|(topic, waiting)| (topic, count(waiting))).collect(),
+    };
+    Reply::with_body(metrics.encode())
+}

@@ -1,0 +1,434 @@
+//! Asks producers about half messages that are neither committed nor rolled back (`broker.md` 5.9,
+//! Apache's `TransactionalMessageServiceImpl.check`). Also handles request code 323, which puts a
+//! half message back into the half topic so that it is checked again.
+//!
+//! Half messages are stored in the half topic. When a half message is committed or rolled back, it
+//! is finished, and a note about it is stored in the op topic. The progress of the checks in both
+//! topics is persisted as the offsets of group `CID_RMQ_SYS_TRANS`. Java brokers do the same, so a
+//! Java broker can continue where rmq stopped, and vice versa. Invariants:
+//! - The offset in the half topic only moves past a half message that is finished, damaged or
+//!   deleted, that was stored again at the end of its queue, or that was moved to
+//!   `TRANS_CHECK_MAX_TIME_TOPIC`.
+//! - The offset in the op topic only moves past a note after the offset in the half topic has moved
+//!   past the half message that the note is about.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::acl::{Acl, Actions, Asker};
+use crate::engine::broker::operations::transactions::half_messages;
+use crate::engine::broker::operations::transactions::half_messages::{
+    HALF_QUEUE, check_progress, finished_by, real_place,
+};
+use crate::engine::broker::parts::appends::NotPut;
+use crate::engine::broker::parts::appends::hidden_messages::real_topic;
+use crate::engine::broker::parts::catalog::system_topics::PERM_READ_WRITE;
+use crate::engine::broker::parts::online::members::Member;
+use crate::engine::broker::parts::online::producers::Producers;
+use crate::engine::broker::parts::timers::state::NotDelivered;
+use crate::engine::broker::parts::transactions::{Half, Ledger, Standing};
+use crate::engine::protocol::headers::messages::transaction::{
+    CheckTransactionStateHeader, ResumeCheckHalfMessageHeader,
+};
+use crate::engine::protocol::message::properties::{property, property_value, with_properties};
+use crate::engine::protocol::message::record::{
+    Record, offset_message_id, parse_offset_message_id,
+};
+use crate::engine::protocol::name_rules::{CHECK_MAX_TIME_TOPIC, HALF_TOPIC, OP_HALF_TOPIC};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::store::{ReadLimits, ReadStatus, Store, StoreError};
+use crate::engine::util::generics::spawn_blocking;
+
+/// The group whose offsets are the progress of the checks.
+pub const CHECK_GROUP: &str = half_messages::CHECK_GROUP;
+/// Maximum duration of a round over one queue.
+const LONGEST_ROUND: Duration = Duration::from_secs(60);
+/// Number of notes read at once.
+const NOTES_AT_ONCE: usize = 32;
+const MS_AN_HOUR: i64 = 3_600_000;
+
+/// Starts a round every `transactionCheckInterval` (default 60 s), until `stop` is true.
+pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
+    let mut changes = broker.live_config.changes();
+    let mut last = Instant::now();
+    loop {
+        let interval = broker.config().transaction_check_interval.max(1).unsigned_abs();
+        let pause = Duration::from_millis(interval).saturating_sub(last.elapsed());
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            // The interval may have changed.
+            _ = changes.changed() => continue,
+            _ = stop.wait_for(|stop| *stop) => return,
+        }
+        let (working, stop) = (broker.clone(), stop.clone());
+        // If a round panics, the panic is already reported, and the next round tries again.
+        drop(spawn_blocking(move || check(&working, &stop)).await);
+        last = Instant::now();
+    }
+}
+
+fn check(broker: &Arc<Broker>, stop: &watch::Receiver<bool>) {
+    broker.topics.create_if_absent(HALF_TOPIC, 1, PERM_READ_WRITE, 0);
+    let mut round = Round::start(broker, HALF_QUEUE);
+    if let Err(error) = round.run(stop) {
+        tracing::warn!(%error, "a round of transaction checks ended early");
+    }
+    round.save();
+}
+
+/// The notes in the op topic about finished half messages.
+#[derive(Default)]
+struct Notes {
+    /// Offset of each finished half message, and offset of its note.
+    done: HashMap<QueueOffset, QueueOffset>,
+    /// Offset of the next note to read.
+    next: QueueOffset,
+}
+
+impl Notes {
+    /// Reads all notes that were added since the last call. Blocks.
+    fn read_on(&mut self, store: &Store, queue: QueueId) -> Result<(), StoreError> {
+        loop {
+            let limits = ReadLimits { max_messages: NOTES_AT_ONCE, ..ReadLimits::default() };
+            let read = store.try_read((OP_HALF_TOPIC, queue, self.next), &limits, &|_| true)?;
+            if read.next_offset <= self.next {
+                return Ok(());
+            }
+            for note in read.records.iter().filter_map(|bytes| Record::decode(bytes).ok()) {
+                let halves = finished_by(store, &note)?;
+                if halves.is_empty() {
+                    tracing::warn!(at = %note.physical_offset, "no note about a half message");
+                }
+                self.done.extend(halves.into_iter().map(|half| (half, note.queue_offset)));
+            }
+            self.next = read.next_offset;
+        }
+    }
+
+    /// Returns whether `half` is finished. If so, its note is no longer needed for it.
+    fn take(&mut self, half: QueueOffset) -> bool {
+        self.done.remove(&half).is_some()
+    }
+
+    /// Offset of the first note that is still needed.
+    fn first_needed(&self) -> QueueOffset {
+        self.done.values().copied().fold(self.next, QueueOffset::min)
+    }
+}
+
+/// One round over one queue of half messages.
+struct Round<'b> {
+    broker: &'b Arc<Broker>,
+    queue: QueueId,
+    /// End of the queue in the half topic when the round began.
+    end: QueueOffset,
+    deadline: Instant,
+    /// Progress before the round, in the half topic and in the op topic.
+    before: (QueueOffset, QueueOffset),
+    /// Offset of the current half message.
+    at: QueueOffset,
+    notes: Notes,
+    /// Whether the round has seen all copies that earlier rounds stored. Notes about half messages
+    /// from before the round are then no longer needed.
+    saw_all: bool,
+}
+
+/// What the round does after it has checked a half message.
+enum Verdict {
+    /// Continues with the next one.
+    Pass,
+    /// Ends, because this half message and those after it are too new to be checked.
+    Wait,
+}
+
+impl<'b> Round<'b> {
+    fn start(broker: &'b Arc<Broker>, queue: QueueId) -> Self {
+        let first_note = broker.store.min_offset(OP_HALF_TOPIC, queue);
+        let notes = check_progress(&broker.store, &broker.offsets, OP_HALF_TOPIC).max(first_note);
+        let before = (check_progress(&broker.store, &broker.offsets, HALF_TOPIC), notes);
+        Self {
+            broker,
+            queue,
+            end: broker.store.max_offset(HALF_TOPIC, queue),
+            deadline: Instant::now() + LONGEST_ROUND,
+            before,
+            at: before.0,
+            notes: Notes { next: before.1, ..Notes::default() },
+            saw_all: false,
+        }
+    }
+
+    fn run(&mut self, stop: &watch::Receiver<bool>) -> Result<(), NotDelivered> {
+        while Instant::now() < self.deadline && !*stop.borrow() {
+            self.notes.read_on(&self.broker.store, self.queue)?;
+            if self.notes.take(self.at) {
+                self.at = self.at.plus(1);
+                continue;
+            }
+            let limits = ReadLimits { max_messages: 1, ..ReadLimits::default() };
+            let store = &self.broker.store;
+            let read = store.try_read((HALF_TOPIC, self.queue, self.at), &limits, &|_| true)?;
+            match read.status {
+                ReadStatus::Found => {}
+                ReadStatus::OffsetOverflowOne | ReadStatus::NoMessageInQueue => {
+                    self.saw_all = true;
+                    return Ok(());
+                }
+                // The log no longer contains these messages. Rescued ones are appended again first.
+                _ if read.next_offset != self.at && store.rescued().is_empty() => {
+                    self.at = read.next_offset;
+                    continue;
+                }
+                _ => return Ok(()),
+            }
+            let half = read.records.first().and_then(|bytes| Record::decode(bytes).ok());
+            let Some(half) = half else {
+                tracing::error!(at = %self.at, "a damaged half message is passed over");
+                self.at = self.at.plus(1);
+                continue;
+            };
+            // The read has passed lost or cleaned messages.
+            if half.queue_offset > self.at {
+                if !store.rescued().is_empty() {
+                    return Ok(());
+                }
+                self.at = half.queue_offset;
+                continue;
+            }
+            match self.judge(&half)? {
+                Verdict::Pass => self.at = self.at.plus(1),
+                Verdict::Wait => return Ok(()),
+            }
+        }
+        Ok(())
+    }
+
+    fn judge(&mut self, half: &Record<'_>) -> Result<Verdict, NotDelivered> {
+        let broker = self.broker;
+        let (config, store) = (broker.config(), &broker.store);
+        // Held until the copy is noted, so that no decision comes in between.
+        let mut ledger = broker.ledger()?;
+        match ledger.standing(&Half::of(half)) {
+            Standing::Open => {}
+            // The note about the decision is not readable yet.
+            Standing::Ended(Some(_)) => return Ok(Verdict::Wait),
+            Standing::Ended(None) | Standing::Copied => return Ok(Verdict::Pass),
+        }
+        // A copy would no longer count as older than the deletion.
+        if store.is_deleted(real_topic(half), half.physical_offset) {
+            ledger.end(half.queue_offset, None);
+            return Ok(Verdict::Pass);
+        }
+        let old_ms = store.trusted_now().since(half.born_timestamp);
+        let times = property_value(half.properties, property::TRANSACTION_CHECK_TIMES);
+        let times: Option<i32> = times.map(|times| times.parse().unwrap_or(-1));
+        let given_up = times.is_some_and(|times| times >= config.transaction_check_max);
+        if given_up || old_ms > i64::from(config.file_reserved_time).saturating_mul(MS_AN_HOUR) {
+            self.discard(half, if given_up { times } else { next_times(times) })?;
+            ledger.end(half.queue_offset, None);
+            return Ok(Verdict::Pass);
+        }
+        if half.queue_offset >= self.end {
+            self.saw_all = true;
+            return Ok(Verdict::Wait);
+        }
+        let age = store.now().since(half.born_timestamp);
+        let timeout = config.transaction_time_out;
+        match property_value(half.properties, property::CHECK_IMMUNITY_SECONDS) {
+            Some(seconds) => {
+                let seconds = seconds.parse().ok().filter(|seconds| *seconds != -1);
+                let immunity = seconds.map_or(timeout, |s: i64| s.saturating_mul(1000));
+                // After the clock was set back, messages seem to come from the future. They are
+                // only immune if they are less than `immunity` ahead.
+                if age.saturating_abs() < immunity {
+                    self.keep_immune(&mut ledger, half)?;
+                    return Ok(Verdict::Pass);
+                }
+            }
+            None if (0..timeout).contains(&age) => return Ok(Verdict::Wait),
+            None => {}
+        }
+        self.ask(&mut ledger, half, next_times(times))?;
+        Ok(Verdict::Pass)
+    }
+
+    /// Stores a copy of a half message that must not be checked yet, unless the original message is
+    /// finished.
+    fn keep_immune(&mut self, ledger: &mut Ledger, half: &Record<'_>) -> Result<(), NotPut> {
+        let first = property_value(half.properties, property::PREPARED_QUEUE_OFFSET);
+        if let Some(first) = first.and_then(|first| first.parse().ok())
+            && self.notes.take(QueueOffset(first))
+        {
+            return Ok(());
+        }
+        let own = half.queue_offset.to_string();
+        let changes = [(property::PREPARED_QUEUE_OFFSET, Some(first.unwrap_or(&own)))];
+        let properties = with_properties(half.properties, &changes);
+        self.put_back(ledger, half, &properties).map(drop)
+    }
+
+    /// Stores a copy of a half message, and asks a producer of its group about the copy. Does
+    /// neither if the original message is finished.
+    fn ask(
+        &mut self,
+        ledger: &mut Ledger,
+        half: &Record<'_>,
+        times: Option<i32>,
+    ) -> Result<(), NotPut> {
+        // If the original message is finished, so are its copies.
+        let first = property_value(half.properties, property::PREPARED_QUEUE_OFFSET);
+        if let Some(first) = first.and_then(|first| first.parse().ok())
+            && self.notes.take(QueueOffset(first))
+        {
+            return Ok(());
+        }
+        let times = times.unwrap_or(1).to_string();
+        let changes = [(property::TRANSACTION_CHECK_TIMES, Some(&*times))];
+        let properties = with_properties(half.properties, &changes);
+        let (queue_offset, physical_offset) = self.put_back(ledger, half, &properties)?;
+        let properties = with_properties(&properties, &[(property::WAIT, Some("false"))]);
+        let copy =
+            Record { queue_offset, physical_offset, properties: &properties, ..half.clone() };
+        ask_producer(&self.broker.producers, self.broker.acl.as_deref(), &copy);
+        Ok(())
+    }
+
+    /// Stores a copy of a half message at the end of its queue. Returns the offsets of the copy.
+    fn put_back(
+        &self,
+        ledger: &mut Ledger,
+        half: &Record<'_>,
+        properties: &str,
+    ) -> Result<(QueueOffset, PhysicalOffset), NotPut> {
+        // Under SYNC_FLUSH, the copy must be flushed before the progress passes the original.
+        let mut puts = self.broker.appender.flushed();
+        // Like Apache, does not keep the user's flag and the number of retries.
+        let original = Half::of(half);
+        puts.add(&Record {
+            properties,
+            flag: 0,
+            reconsume_times: 0,
+            prepared_transaction_offset: original.origin_field(),
+            ..half.clone()
+        })?;
+        let put = puts.submit()?.first_blocking()?;
+        ledger.copied(Half { offset: put.queue_offset, physical: put.physical_offset, ..original });
+        Ok((put.queue_offset, put.physical_offset))
+    }
+
+    /// Moves a half message that no producer has decided about to `TRANS_CHECK_MAX_TIME_TOPIC`.
+    fn discard(&self, half: &Record<'_>, times: Option<i32>) -> Result<(), NotPut> {
+        tracing::warn!(at = %half.physical_offset, times,
+            "a half message is given up and goes to {CHECK_MAX_TIME_TOPIC}");
+        self.broker.announcer().create(CHECK_MAX_TIME_TOPIC, 1, 0);
+        let times = times.map(|times| times.to_string());
+        let changes = [(property::TRANSACTION_CHECK_TIMES, times.as_deref())];
+        let properties = with_properties(half.properties, &changes);
+        let mut puts = self.broker.appender.flushed();
+        puts.add(&Record {
+            topic: CHECK_MAX_TIME_TOPIC,
+            queue_id: QueueId(0),
+            properties: &properties,
+            ..half.clone()
+        })?;
+        puts.submit()?.first_blocking().map(drop)
+    }
+
+    /// Saves the position that the round has reached as the group's offsets.
+    fn save(mut self) {
+        let offsets = &self.broker.offsets;
+        if self.at != self.before.0 {
+            offsets.commit(CHECK_GROUP, HALF_TOPIC, self.queue, self.at);
+            // A ledger that cannot be loaded now will begin at this offset.
+            if let Ok(mut ledger) = self.broker.ledger() {
+                ledger.pass(self.at);
+            }
+        }
+        if self.saw_all {
+            let start = self.before.0;
+            self.notes.done.retain(|half, _| *half >= start);
+        }
+        let next = self.notes.first_needed().max(self.before.1);
+        if next != self.before.1 {
+            offsets.commit(CHECK_GROUP, OP_HALF_TOPIC, self.queue, next);
+        }
+    }
+}
+
+/// Number of the next check, after `times` checks. An unreadable number counts as -1.
+fn next_times(times: Option<i32>) -> Option<i32> {
+    Some(times.map_or(1, |times| times.saturating_add(1)))
+}
+
+/// Sends CHECK_TRANSACTION_STATE (39) to a producer of the message's group, if one is online. The
+/// body is the message with its real topic and queue.
+fn ask_producer(producers: &Producers, acl: Option<&Acl>, half: &Record<'_>) {
+    let group = property_value(half.properties, property::PRODUCER_GROUP).unwrap_or_default();
+    let Some((topic, queue_id)) = real_place(half) else { return };
+    // The producer receives the message and decides about it, so it needs permission to publish it.
+    let may_publish = |member: &Member| {
+        acl.is_none_or(|acl| {
+            let (access_key, peer) = (member.access_key.as_deref(), member.connection.peer().ip());
+            let checks = acl.checks(&|| RequestCode::EndTransaction.code().to_string());
+            acl.check_topic(Asker { access_key, peer, checks }, topic, Actions::PUB).is_ok()
+        })
+    };
+    let Some(producer) = producers.next(group, may_publish) else {
+        tracing::debug!(group, at = %half.physical_offset, "no producer to ask about a transaction");
+        return;
+    };
+    let unique_id = property_value(half.properties, property::UNIQUE_KEY).map(str::to_owned);
+    let header = CheckTransactionStateHeader {
+        tran_state_table_offset: half.queue_offset,
+        commit_log_offset: half.physical_offset,
+        msg_id: unique_id.clone(),
+        transaction_id: unique_id,
+        offset_msg_id: Some(offset_message_id(half.store_host, half.physical_offset)),
+    };
+    let real = Record { topic, queue_id, ..half.clone() };
+    let mut body = Vec::new();
+    if real.encode(&mut body).is_ok() {
+        let request = Request::new(RequestCode::CheckTransactionState, &header).with_body(body);
+        producer.send_oneway(&request);
+    }
+}
+
+/// RESUME_CHECK_HALF_MESSAGE (323): puts a half message that was given up back into the half topic,
+/// so that it is checked again.
+pub fn resume(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let refuse = |remark: &'static str| Reply::refuse(ResponseCode::SystemError, remark);
+    let header: ResumeCheckHalfMessageHeader = request.header()?;
+    let place = header.msg_id.as_deref().and_then(parse_offset_message_id);
+    let bytes = place.and_then(|(_, offset)| broker.store.record_at(offset, None).ok().flatten());
+    let record = bytes.as_ref().and_then(|bytes| Record::decode(bytes).ok());
+    let Some(record) = record else {
+        return Err(refuse(
+            "Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.",
+        ));
+    };
+    let changes = [(property::TRANSACTION_CHECK_TIMES, Some("0"))];
+    let properties = with_properties(record.properties, &changes);
+    // Without its origin, the message begins a new transaction.
+    let half = Record {
+        topic: HALF_TOPIC,
+        queue_id: HALF_QUEUE,
+        properties: &properties,
+        prepared_transaction_offset: PhysicalOffset(0),
+        ..record
+    };
+    let mut puts = broker.appender.flushed();
+    let put = puts.add(&half).map_err(NotPut::from).and_then(|()| puts.submit());
+    put.and_then(|outcome| outcome.first_blocking()).map_err(|error| {
+        tracing::warn!(%error, "a half message is not put back");
+        refuse("Put message back to RMQ_SYS_TRANS_HALF_TOPIC failed.")
+    })?;
+    Ok(Reply::success())
+}

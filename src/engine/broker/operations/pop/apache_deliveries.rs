@@ -1,0 +1,93 @@
+//! Opens the messages that Apache 5 has delivered to POP consumers and that are not acknowledged.
+//!
+//! Apache commits the offset of a group past these messages. It notes deliveries and acknowledgements
+//! in the revive topic, as timer messages that are due when the invisible time ends.
+
+use std::cell::Cell;
+
+use bytes::Bytes;
+
+use super::receive_modes;
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::appends::hidden_messages::{real_topic, units_from};
+use crate::engine::broker::parts::pop::cursor::Cursor;
+use crate::engine::broker::parts::pop::journal::CursorKey;
+use crate::engine::broker::parts::timers::records::entry_of_record;
+use crate::engine::broker::parts::timers::state::{QUEUE, load_delivered};
+use crate::engine::protocol::bodies::five::pop_notes::{Deliveries, Ledger, REVIVE_GROUP};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::{REVIVE_TOPIC_PREFIX, TIMER_TOPIC};
+use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::store::Store;
+
+/// Takes over the open deliveries and the receive modes, if Apache 5 was the last master. Call it
+/// after the cursors are loaded.
+pub fn take_over(broker: &Broker) {
+    let (store, offsets, config) = (&*broker.store, &broker.offsets, broker.config());
+    let revive = format!("{REVIVE_TOPIC_PREFIX}{}", config.broker_cluster_name);
+    let Some(topic) = broker.topics.get(&revive).filter(|_| !offsets.agrees_with_cursors()) else {
+        return;
+    };
+    receive_modes::take_over(&broker.groups, &config);
+    let (mut ledger, queues) = (Ledger::default(), (0..topic.read_queue_nums).map(QueueId));
+    let has_failed = Cell::new(false);
+    for queue in queues.clone() {
+        let from = offsets.get(REVIVE_GROUP, &revive, queue).map(|handled| handled.plus(1));
+        for bytes in records(store, (&revive, queue), from.unwrap_or_default(), &has_failed) {
+            Record::decode(&bytes).into_iter().for_each(|record| ledger.read(&record));
+        }
+    }
+    let delivered = load_delivered(store, &broker.delay);
+    for bytes in records(store, (TIMER_TOPIC, QUEUE), QueueOffset(0), &has_failed) {
+        if let Ok(record) = Record::decode(&bytes)
+            && real_topic(&record) == revive
+            && !delivered.covers(&entry_of_record(&record))
+        {
+            ledger.read(&record);
+        }
+    }
+    for ((topic, group, queue), deliveries) in ledger.0 {
+        reopen(broker, &CursorKey { topic, group, queue }, &deliveries);
+    }
+    if has_failed.get() {
+        return;
+    }
+    // Otherwise Apache would deliver these messages again if it gets the store back.
+    for queue in queues.filter(|queue| store.max_offset(&revive, *queue).0 > 0) {
+        offsets.commit(REVIVE_GROUP, &revive, queue, store.max_offset(&revive, queue).plus(-1));
+    }
+    // With cursors, their first save sets the flag.
+    offsets.set_agrees_with_cursors(broker.pops.all().is_empty());
+    offsets.save_behind(store);
+}
+
+fn records<'s>(
+    store: &'s Store,
+    queue: (&'s str, QueueId),
+    from: QueueOffset,
+    has_failed: &'s Cell<bool>,
+) -> impl Iterator<Item = Bytes> + 's {
+    units_from(store, queue, from).filter_map(|unit| unit.and_then(|unit| store.record_of(&unit)).unwrap_or_else(|error| {
+tracing::error!(%error, "notes of Apache 5 cannot be read: reset the groups that use POP, or their unacknowledged messages may be missing"); has_failed.set(true); None }))
+}
+
+fn reopen(broker: &Broker, key: &CursorKey, deliveries: &Deliveries) {
+    let (CursorKey { topic, group, queue }, offsets) = (key, &broker.offsets);
+    let Some(((first, _), _)) = deliveries.open.first_key_value() else { return };
+    if broker.topics.get(topic).is_none() || broker.groups.get(group).is_none() {
+        return;
+    }
+    let (progress, end) = (broker.pops.of(topic, group), broker.store.max_offset(topic, *queue));
+    // After a kill, Apache may not have saved an offset yet.
+    let next = progress.committed(offsets, *queue).unwrap_or(*first).clamp(QueueOffset(0), end);
+    progress.add(offsets, *queue, Cursor::at(next));
+    progress.update(offsets, *queue, |cursor| {
+        for (&(offset, popped), &invisible_ms) in &deliveries.open {
+            if (QueueOffset(0)..cursor.next()).contains(&offset) {
+                cursor.deliver((offset, 0), popped, invisible_ms, Default::default());
+            }
+        }
+    });
+    let messages = deliveries.open.len();
+    tracing::info!(%topic, %group, %queue, messages, "unacknowledged messages of Apache 5 are open");
+}

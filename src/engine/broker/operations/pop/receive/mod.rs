@@ -1,0 +1,461 @@
+//! Delivers messages to the members of a group that share the queues of a topic and acknowledge
+//! each message.
+//!
+//! A message that is not acknowledged in time is delivered again from its own queue, and after too
+//! many deliveries it becomes a dead letter. A consumer also receives the messages for its topic
+//! from the retry topic of the group: resent dead letters, and retries of consumers that pull.
+//! Retries that Apache 5 has left in its retry topics are delivered from there.
+
+mod take;
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use self::take::{BURIAL_MS, Take, Taken};
+use super::save_progress::save;
+use crate::engine::broker::Broker;
+use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::operations::read_checks::{NotServed, check, create_group, read_limits};
+use crate::engine::broker::operations::retry::bury;
+use crate::engine::broker::parts::pop::cursor::{Cursor, Delivery, Recipient, Selection};
+use crate::engine::broker::parts::pop::{Pops, Progress};
+use crate::engine::broker::stats::counter::Count;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::TopicType;
+use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::protocol::names::{
+    ClientId, QueueId, QueueOffset, pop_retry_topics, retry_topic, topic_of_pop_retries,
+};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+use crate::engine::store::Store;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{spawn, spawn_blocking};
+use crate::engine::util::java_hash::string_hash;
+
+pub use self::take::Message;
+
+/// Most messages in one answer (Apache's limit).
+pub const MAX_MESSAGES: i32 = 32;
+/// Longest time for which a message can be invisible: 12 hours, as in Apache's proxy.
+pub const LONGEST_INVISIBLE_MS: i64 = 12 * 60 * 60 * 1000;
+
+/// The messages that a consumer asks for.
+#[derive(Clone, Copy)]
+pub struct Subscription<'a> {
+    pub topic: &'a str,
+    pub group: &'a str,
+    /// The only queue to read from.
+    pub only: Option<QueueId>,
+    /// Type (`TAG` by default) and text of the filter expression.
+    pub filter: (Option<&'a str>, Option<&'a str>),
+    pub peer: SocketAddr,
+}
+
+/// How a consumer wants to receive messages.
+pub struct Wish {
+    pub max: i32,
+    pub invisible_ms: i64,
+    /// Whether the messages of a message group come in order; `None` for the setting of the group.
+    pub in_order: Option<bool>,
+    /// Whether a new group begins with the oldest message, and not with recent ones.
+    pub starts_at_first: bool,
+    pub recipient: Recipient,
+    /// End of the wait for a message.
+    pub deadline: Instant,
+}
+
+/// Messages that were taken for a consumer. Unless [`Receipt::hand_over`] is called, dropping the
+/// value makes them visible again at once.
+pub struct Receipt {
+    pub popped: TimestampMs,
+    pub invisible_ms: i64,
+    messages: Vec<Message>,
+    broker: Arc<Broker>,
+    progress: Arc<Progress>,
+}
+
+impl Receipt {
+    /// Returns the messages, which are all of one topic, and counts them as delivered.
+    pub fn hand_over(&mut self) -> Vec<Message> {
+        let Progress { group, topic, .. } = &*self.progress;
+        for queue in self.messages.chunk_by(|a, b| a.queue == b.queue) {
+            let bytes = queue.iter().map(|message| message.record.len() as u64).sum();
+            let count = Count::call(queue.len() as u64, bytes);
+            self.broker.stats.got(group, topic, queue[0].queue, count);
+        }
+        std::mem::take(&mut self.messages)
+    }
+
+    /// The field `revive_queue` of the receipt handles: 1 or 2 for the two forms of a retry topic of
+    /// Apache 5, otherwise 0.
+    pub fn source(&self) -> i32 {
+        let Progress { group, topic, .. } = &*self.progress;
+        topic_of_pop_retries(group, topic).map_or(0, |_| 1 + i32::from(topic.contains('+')))
+    }
+
+    /// The topic in which the messages are stored.
+    pub fn topic(&self) -> &str {
+        &self.progress.topic
+    }
+}
+
+impl Drop for Receipt {
+    fn drop(&mut self) {
+        for Message { queue, offset, .. } in &self.messages {
+            let delivery = Delivery::new(*offset, self.popped, self.invisible_ms);
+            let give_back = |cursor: &mut Cursor| cursor.change(delivery, self.popped, -1);
+            self.progress.update(&self.broker.offsets, *queue, give_back);
+            self.progress.wake();
+        }
+    }
+}
+
+/// Takes messages, or waits for them. Returns `None` at the deadline, or when `is_gone` reports
+/// that the consumer has left. The future can be dropped at any time.
+pub async fn receive(
+    broker: &Arc<Broker>,
+    subscription: Subscription<'_>,
+    wish: Wish,
+    is_gone: &(dyn Fn() -> bool + Sync),
+) -> Result<Option<Receipt>, Reply> {
+    let (group, filter) = admit(broker, subscription).await?;
+    // The cursors have followed a move already.
+    broker
+        .offsets
+        .resets
+        .retain(|group, topic| (group, topic) != (subscription.group, subscription.topic));
+    let in_order = wish.in_order.unwrap_or(group.consume_message_orderly);
+    let attempt = wish.recipient.attempt.filter(|_| in_order);
+    let request = Arc::new(Request {
+        broker: broker.clone(),
+        own: broker.pops.of(subscription.topic, subscription.group),
+        retries: broker.pops.of(&retry_topic(subscription.group), subscription.group),
+        inherited: inherited(broker, subscription),
+        only: subscription.only,
+        starts_at_first: wish.starts_at_first,
+        max: wish.max.clamp(1, MAX_MESSAGES),
+        invisible_ms: wish.invisible_ms.clamp(0, LONGEST_INVISIBLE_MS),
+        selection: if in_order { Selection::InOrder } else { Selection::Any },
+        recipient: Recipient { owner: wish.recipient.owner, attempt },
+        group,
+        filter,
+    });
+    let sources = [&request.own, &request.retries];
+    match poll(&broker.pops, sources, wish.deadline, is_gone, || request.look()).await {
+        None if !*broker.pops.is_ready.borrow() => Err(not_serving()),
+        received => Ok(received),
+    }
+}
+
+/// The progress in the retry topics that Apache 5 has created for the subscription. The retry topic
+/// of another group can have the same name, but this group has no offset there.
+pub fn inherited(broker: &Broker, subscription: Subscription<'_>) -> Vec<Arc<Progress>> {
+    let Subscription { topic, group, .. } = subscription;
+    let topics = pop_retry_topics(group, topic);
+    let own = topics.iter().filter(|topic| broker.offsets.get(group, topic, QueueId(0)).is_some());
+    own.map(|topic| broker.pops.of(topic, group)).collect()
+}
+
+/// The answer while the cursors are not loaded, or are being handed over to another broker.
+pub fn not_serving() -> Reply {
+    let remark = "the broker is starting or stopping, or it is a slave";
+    Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+}
+
+/// Checks that this broker serves consumers, and runs the checks of a pull. Creates the group if
+/// necessary.
+pub async fn admit(
+    broker: &Arc<Broker>,
+    subscription: Subscription<'_>,
+) -> Result<(Arc<SubscriptionGroupConfig>, MessageFilter), Reply> {
+    if broker.config().is_slave() {
+        let remark = "a slave delivers no messages that are acknowledged one by one";
+        return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
+    }
+    if !*broker.pops.is_ready.borrow() {
+        return Err(not_serving());
+    }
+    let Subscription { topic, group, only, filter: (kind, expression), peer } = subscription;
+    let pull = PullMessageHeader {
+        consumer_group: group.into(),
+        topic: topic.into(),
+        queue_id: only.unwrap_or_default(),
+        sys_flag: sys_flag::PULL_SUBSCRIPTION,
+        subscription: expression.map(Into::into),
+        expression_type: kind.map(Into::into),
+        ..PullMessageHeader::default()
+    };
+    let check = || check(broker, &broker.config(), &pull, peer);
+    let mut checked = check();
+    if matches!(checked, Err(NotServed::UnknownGroup)) {
+        let (broker, group) = (broker.clone(), group.to_owned());
+        let created =
+            spawn_blocking(move || create_group(&broker.groups, &broker.config(), &group)).await;
+        created.map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))??;
+        checked = check();
+    }
+    checked.map_err(|reason| match reason {
+        NotServed::Refused(refusal) => refusal,
+        _ => Reply::refuse(ResponseCode::SubscriptionGroupNotExist, "the group was deleted"),
+    })
+}
+
+/// The result of one search: what was found, or when to search again if no message arrives.
+pub type Looked<T> = Result<T, Option<TimestampMs>>;
+
+/// Searches with `look` until it finds something. Searches again when a message arrives in one of
+/// `sources` or becomes visible.
+pub async fn poll<T, F: Future<Output = Looked<T>>>(
+    pops: &Pops,
+    sources: [&Arc<Progress>; 2],
+    deadline: Instant,
+    is_gone: &(dyn Fn() -> bool + Sync),
+    look: impl Fn() -> F,
+) -> Option<T> {
+    let [own, retries] = sources;
+    let mut is_ready = pops.is_ready.subscribe();
+    let _waiting = (pops.waiting.add(), own.waiting.add());
+    let mut relay = Relay { progress: own, is_woken: false };
+    loop {
+        // Messages that arrive during the search wake this request at once.
+        let (mut news, retried) = (pin!(own.news.notified()), retries.news.notified());
+        news.as_mut().enable();
+        if is_gone() || !*is_ready.borrow() || !sources.iter().all(|source| pops.contains(source)) {
+            return None;
+        }
+        let looked = look().await;
+        relay.is_woken = is_gone();
+        let next_visible = match looked {
+            Ok(found) => return Some(found).filter(|_| !relay.is_woken),
+            Err(_) if Instant::now() >= deadline => return None,
+            Err(next_visible) => next_visible,
+        };
+        let pause = next_visible.map(|at| at.since(pops.now()).max(1).unsigned_abs());
+        let visible = pause.map(|ms| Instant::now() + Duration::from_millis(ms));
+        let until = visible.map_or(deadline, |visible| visible.min(deadline));
+        tokio::select! {
+            () = news => relay.is_woken = true,
+            () = retried => {}
+            () = tokio::time::sleep_until(until.into()) => {}
+            _ = is_ready.wait_for(|ready| !*ready) => {}
+        }
+    }
+}
+
+/// Wakes another request if this one ends after it was woken and before it has searched.
+struct Relay<'p> {
+    progress: &'p Progress,
+    is_woken: bool,
+}
+
+impl Drop for Relay<'_> {
+    fn drop(&mut self) {
+        if self.is_woken {
+            self.progress.wake();
+        }
+    }
+}
+
+/// Where a group without an offset in queue `id` starts. Blocks.
+pub fn first_offset(store: &Store, topic: &str, id: QueueId, is_new: bool) -> QueueOffset {
+    let first = store.min_offset(topic, id);
+    match is_new && !store.is_young(topic, id) {
+        true => store.max_offset(topic, id).plus(-1).max(first),
+        false => first,
+    }
+}
+
+/// A request for messages that has passed all checks.
+struct Request {
+    broker: Arc<Broker>,
+    own: Arc<Progress>,
+    /// The progress in the retry topic of the group.
+    retries: Arc<Progress>,
+    /// The progress in the retry topics that Apache 5 has left for this group and topic.
+    inherited: Vec<Arc<Progress>>,
+    group: Arc<SubscriptionGroupConfig>,
+    filter: MessageFilter,
+    only: Option<QueueId>,
+    starts_at_first: bool,
+    max: i32,
+    invisible_ms: i64,
+    selection: Selection,
+    recipient: Recipient,
+}
+
+impl Request {
+    /// Searches the retry topics, and then the topic itself.
+    async fn look(self: &Arc<Self>) -> Looked<Receipt> {
+        let mut next_visible = None;
+        for retries in std::iter::once(&self.retries).chain(&self.inherited) {
+            if !self.has_retries(retries) {
+                continue;
+            }
+            match self.look_in(retries).await {
+                Ok(receipt) => {
+                    // This request may have been woken for a message of the topic itself.
+                    self.own.wake();
+                    return Ok(receipt);
+                }
+                Err(time) => next_visible = time.into_iter().chain(next_visible).min(),
+            }
+        }
+        self.look_in(&self.own).await.map_err(|time| time.into_iter().chain(next_visible).min())
+    }
+
+    fn queues(&self, progress: &Progress) -> impl Iterator<Item = QueueId> + use<> {
+        let topic = self.broker.topics.get(&progress.topic);
+        (0..topic.map_or(0, |topic| topic.read_queue_nums)).map(QueueId)
+    }
+
+    fn has_retries(&self, retries: &Progress) -> bool {
+        let broker = &self.broker;
+        let is_behind = |id| {
+            let committed = retries.committed(&broker.offsets, id).unwrap_or_default();
+            committed < broker.store.max_offset(&retries.topic, id)
+        };
+        retries.topic != self.own.topic && self.queues(retries).any(is_behind)
+    }
+
+    async fn look_in(self: &Arc<Self>, progress: &Arc<Progress>) -> Looked<Receipt> {
+        let turn = progress.turn.clone().lock_owned().await;
+        if !*self.broker.pops.is_ready.borrow() {
+            return Err(None);
+        }
+        if !self.may_block(progress) {
+            return self.take(progress);
+        }
+        let (this, progress) = (self.clone(), progress.clone());
+        let taking = spawn_blocking(move || {
+            let _turn = turn;
+            this.subscribe(&progress);
+            this.take(&progress)
+        });
+        // After a panic, which is already reported, the consumer receives nothing.
+        taking.await.unwrap_or(Err(None))
+    }
+
+    /// Whether a cursor is missing, or messages may have to be loaded from disk.
+    fn may_block(&self, progress: &Progress) -> bool {
+        let (store, topic) = (&self.broker.store, &progress.topic);
+        self.queues(progress).any(|id| {
+            let floor = progress.update(&self.broker.offsets, id, |cursor| cursor.floor());
+            floor.is_none_or(|floor| {
+                floor < store.max_offset(topic, id)
+                    && (self.filter.needs_record()
+                        || store.is_queue_maybe_cold(topic, id, floor)
+                        || store.is_on_disk(topic, id, floor))
+            })
+        })
+    }
+
+    /// Gives the group a cursor and an offset in every queue. Blocks.
+    fn subscribe(&self, progress: &Arc<Progress>) {
+        let (broker, topic) = (&self.broker, &progress.topic);
+        // Queues that are added later start at their first message.
+        let is_new = !self.starts_at_first
+            && *topic != self.retries.topic
+            && broker.offsets.of_group(&progress.group, topic).is_empty();
+        let mut has_started = false;
+        for id in self.queues(progress) {
+            if progress.update(&broker.offsets, id, |_| ()).is_none()
+                && broker.pops.contains(progress)
+            {
+                let committed = progress.committed(&broker.offsets, id);
+                let start =
+                    committed.unwrap_or_else(|| first_offset(&broker.store, topic, id, is_new));
+                has_started |= progress.add(&broker.offsets, id, Cursor::at(start));
+            }
+        }
+        if has_started {
+            // Otherwise, the group could start at a later message after a crash.
+            save(broker, Some(progress));
+            broker.store.flush_log();
+        }
+    }
+
+    /// Decides in which order the queues are searched. In a topic with priorities, the number of a
+    /// queue is the priority of its messages.
+    fn put_in_order(&self, ids: &mut [QueueId], progress: &Progress) {
+        let kind = self.broker.topics.get(&progress.topic).and_then(|topic| topic.message_type());
+        let is_by_priority = kind == Some(TopicType::Priority)
+            && self.selection == Selection::Any
+            && rand::random_range(0..100) < self.group.priority_factor();
+        if !is_by_priority {
+            // Starts at another queue each time, so that all queues are consumed.
+            ids.rotate_left(rand::random_range(0..ids.len().max(1)));
+        } else if self.broker.config().priority_order_asc {
+            ids.reverse();
+        }
+    }
+
+    fn take(&self, progress: &Arc<Progress>) -> Looked<Receipt> {
+        let (broker, is_own) = (&self.broker, Arc::ptr_eq(progress, &self.own));
+        let is_online = |client: &ClientId| broker.consumers.is_present(&progress.group, client);
+        let of_topic = Selection::OnlyKey(string_hash(&self.own.topic));
+        let take = Take {
+            store: &broker.store,
+            offsets: &broker.offsets,
+            progress,
+            topic: &self.own.topic,
+            filter: &self.filter,
+            selection: match is_own {
+                true => self.selection,
+                false if Arc::ptr_eq(progress, &self.retries) => of_topic,
+                false => Selection::Any,
+            },
+            recipient: &self.recipient,
+            is_online: &is_online,
+            limits: read_limits(&broker.config(), self.max),
+            invisible_ms: self.invisible_ms,
+            most_retries: self.group.retry_max_times,
+            now: broker.pops.now(),
+        };
+        let is_wanted = |id: &QueueId| !is_own || self.only.is_none_or(|only| only == *id);
+        let mut ids: Vec<QueueId> = self.queues(progress).filter(is_wanted).collect();
+        self.put_in_order(&mut ids, progress);
+        let mut taken = Taken::default();
+        for id in ids {
+            take.queue(id, &mut taken);
+            if taken.is_full {
+                progress.wake();
+                break;
+            }
+        }
+        for dead in taken.dead {
+            let (broker, group) = (broker.clone(), self.group.clone());
+            spawn(bury_later(broker, group, progress.clone(), dead, take.now));
+        }
+        if taken.messages.is_empty() {
+            return Err(taken.next_visible);
+        }
+        let (broker, progress) = (broker.clone(), progress.clone());
+        let (popped, invisible_ms) = (take.now, self.invisible_ms);
+        Ok(Receipt { popped, invisible_ms, messages: taken.messages, broker, progress })
+    }
+}
+
+/// Moves a message that was delivered too often to the dead-letter topic. After a failure, the
+/// message becomes visible again, and the next consumer tries again.
+async fn bury_later(
+    broker: Arc<Broker>,
+    group: Arc<SubscriptionGroupConfig>,
+    progress: Arc<Progress>,
+    dead: Message,
+    popped: TimestampMs,
+) {
+    let burying = spawn_blocking(move || {
+        if let Err(error) = bury(&broker, &group, &dead.counted_record()) {
+            return tracing::warn!(%error, "a dead letter is not stored yet");
+        }
+        let delivery = Delivery::new(dead.offset, popped, BURIAL_MS);
+        progress.update(&broker.offsets, dead.queue, |cursor| cursor.acknowledge(delivery, popped));
+        progress.wake();
+    });
+    // A panic is already reported.
+    drop(burying.await);
+}

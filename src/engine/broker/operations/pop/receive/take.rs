@@ -1,0 +1,260 @@
+//! Takes messages from the queues of one topic for a consumer.
+//!
+//! For each queue, the cursor makes a plan, the messages are read without the lock of the cursor,
+//! and the cursor then notes the deliveries if the plan still holds.
+
+use bytes::Bytes;
+
+use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::parts::catalog::offsets::Offsets;
+use crate::engine::broker::parts::pop::Progress;
+use crate::engine::broker::parts::pop::cursor::{Cursor, Plan, Recipient, Selection};
+use crate::engine::protocol::message::properties::{property, property_values};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{ClientId, QueueId, QueueOffset};
+use crate::engine::store::{ReadLimits, ReadResult, ReadStatus, Store};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::java_hash::string_hash;
+
+/// Milliseconds for which a message is invisible while it is moved to the dead-letter topic.
+pub const BURIAL_MS: i64 = 10_000;
+
+/// Milliseconds after which a waiting consumer repeats a failed read.
+const RETRY_MS: i64 = 500;
+
+/// One search for messages.
+pub struct Take<'a> {
+    pub store: &'a Store,
+    pub offsets: &'a Offsets,
+    pub progress: &'a Progress,
+    /// The topic that the consumer has asked for. It differs from that of `progress` when the
+    /// retry topic of the group is searched.
+    pub topic: &'a str,
+    pub filter: &'a MessageFilter,
+    pub selection: Selection,
+    pub recipient: &'a Recipient,
+    pub is_online: &'a dyn Fn(&ClientId) -> bool,
+    pub limits: ReadLimits,
+    pub invisible_ms: i64,
+    /// A message that was delivered more often than this becomes a dead letter.
+    pub most_retries: i32,
+    pub now: TimestampMs,
+}
+
+/// A message with its place in the topic.
+pub struct Message {
+    pub queue: QueueId,
+    pub offset: QueueOffset,
+    pub record: Bytes,
+    earlier_deliveries: i32,
+}
+
+/// The result of a search.
+#[derive(Default)]
+pub struct Taken {
+    pub messages: Vec<Message>,
+    /// Messages that were delivered too often.
+    pub dead: Vec<Message>,
+    /// When to search again if no message arrives.
+    pub next_visible: Option<TimestampMs>,
+    /// Whether the search ended because it had enough messages.
+    pub is_full: bool,
+    bytes: usize,
+}
+
+/// What to do with a message that was read.
+enum Step {
+    Deliver(Bytes),
+    Postpone,
+    /// The message is deleted or damaged, or the filter rejects it.
+    Skip,
+}
+
+/// The messages that were read for a plan, each with its offset and key.
+#[derive(Default)]
+struct Read {
+    /// Whether a message cannot be read now. It is tried again, not skipped.
+    has_failed: bool,
+    steps: Vec<(QueueOffset, i32, Step)>,
+    next: QueueOffset,
+    /// Number and bytes of the messages for the consumer, including those of other queues.
+    count: usize,
+    bytes: usize,
+}
+
+impl Take<'_> {
+    /// Adds messages of queue `id` to `taken`, first those that are visible again. May block on
+    /// disk I/O.
+    pub fn queue(&self, id: QueueId, taken: &mut Taken) {
+        let room = self.limits.max_messages.saturating_sub(taken.messages.len());
+        let wish = (self.recipient, self.selection);
+        let plan = |cursor: &mut Cursor| cursor.plan(self.now, room, wish, self.is_online);
+        let Some(plan) = self.progress.update(self.offsets, id, plan) else {
+            return taken.look_again_at(Some(self.now));
+        };
+        taken.look_again_at(plan.next_visible);
+        let (count, bytes) = (taken.messages.len(), taken.bytes);
+        let mut read = Read { next: plan.next, count, bytes, ..Read::default() };
+        if self.read_again(id, &plan, &mut read) {
+            self.read_new(id, &plan, &mut read);
+        }
+        taken.look_again_at(read.has_failed.then_some(TimestampMs(self.now.0 + RETRY_MS)));
+        if read.steps.is_empty() && read.next == plan.next {
+            return;
+        }
+        taken.is_full = self.is_full(&read);
+        let note = |cursor: &mut Cursor| self.note(cursor, id, &plan, read, taken);
+        self.progress.update(self.offsets, id, note);
+        // If no message was taken, later ones may be deliverable now.
+        taken.look_again_at(Some(self.now));
+    }
+
+    fn is_full(&self, read: &Read) -> bool {
+        read.count >= self.limits.max_messages || read.bytes >= self.limits.memory_bytes
+    }
+
+    /// Reads the visible open messages. Returns false if it has not read all of them.
+    fn read_again(&self, id: QueueId, plan: &Plan, read: &mut Read) -> bool {
+        for &offset in &plan.again {
+            if self.is_full(read) {
+                return false;
+            }
+            let found = self.read(id, offset, 1);
+            if found.status == ReadStatus::OffsetFoundNull {
+                read.has_failed = true;
+                return false;
+            }
+            let record = found.records.first().and_then(|bytes| self.judge(bytes));
+            match record.filter(|(at, ..)| *at == offset) {
+                Some((_, key, step)) => read.add(offset, key, step),
+                None => read.add(offset, 0, Step::Skip),
+            }
+        }
+        true
+    }
+
+    /// Reads messages that the group has not read yet.
+    fn read_new(&self, id: QueueId, plan: &Plan, read: &mut Read) {
+        let most_steps = read.steps.len() + plan.room;
+        while !self.is_full(read) && read.steps.len() < most_steps {
+            let found = self.read(id, read.next, self.limits.max_messages - read.count);
+            read.has_failed = found.status == ReadStatus::OffsetFoundNull;
+            if found.next_offset == read.next {
+                return;
+            }
+            if std::mem::replace(&mut read.next, found.next_offset) > found.next_offset {
+                return;
+            }
+            for (offset, key, step) in found.records.iter().filter_map(|bytes| self.judge(bytes)) {
+                match step {
+                    Step::Skip => {}
+                    _ if plan.blocked.contains(&key) => read.add(offset, key, Step::Postpone),
+                    step => read.add(offset, key, step),
+                }
+            }
+        }
+    }
+
+    fn read(&self, id: QueueId, offset: QueueOffset, max_messages: usize) -> ReadResult {
+        let (topic, limits) = (&self.progress.topic, ReadLimits { max_messages, ..self.limits });
+        match self.selection {
+            // The filter does not apply to the retries of other topics.
+            Selection::OnlyKey(_) => self.store.read(topic, id, offset, &limits, &|_| true),
+            _ => self.store.read(topic, id, offset, &limits, self.filter),
+        }
+    }
+
+    /// Returns the offset and key of a message, and whether it is for this consumer.
+    fn judge(&self, bytes: &Bytes) -> Option<(QueueOffset, i32, Step)> {
+        let record = Record::decode(bytes).ok()?;
+        let names = [property::TAGS, property::SHARDING_KEY, property::RETRY_TOPIC];
+        let [tag, message_group, first_topic] = property_values(record.properties, names);
+        let is_retry = matches!(self.selection, Selection::OnlyKey(_));
+        let first_topic = first_topic.unwrap_or(self.topic);
+        let key = if is_retry { Some(first_topic) } else { message_group };
+        let step = if is_retry && first_topic != self.topic {
+            Step::Postpone
+        } else if self.filter.wants_tag(tag) && (!is_retry || self.filter.wants_record(bytes)) {
+            Step::Deliver(bytes.clone())
+        } else {
+            Step::Skip
+        };
+        Some((record.queue_offset, key.map_or(0, string_hash), step))
+    }
+
+    /// Notes in the cursor what was read, and adds the deliveries to `taken`.
+    fn note(&self, cursor: &mut Cursor, id: QueueId, plan: &Plan, read: Read, taken: &mut Taken) {
+        if !cursor.allows(plan, self.now) {
+            return;
+        }
+        if read.next < plan.next {
+            // The cursor is beyond the end of the queue.
+            return cursor.reset(read.next);
+        }
+        cursor.read_to(read.next);
+        taken.bytes = read.bytes;
+        let of_other_queues = taken.messages.len();
+        // The offset in a record has no checksum.
+        for (offset, key, step) in read.steps.into_iter().filter(|(at, ..)| *at < read.next) {
+            let record = match step {
+                Step::Deliver(record) => record,
+                Step::Postpone if offset < plan.next => continue,
+                Step::Postpone => {
+                    cursor.postpone(offset, key);
+                    continue;
+                }
+                Step::Skip => {
+                    cursor.close(offset);
+                    continue;
+                }
+            };
+            let deliveries = cursor.deliveries(offset);
+            let (messages, invisible_ms, recipient) = match deliveries > self.most_retries.max(0) {
+                true if cursor.is_acknowledged(offset) => {
+                    cursor.close(offset);
+                    continue;
+                }
+                true => (&mut taken.dead, BURIAL_MS, Recipient::default()),
+                false => (&mut taken.messages, self.invisible_ms, self.recipient.clone()),
+            };
+            cursor.deliver((offset, key), self.now, invisible_ms, recipient);
+            messages.push(Message { queue: id, offset, record, earlier_deliveries: deliveries });
+        }
+        if self.selection == Selection::InOrder {
+            let delivered = taken.messages[of_other_queues..].iter().map(|message| message.offset);
+            cursor.keep_order(&Vec::from_iter(delivered));
+        }
+    }
+}
+
+impl Read {
+    fn add(&mut self, offset: QueueOffset, key: i32, step: Step) {
+        if let Step::Deliver(record) = &step {
+            self.count += 1;
+            self.bytes += record.len();
+        }
+        self.steps.push((offset, key, step));
+    }
+}
+
+impl Taken {
+    fn look_again_at(&mut self, time: Option<TimestampMs>) {
+        self.next_visible = self.next_visible.into_iter().chain(time).min();
+    }
+}
+
+impl Message {
+    /// The record for the consumer, whose `reconsumeTimes` includes the earlier deliveries.
+    pub fn counted_record(&self) -> Bytes {
+        if self.earlier_deliveries > 0
+            && let Ok(record) = Record::decode(&self.record)
+        {
+            let reconsume_times = record.reconsume_times.saturating_add(self.earlier_deliveries);
+            let mut bytes = Vec::with_capacity(self.record.len());
+            if (Record { reconsume_times, ..record }).encode_in_any_format(&mut bytes).is_ok() {
+                return bytes.into();
+            }
+        }
+        self.record.clone()
+    }
+}

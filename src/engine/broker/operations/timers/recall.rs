@@ -1,0 +1,66 @@
+//! Takes back a timer message that is not due yet.
+//!
+//! The broker stores a note in the timer topic, which is due at the same time as the message. When the
+//! time comes, the message is dropped.
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::caller::Refusal;
+use crate::engine::broker::parts::appends::NotPut;
+use crate::engine::broker::parts::appends::hidden_messages::{INDEXING, records_with_id};
+use crate::engine::broker::parts::timers::records::{entry_of_record, recall_key};
+use crate::engine::broker::parts::timers::state::QUEUE;
+use crate::engine::protocol::message::properties::{property, property_value, push_property};
+use crate::engine::protocol::message::recall_handle::RecallHandle;
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::TIMER_TOPIC;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::store::Store;
+use crate::engine::util::clock::TimestampMs;
+
+/// Recalls the message of `topic` that `handle` names. Returns its id. Blocks.
+pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refusal> {
+    let refuse = |remark: &'static str| Refusal::new(ResponseCode::SystemError, remark);
+    if broker.config().is_slave() {
+        let remark = "messages are recalled on the master, this is a slave";
+        return Err(Refusal::new(ResponseCode::ServiceNotAvailable, remark));
+    }
+    let handle = RecallHandle::parse(handle).filter(|handle| handle.topic == topic);
+    let handle = handle.ok_or_else(|| refuse("this is no recall handle of the topic"))?;
+    if handle.due <= broker.store.now() {
+        return Err(refuse("the message is delivered already"));
+    }
+    // Without the index, a note for an unknown message is stored and has no effect.
+    let due = match broker.config().message_index_enable {
+        true => {
+            due_of(&broker.store, &handle)?.ok_or_else(|| refuse("there is no such message"))?
+        }
+        false => handle.due,
+    };
+    let mut properties = String::new();
+    push_property(&mut properties, property::TIMER_OUT_MS, &due.to_string());
+    let key = recall_key(&handle.topic, &handle.message_id);
+    push_property(&mut properties, property::TIMER_DELETED_KEY, &key);
+    push_property(&mut properties, property::REAL_TOPIC, &handle.topic);
+    // The timers of Apache 5 stop at an overdue record without a queue.
+    push_property(&mut properties, property::REAL_QUEUE_ID, "0");
+    let mut puts = broker.appender.flushed();
+    let note = broker.appender.record((TIMER_TOPIC, QUEUE), b"", &properties);
+    let added = puts.add(&note).map_err(NotPut::from).and_then(|()| puts.submit());
+    let stored = added.and_then(|outcome| outcome.first_blocking());
+    stored.map_err(|error| Refusal::new(ResponseCode::SystemError, error.to_string()))?;
+    // A round of deliveries reads the clock first, and then the notes that are dispatched.
+    if !broker.store.wait_for_dispatch(INDEXING) || due <= broker.store.now() {
+        return Err(refuse("the message was delivered in this moment"));
+    }
+    Ok(handle.message_id)
+}
+
+/// When the message of `handle` is due. Apache rounds this time down, so its handles name a later one.
+fn due_of(store: &Store, handle: &RecallHandle) -> Result<Option<TimestampMs>, Refusal> {
+    let found = records_with_id(store, TIMER_TOPIC, &handle.message_id)?;
+    let found = found.iter().filter_map(|bytes| Record::decode(bytes).ok());
+    let of_topic = found
+        .filter(|r| property_value(r.properties, property::REAL_TOPIC) == Some(&*handle.topic));
+    let times = of_topic.map(|record| entry_of_record(&record).due);
+    Ok(times.filter(|due| *due <= handle.due).max())
+}

@@ -1,0 +1,116 @@
+//! Reads the state of transactions from the log (`broker.md` 5.9, `store.md` 5.2).
+//!
+//! A half message is a message that consumers cannot see until its transaction is committed. A note in
+//! the op topic (`RMQ_SYS_TRANS_OP_HALF_TOPIC`) marks it as finished.
+
+use std::ops::DerefMut;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::parts::appends::hidden_messages::{Detour, units_from};
+use crate::engine::broker::parts::catalog::offsets::Offsets;
+use crate::engine::broker::parts::transactions::{Half, Ledger};
+use crate::engine::protocol::message::properties::{property, property_value, with_properties};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+use crate::engine::store::{Store, StoreError};
+
+/// The queue in which new half messages are stored.
+pub const HALF_QUEUE: QueueId = QueueId(0);
+/// Tag of notes about finished half messages (`TransactionalMessageUtil.REMOVETAG`).
+pub const DONE_TAG: &str = "d";
+
+/// Where to store a half message, or the refusal if `rejectTransactionMessage` is on.
+pub fn detour(
+    config: &BrokerConfig,
+    real_place: (&str, QueueId),
+    properties: &str,
+) -> Result<Detour, Reply> {
+    if config.reject_transaction_message {
+        let ip = &config.broker_ip1;
+        let remark = format!("the broker[{ip}] sending transaction message is forbidden");
+        return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+    }
+    // The checks would take the note of another transaction for that of this one.
+    let properties = with_properties(properties, &[(property::PREPARED_QUEUE_OFFSET, None)]);
+    Ok(Detour::new((HALF_TOPIC, HALF_QUEUE), real_place, &properties))
+}
+
+/// The group whose offsets are the progress of the checks.
+pub const CHECK_GROUP: &str = "CID_RMQ_SYS_TRANS";
+
+/// The progress of the checks in the topic of half messages or in that of their notes.
+pub fn check_progress(store: &Store, offsets: &Offsets, topic: &str) -> QueueOffset {
+    let saved = offsets.get(CHECK_GROUP, topic, HALF_QUEUE).unwrap_or_default();
+    saved.clamp(QueueOffset(0), store.max_offset(topic, HALF_QUEUE))
+}
+
+/// Builds the ledger from the log. Blocks.
+pub fn load_ledger(store: &Store, offsets: &Offsets) -> Result<Ledger, StoreError> {
+    let mut ledger = Ledger::default();
+    // The progress in the notes is read first, because the checks move it last.
+    let from =
+        [OP_HALF_TOPIC, HALF_TOPIC].map(|topic| (topic, check_progress(store, offsets, topic)));
+    for (topic, from) in from {
+        for unit in units_from(store, (topic, HALF_QUEUE), from) {
+            let Some(bytes) = store.record_of(&unit?)? else { continue };
+            let Ok(record) = Record::decode(&bytes) else { continue };
+            let half = Half::of(&record);
+            if topic == OP_HALF_TOPIC {
+                finished_by(store, &record)?
+                    .into_iter()
+                    .for_each(|offset| ledger.end(offset, None));
+            } else if half.origin != half.physical {
+                ledger.copied(half);
+            }
+        }
+    }
+    ledger.pass(from[1].1);
+    Ok(ledger)
+}
+
+/// Whether the half message at `offset` was stored before `note` in the log. It was not if the queue
+/// counts from 0 again, as on a slave that has copied notes but no half message.
+fn is_before(store: &Store, offset: QueueOffset, note: PhysicalOffset) -> Result<bool, StoreError> {
+    let unit = store.units(HALF_TOPIC, HALF_QUEUE, offset, 1)?.pop();
+    Ok(unit.map_or_else(
+        || offset < store.min_offset(HALF_TOPIC, HALF_QUEUE),
+        |unit| unit.physical_offset <= note,
+    ))
+}
+
+/// The offsets of the half messages that `note` marks as finished. A note of Apache 5 lists several,
+/// each followed by a comma.
+pub fn finished_by(store: &Store, note: &Record<'_>) -> Result<Vec<QueueOffset>, StoreError> {
+    if property_value(note.properties, property::TAGS) != Some(DONE_TAG) {
+        return Ok(Vec::new());
+    }
+    let listed = std::str::from_utf8(note.body).unwrap_or_default().split(',');
+    let offsets = listed.filter_map(|offset| offset.parse().ok()).map(QueueOffset);
+    offsets
+        .filter_map(|half| {
+            is_before(store, half, note.physical_offset)
+                .map(|is_before| is_before.then_some(half))
+                .transpose()
+        })
+        .collect()
+}
+
+/// The topic and queue to which the producer sent a half message.
+pub fn real_place<'a>(half: &Record<'a>) -> Option<(&'a str, QueueId)> {
+    let topic = property_value(half.properties, property::REAL_TOPIC)?;
+    let queue = property_value(half.properties, property::REAL_QUEUE_ID)?.parse().ok()?;
+    Some((topic, QueueId(queue)))
+}
+
+impl Broker {
+    /// Locks the ledger of transactions, and loads it if necessary. Blocks.
+    pub(in crate::engine::broker) fn ledger(
+        &self,
+    ) -> Result<impl DerefMut<Target = Ledger>, StoreError> {
+        self.transactions.lock(|| load_ledger(&self.store, &self.offsets))
+    }
+}

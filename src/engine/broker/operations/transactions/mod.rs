@@ -1,0 +1,228 @@
+//! Commits transactions and rolls them back (`broker.md` 5.9, `store.md` 5.2).
+//!
+//! Everything is persisted in the commit log, in Apache's format. A commit stores the final message for
+//! consumers. A commit or rollback also stores a note that marks the half message as finished. Only the
+//! first decision counts (`parts/transactions.rs`).
+
+pub mod half_messages;
+
+use std::sync::Arc;
+
+use super::caller::{Caller, Refusal};
+use super::send::checks::message_illegal;
+use super::transactions::half_messages::{DONE_TAG, HALF_QUEUE, real_place};
+use crate::engine::broker::Broker;
+use crate::engine::broker::acl::Actions;
+use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::parts::appends::hidden_messages::real_topic;
+use crate::engine::broker::parts::appends::{Appender, NotPut, Outcome, Puts};
+use crate::engine::broker::parts::timers;
+use crate::engine::broker::parts::timers::levels::Delay;
+use crate::engine::broker::parts::transactions::{Decision, Half, Standing};
+use crate::engine::broker::parts::waiting::busy::busy_for;
+use crate::engine::broker::parts::waiting::lanes::Class;
+use crate::engine::protocol::headers::messages::transaction::EndTransactionHeader;
+use crate::engine::protocol::message::properties::{
+    property, property_value, push_property, with_properties,
+};
+use crate::engine::protocol::message::record::{Record, RecordLimit};
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
+use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
+use crate::engine::remoting::frame::Reply;
+use crate::engine::store::{AppendStatus, StoreError};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::spawn_blocking;
+
+/// A decision that is submitted to the append thread.
+pub struct Submitted {
+    broker: Arc<Broker>,
+    /// Offset of the current copy of the half message.
+    half: QueueOffset,
+    outcome: Outcome,
+}
+
+impl Submitted {
+    /// Waits until the decision is stored. Do not drop the future: if the decision is not stored, the
+    /// transaction must become open again.
+    pub async fn stored(self) -> Result<(), Refusal> {
+        let Self { broker, half, outcome } = self;
+        let Err(error) = outcome.first().await else { return Ok(()) };
+        let refusal = not_ended(&broker.config(), &error);
+        if is_surely_missing(&error) {
+            drop(
+                spawn_blocking(move || broker.ledger().map(|mut ledger| ledger.reopen(half))).await,
+            );
+        }
+        Err(refusal.into())
+    }
+}
+
+/// Whether the log does not contain the records that failed with `error`, and never will.
+fn is_surely_missing(error: &NotPut) -> bool {
+    match error {
+        NotPut::Refused(_) | NotPut::Limit(_) => true,
+        NotPut::Failed(status) => !status.is_written() && *status != AppendStatus::NotCommitted,
+        NotPut::Unknown => false,
+    }
+}
+
+/// The answer if the result of a transaction is not stored, as in
+/// `EndTransactionProcessor.sendFinalMessage`.
+fn not_ended(config: &BrokerConfig, error: &NotPut) -> Reply {
+    tracing::warn!(%error, "the end of a transaction is not stored");
+    let refuse = |code, remark| Reply::refuse(code, remark);
+    match error {
+        NotPut::Refused(reason) if busy_for(*reason).is_some() => {
+            refuse(ResponseCode::SystemError, "OS page cache busy, please try another machine")
+        }
+        NotPut::Refused(_) | NotPut::Failed(AppendStatus::DiskFull) => {
+            refuse(ResponseCode::ServiceNotAvailable, "Service not available now.")
+        }
+        NotPut::Failed(AppendStatus::FileFailed) => {
+            refuse(ResponseCode::SystemError, "Create mapped file failed.")
+        }
+        NotPut::Failed(AppendStatus::TooLarge) | NotPut::Limit(_) => message_illegal(config),
+        NotPut::Failed(_) | NotPut::Unknown => refuse(ResponseCode::SystemError, "UNKNOWN_ERROR"),
+    }
+}
+
+/// Checks the half message that `header` names, and submits the records that `decision` requires to
+/// the append thread. Returns `None` if the decision only repeats the first one. Blocks.
+pub fn decide(
+    broker: &Arc<Broker>,
+    caller: &Caller,
+    header: &EndTransactionHeader,
+    decision: Decision,
+) -> Result<Option<Submitted>, Refusal> {
+    if broker.config().is_slave() {
+        return Err(Refusal::new(ResponseCode::SlaveNotAvailable, NO_REMARK));
+    }
+    // Cleaning may just have taken the half message out of the log. The next round of deliveries
+    // reports a failure.
+    if !broker.store.rescued().is_empty() {
+        let mut state = broker.timers.state.lock();
+        drop(broker.rescue().restore(state.get_or_insert_with(|| broker.load_timers())));
+    }
+    let missing = || wrong("Find prepared transaction message failed");
+    let mut ledger = broker.ledger()?;
+    let read = |offset| match broker.store.record_at(offset, None) {
+        // No record begins there.
+        Err(StoreError::Record { .. }) => Ok(None),
+        read => read,
+    };
+    let mut bytes = read(header.commit_log_offset)?;
+    let is_named = bytes.is_some();
+    // Cleaning may have deleted the first copy.
+    if !is_named && let Some(newest) = ledger.newest(header.commit_log_offset) {
+        bytes = read(newest.physical)?;
+    }
+    let bytes = bytes.ok_or_else(missing)?;
+    caller.check_record(&bytes, Actions::PUB)?;
+    let record = Record::decode(&bytes).map_err(|_| missing())?;
+    check_half(&record, header, is_named)?;
+    let half = Half::of(&record);
+    let current = ledger.newest(half.origin).unwrap_or(half);
+    match ledger.standing(&current) {
+        Standing::Ended(Some(first)) if first == decision => return Ok(None),
+        Standing::Ended(_) => return Err(wrong("the transaction was decided or given up before")),
+        Standing::Open | Standing::Copied => {}
+    }
+    let mut puts =
+        broker.appender.flushed().for_client(Class::Transaction.patience(&broker.config()));
+    let delivers =
+        decision == Decision::Commit && !broker.store.is_deleted(real_topic(&record), half.origin);
+    let mut added = Ok(());
+    if delivers {
+        added = add_commit(
+            &mut puts,
+            (&broker.delay, broker.store.now()),
+            &record,
+            real_place(&record).ok_or_else(missing)?,
+        );
+    }
+    let added =
+        added.and_then(|()| add_done(&mut puts, &broker.appender, current.offset, delivers));
+    let submitted = added.map_err(NotPut::from).and_then(|()| puts.submit());
+    let outcome = submitted.map_err(|error| not_ended(&broker.config(), &error))?;
+    ledger.end(current.offset, Some(decision));
+    broker.stats.events.count(real_topic(&record), |totals| match decision {
+        Decision::Commit => totals.commits += 1,
+        Decision::Rollback => totals.rollbacks += 1,
+    });
+    Ok(Some(Submitted { broker: broker.clone(), half: current.offset, outcome }))
+}
+
+fn wrong(remark: &'static str) -> Refusal {
+    Refusal::new(ResponseCode::SystemError, remark)
+}
+
+/// Checks that `half` is the half message that `header` names, or a copy of it unless `is_named`.
+fn check_half(
+    half: &Record<'_>,
+    header: &EndTransactionHeader,
+    is_named: bool,
+) -> Result<(), Refusal> {
+    // Every half message has a producer group. For other messages, Apache answers with an
+    // exception.
+    if property_value(half.properties, property::PRODUCER_GROUP) != Some(&*header.producer_group) {
+        return Err(wrong("The producer group wrong"));
+    }
+    if is_named && half.queue_offset != header.tran_state_table_offset {
+        return Err(wrong("The transaction state table offset wrong"));
+    }
+    if is_named && half.physical_offset != header.commit_log_offset {
+        return Err(wrong("The commit log offset wrong"));
+    }
+    // Only half messages can be committed. Any other message would be stored a second time.
+    if half.topic != HALF_TOPIC {
+        return Err(wrong("Find prepared transaction message failed"));
+    }
+    Ok(())
+}
+
+/// Adds the final message.
+fn add_commit(
+    puts: &mut Puts<'_>,
+    (delay, now): (&Delay, TimestampMs),
+    half: &Record<'_>,
+    (topic, queue_id): (&str, QueueId),
+) -> Result<(), RecordLimit> {
+    let level = property_value(half.properties, property::DELAY);
+    let level = level.and_then(|level| level.parse().ok()).unwrap_or(0);
+    // Like Apache, only changes the properties if the message is delayed.
+    let undelayed = with_properties(half.properties, &[(property::TRANSACTION_PREPARED, None)]);
+    let detour = delay.detour(level, (topic, queue_id), &undelayed);
+    let timed = || timers::detour((topic, queue_id), &undelayed, now).ok().flatten();
+    let detour = detour.or_else(timed);
+    let (topic, queue_id, properties) = match &detour {
+        Some(detour) => (detour.topic, detour.queue_id, detour.properties.as_str()),
+        None => (topic, queue_id, half.properties),
+    };
+    puts.add(&Record {
+        topic,
+        queue_id,
+        properties,
+        sys_flag: half.sys_flag & !sys_flag::TRANSACTION_MASK | sys_flag::TRANSACTION_COMMIT,
+        prepared_transaction_offset: half.physical_offset,
+        ..half.clone()
+    })
+}
+
+/// Adds the note that a half message is finished. With `joined`, the note is stored if and only if
+/// the previous record is.
+fn add_done(
+    puts: &mut Puts<'_>,
+    appender: &Appender,
+    half: QueueOffset,
+    joined: bool,
+) -> Result<(), RecordLimit> {
+    let body = half.to_string();
+    let mut properties = String::new();
+    push_property(&mut properties, property::WAIT, "true");
+    push_property(&mut properties, property::TAGS, DONE_TAG);
+    let place = (OP_HALF_TOPIC, HALF_QUEUE);
+    let note = appender.record(place, body.as_bytes(), &properties);
+    if joined { puts.add_joined(&note) } else { puts.add(&note) }
+}

@@ -1,0 +1,256 @@
+//! Reads the timer topic into the timetable, and delivers the messages that are due.
+//!
+//! The progress is saved as a note in the topic `rmq_sys_timer_progress` (`format.md`, "Progress
+//! of timers"). A note follows the deliveries that it describes, so every copy of the log that has
+//! the note has them too. After a crash, messages can be delivered twice, but none is lost.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+
+use super::apache_files::Checkpoint;
+use super::levels::Delay;
+use super::records::{copy_of, entries_of};
+use super::schedule::{Delivered, Entry, Timetable};
+use crate::engine::broker::parts::appends::copies::{add_copy, store_each};
+use crate::engine::broker::parts::appends::hidden_messages::{real_topic, units_from};
+use crate::engine::broker::parts::appends::{Appender, NotPut};
+use crate::engine::protocol::bodies::groups::offsets::TimerProgress;
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::{TIMER_PROGRESS_TOPIC, TIMER_TOPIC};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::store::{Store, StoreError};
+use crate::engine::util::clock::TimestampMs;
+
+/// The only queue of the timer topic.
+pub(in crate::engine::broker) const QUEUE: QueueId = QueueId(0);
+/// Most messages that are delivered together.
+const BATCH: usize = 256;
+/// Size of the records at which a batch ends, in bytes.
+pub const BATCH_BYTES: usize = 4 << 20;
+/// Number of units that are read at once.
+pub const UNITS: usize = 4096;
+/// Shortest time between two notes about the progress.
+pub(in crate::engine::broker) const SAVE_PERIOD: Duration = Duration::from_millis(200);
+/// Most notes that are tried if the newest ones are damaged.
+const NOTES_TRIED: i64 = 64;
+
+/// Version of the notes.
+const FORMAT: u32 = 1;
+/// Name of the files with the order of waiting messages. They exist for a moment only.
+const ORDER_FILE: &str = "timer-order.tmp";
+
+/// Why a round failed and is retried.
+#[derive(Debug, thiserror::Error)]
+pub enum NotDelivered {
+    #[error("{0}")]
+    Read(#[from] StoreError),
+    #[error("{0}")]
+    Put(#[from] NotPut),
+    #[error("the order of the waiting messages cannot be kept: {0}")]
+    Order(#[from] io::Error),
+}
+
+/// The body of a note about the progress.
+#[derive(Serialize, Deserialize)]
+struct Note {
+    format: u32,
+    delivered: Delivered,
+}
+
+/// What the delivery knows about the timer topic.
+pub struct State {
+    timetable: Timetable,
+    order_file: PathBuf,
+    /// `next` is the offset of the first unit that is not in the timetable yet.
+    pub progress: TimerProgress,
+    /// What `delayOffset.json` can say about the progress after the last complete round.
+    summary: Option<TimerProgress>,
+    /// Whether the summary was published since the last note. After a kill, the file has an older one.
+    is_published: bool,
+    /// What the newest note says.
+    saved: Delivered,
+    saved_at: Option<Instant>,
+}
+
+impl State {
+    /// Loads the progress. `root` is the folder of the store. Blocks.
+    pub(in crate::engine::broker) fn load(store: &Store, delay: &Delay, root: &Path) -> Self {
+        let order_file = root.join(ORDER_FILE);
+        Self {
+            timetable: Timetable::new(load_delivered(store, delay), order_file.clone()),
+            order_file,
+            progress: TimerProgress::default(),
+            summary: None,
+            is_published: false,
+            saved: newest_note(store).unwrap_or_default(),
+            saved_at: None,
+        }
+    }
+
+    /// Number of waiting messages, with notes about recalled ones.
+    pub fn waiting(&self) -> usize {
+        self.timetable.waiting().0
+    }
+
+    pub(super) fn next_due(&self) -> Option<TimestampMs> {
+        self.timetable.next_due()
+    }
+
+    pub(in crate::engine::broker) fn waiting_bytes(&self) -> u64 {
+        self.timetable.waiting().1
+    }
+
+    pub(in crate::engine::broker) fn delivered(&self) -> &Delivered {
+        self.timetable.delivered()
+    }
+
+    pub(in crate::engine::broker) fn copy_stored(&mut self, entry: &Entry) {
+        self.timetable.copy_stored(entry);
+    }
+
+    pub(in crate::engine::broker) fn keep_before(&mut self, end: PhysicalOffset) {
+        self.timetable.keep_before(end);
+    }
+
+    /// Sorts new messages, and delivers one batch. Returns when the next message is due. Blocks.
+    pub(in crate::engine::broker) fn deliver_due(
+        &mut self,
+        appender: &Appender,
+    ) -> Result<Option<TimestampMs>, NotDelivered> {
+        self.summary = None;
+        // Read first: a recall that was dispatched before this time is then in the timetable.
+        let now = appender.store.now();
+        let delivered =
+            self.read_new(&appender.store).and_then(|()| self.deliver_batch(appender, now));
+        if matches!(delivered, Err(NotDelivered::Order(_))) || self.timetable.is_mostly_copied() {
+            self.timetable = Timetable::new(self.delivered().clone(), self.order_file.clone());
+            self.progress.next = QueueOffset(0);
+            return delivered.map(|()| Some(now));
+        }
+        delivered?;
+        let next_due = self.timetable.next_due();
+        let until = next_due.map_or(now, |due| now.min(TimestampMs(due.0 - 1)));
+        self.summary = Some(TimerProgress { until, ..self.progress });
+        Ok(next_due)
+    }
+
+    /// Adds messages that are new in the timer topic to the timetable.
+    pub(in crate::engine::broker) fn read_new(
+        &mut self,
+        store: &Store,
+    ) -> Result<(), NotDelivered> {
+        self.progress.next = self.progress.next.max(store.min_offset(TIMER_TOPIC, QUEUE));
+        for unit in units_from(store, (TIMER_TOPIC, QUEUE), self.progress.next) {
+            for entry in entries_of(store, &unit?)? {
+                self.timetable.add(entry)?;
+            }
+            self.progress.next = self.progress.next.plus(1);
+        }
+        Ok(())
+    }
+
+    fn deliver_batch(&mut self, appender: &Appender, now: TimestampMs) -> Result<(), NotDelivered> {
+        let (mut puts, mut added) = (appender.puts(), Vec::new());
+        for entry in self.timetable.take_due(now, (BATCH, BATCH_BYTES))? {
+            let store = &appender.store;
+            if !entry.is_message {
+                if let Some((key, number)) = copy_of(store, &entry)? {
+                    self.timetable.drop_copies_before(&key, entry.due, number);
+                }
+                continue;
+            }
+            let copy = if self.timetable.has_recalls() { copy_of(store, &entry)? } else { None };
+            // After a failed read, the next round gets the same batch.
+            if !self.timetable.is_dropped(entry.due, || copy)
+                && add_copy(store, (entry.offset, entry.size), &mut puts)?
+            {
+                added.push(entry);
+            }
+        }
+        let results = store_each(puts)?;
+        let error = results.iter().find_map(|result| result.err());
+        for (entry, _) in added.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
+            let bytes = appender.store.record_at(entry.offset, Some(entry.size)).ok().flatten();
+            if let Some(record) = bytes.as_deref().and_then(|bytes| Record::decode(bytes).ok()) {
+                appender
+                    .stats
+                    .events
+                    .count(real_topic(&record), |totals| totals.timers_delivered += 1);
+            }
+        }
+        let failed = added.into_iter().zip(results).filter(|(_, result)| result.is_err());
+        self.timetable.settle(failed.map(|(entry, _)| entry).collect());
+        error.map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Whether the progress has changed since the last note.
+    pub(in crate::engine::broker) fn is_unsaved(&self) -> bool {
+        *self.delivered() != self.saved
+    }
+
+    /// Whether a note may be written now without exceeding their rate.
+    pub(in crate::engine::broker) fn may_save(&self) -> bool {
+        self.saved_at.is_none_or(|at| at.elapsed() >= SAVE_PERIOD)
+    }
+
+    /// Appends a note if the progress has changed. Blocks.
+    pub(in crate::engine::broker) fn save(
+        &mut self,
+        appender: &Appender,
+        delay: &Delay,
+    ) -> Result<(), NotPut> {
+        if self.is_unsaved() {
+            let note = Note { format: FORMAT, delivered: self.delivered().clone() };
+            let body = serde_json::to_vec(&note).map_err(|_| NotPut::Unknown)?;
+            self.saved_at = Some(Instant::now());
+            appender.store_note(TIMER_PROGRESS_TOPIC, &body)?;
+            (self.saved, self.is_published) = (note.delivered, false);
+        }
+        if let Some(summary) = self.summary.filter(|own| !self.is_published && own.next.0 > 0) {
+            delay.timers_delivered(summary);
+            self.is_published = true;
+        }
+        Ok(())
+    }
+}
+
+/// The saved progress: that of the newest note, or else the summary in `delayOffset.json`, which is
+/// all that a store of format 2 has. Includes the deliveries of Apache 5. Blocks.
+pub(in crate::engine::broker) fn load_delivered(store: &Store, delay: &Delay) -> Delivered {
+    let of_file = || {
+        let TimerProgress { next, until, .. } = delay.timer_progress();
+        let last = store.units(TIMER_TOPIC, QUEUE, next.plus(-1), 1).ok()?.pop()?;
+        // A time in the future is from a clock that was corrected since.
+        let due = TimestampMs(until.min(store.now()).0 + 1);
+        Some(Delivered::up_to(last.physical_offset.plus(1), due))
+    };
+    let own = newest_note(store).or_else(of_file).unwrap_or_default();
+    match delivered_by_apache(store) {
+        Some((end, due)) => own.and_up_to(end, due),
+        None => own,
+    }
+}
+
+/// Apache 5 has delivered the messages before this offset in the log that were due before this time.
+fn delivered_by_apache(store: &Store) -> Option<(PhysicalOffset, TimestampMs)> {
+    let Checkpoint { read_time, next } = Checkpoint::of_apache(&store.config().root_dir)?;
+    let next = next.min(store.max_offset(TIMER_TOPIC, QUEUE));
+    let last = store.units(TIMER_TOPIC, QUEUE, next.plus(-1), 1).ok()?.pop()?;
+    Some((last.physical_offset.plus(1), read_time))
+}
+
+/// The newest note that can be read. An older one only makes messages repeat.
+fn newest_note(store: &Store) -> Option<Delivered> {
+    let end = store.max_offset(TIMER_PROGRESS_TOPIC, QUEUE);
+    (1..=NOTES_TRIED).find_map(|back| note_at(store, end.plus(-back)))
+}
+
+fn note_at(store: &Store, offset: QueueOffset) -> Option<Delivered> {
+    let unit = store.units(TIMER_PROGRESS_TOPIC, QUEUE, offset, 1).ok()?.pop()?;
+    let bytes = store.record_of(&unit).ok()??;
+    let note: Note = serde_json::from_slice(Record::decode(&bytes).ok()?.body).ok()?;
+    (note.format == FORMAT).then_some(note.delivered)
+}
