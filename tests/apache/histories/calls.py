@@ -25,6 +25,8 @@ def comparable(value):
     if not isinstance(value, dict):
         return value
     value = {key: "own" if key == "store_timestamp" else item % 100 if key == "port" else comparable(item) for key, item in value.items()}
+    if "system_properties" in value:
+        value.setdefault("user_properties", {})
     status = value.pop("status", None)
     return value | {"code": status.get("code"), "reason": status.get("message")} if status else value
 

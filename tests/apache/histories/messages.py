@@ -48,9 +48,10 @@ class Messages(History):
             count = self.pick(1, 3, 9)
             body = batch([self.message() for _ in range(count)])
             fields |= {"batch": True, "properties": properties({"WAIT": "true"})}
+        # Only 4.9 and rmq copy the properties of a batch into each message. Their sum must not fill the answer to a pull.
         limits = {"reconsumeTimes": [None, 3], "unitMode": [None, "0"], "maxReconsumeTimes": [0, INT], "flag": [-1, INT], "queueId": [self.queues, INT],
                   "bornTimestamp": [0, LONG], "topic": ["SCHEDULE_TOPIC_XXXX", "a b", "t" * 256],
-                  "properties": [None, properties({"long": "x" * 30_000}), properties({"long": "x" * 32_768})]}
+                  "properties": [None, properties({"long": "x" * (30_000 // count)}), properties({"long": "x" * 32_768})]}
         note = self.twist(fields, has_limits and limits)
         answers = self.ask(code, fields if code == 10 else dict(zip("abcdefghijklm", fields.values())), body, note=note, changes=True)
         if answers[0].code == 0:
