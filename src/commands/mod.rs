@@ -45,8 +45,8 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Some(shell) = compat::shims::ShellCall::from_arguments(&arguments) {
         return shell.run();
     }
-    let parser = COMMANDS.parser(Help::wanted_by(&arguments)).long_version(parser::LONG_VERSION);
-    let parsed = parser.try_get_matches_from(arguments).and_then(|matches| {
+    let parser = || COMMANDS.parser(Help::wanted_by(&arguments)).long_version(parser::LONG_VERSION);
+    let parsed = cli::spellings::parse(parser, &arguments).and_then(|matches| {
         let global = GlobalArgs::from_arg_matches(&matches)?;
         Ok((matches, global))
     });
@@ -69,7 +69,10 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if row.is_node {
         cli::logging::copy_to_files(&cli, &[row.path], false);
     }
-    let outcome = begin(&cli, row.is_node).and_then(|()| match every {
+    let checked = cli::spellings::check_namesrv(cli.global.namesrv.as_deref(), || {
+        row.parser("", Help::Short)
+    });
+    let outcome = checked.and_then(|()| begin(&cli, row.is_node)).and_then(|()| match every {
         Some(every) => output::watch::watch(&cli, every, || row.run(inner, &cli)),
         None => row.run(inner, &cli),
     });

@@ -8,6 +8,7 @@ use super::cli::command::{Command, JsonForm};
 use super::cli::common_args::GlobalArgs;
 use super::cli::error::{CommandError, CommandResult, Kind};
 use super::cli::invocation::Cli;
+use super::cli::spellings;
 use super::cli::values::Start;
 use super::output::selection::ViewArgs;
 use super::output::{self, fitting::wrapped};
@@ -18,12 +19,18 @@ use crate::engine::util::generics::SortIndirect;
 /// Version, commit and target, for `rmq --version`. Manual pages and `-V` have only the version.
 pub const LONG_VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("RMQ_BUILD"), ")");
 /// Maximum width of help texts.
-const MAX_WIDTH: usize = 100;
+pub(super) const MAX_WIDTH: usize = 100;
 /// The first commands that a new user should try, for the main help text.
 const FIRST_STEPS: &str = "Start here:
   rmq up
   rmq produce TopicTest hello
   rmq consume TopicTest --from first --exit-at-end";
+/// The end of the main help text.
+const LAST_LINES: &str =
+    "All commands take -n ADDRS for the name servers, and -o FORMAT, such as json.
+More: rmq help COMMAND, rmq help connections, rmq help output";
+/// Commands that the main help text names without their descriptions.
+const RARE: &str = "kill start run namesrv-config ready shutdown find cluster client kv export mirror compare bench store shims man help version";
 
 /// A table of commands.
 pub struct Table {
@@ -55,6 +62,7 @@ pub struct Row {
     /// Documents that `-o json` prints.
     pub json: &'static [JsonForm],
     more_help: &'static str,
+    is_hidden: bool,
     augment: fn(clap::Command) -> clap::Command,
     run: fn(&ArgMatches, &Cli) -> CommandResult,
 }
@@ -87,6 +95,7 @@ pub const fn command<C: Command>(path: &'static str, mqadmin: &'static str) -> R
         exits: C::EXITS,
         json: C::JSON,
         more_help: C::MORE_HELP,
+        is_hidden: false,
         augment: C::augment_args,
         // Unit tests only parse. Without the code of the commands, they compile in half the time.
         run: if cfg!(test) { |_, _| Ok(()) } else { run::<C> },
@@ -108,6 +117,7 @@ fn show_times(matches: &ArgMatches, cli: &Cli) {
     for id in matches.ids().map(clap::Id::as_str) {
         if let (Ok(Some(time)), _) | (_, Ok(Some(Start::At(time)))) =
             (matches.try_get_one::<TimestampMs>(id), matches.try_get_one::<Start>(id))
+            && time.0 > 0
         {
             let time = time.local_text("%Y-%m-%d %H:%M:%S%.3f %:z");
             cli.out.note(&format!("--{} is {time}", id.replace('_', "-")));
@@ -119,6 +129,11 @@ impl Row {
     /// Adds another name of the command, in one word.
     pub const fn alias(self, alias: &'static str) -> Self {
         Self { alias: Some(alias), ..self }
+    }
+
+    /// For a command that only repeats another one: leaves it out of the lists in help texts.
+    pub(super) const fn hidden(self) -> Self {
+        Self { is_hidden: true, ..self }
     }
 
     /// Returns the values of the options in [`ViewArgs`].
@@ -153,7 +168,8 @@ impl Row {
         }
         // `augment_args` replaces the help text of the command by that of `ViewArgs`. With a long
         // help text, clap would print each option of `--help` on several lines.
-        parser
+        spellings::added_to(parser)
+            .hide(self.is_hidden)
             .about(about)
             .long_about(None)
             .after_help(tail)
@@ -229,7 +245,7 @@ impl Table {
                 Arg::new("help")
                     .short('h')
                     .long("help")
-                    .help("Print help; --help adds global options and exit codes")
+                    .help("Print help; --help prints more")
                     .help_heading(None::<&str>)
                     .action(ArgAction::Help)
                     .global(true)
@@ -237,9 +253,7 @@ impl Table {
                     .display_order(998),
             )
             // `augment_args` replaces the help text by that of `GlobalArgs`.
-            .about(
-                "Apache RocketMQ 4.9 and 5 as one fast binary: servers, clients and admin commands",
-            );
+            .about("Apache RocketMQ 4.9 and 5 as one fast binary: servers, clients and tools");
         for row in self.rows() {
             root = self.with_row(root, row, row.path, "", help);
         }
@@ -298,22 +312,30 @@ impl Table {
             text.push_str(&format!("{head}{heading}:{head:#}\n"));
             let about = |word: &&str| root.find_subcommand(word)?.get_about().cloned();
             let named = |word| clap::Command::new(word).about(about(&word).unwrap_or_default());
+            let (rare, main): (Vec<_>, _) = first_words(rows)
+                .into_iter()
+                .partition(|word| RARE.split(' ').any(|rare| rare == *word));
             let list = clap::Command::new("")
                 .disable_help_subcommand(true)
                 .max_term_width(MAX_WIDTH)
                 .help_template("{subcommands}")
-                .subcommands(first_words(rows).into_iter().map(named))
+                .subcommands(main.into_iter().map(named))
                 .render_help();
-            text.push_str(&format!("{}\n\n", list.ansi().to_string().trim_end()));
+            text.push_str(&format!("{}\n", list.ansi().to_string().trim_end()));
+            if !rare.is_empty() {
+                text.push_str(&format!("  Also: {}\n", rare.join(", ")));
+            }
+            text.push('\n');
         }
-        text + &format!("{head}Global options:{head:#}\n{{options}}")
+        text + LAST_LINES
     }
 }
 
-/// Returns the first word of each command, without repetitions.
+/// Returns the first word of each command, without repetitions, and the other names.
 fn first_words(rows: &[Row]) -> Vec<&'static str> {
     let mut words: Vec<_> = rows.iter().filter_map(|row| row.path.split(' ').next()).collect();
     words.dedup();
+    words.extend(rows.iter().filter_map(|row| row.alias));
     words
 }
 
@@ -349,5 +371,50 @@ mod tests {
             }
         }
         assert_eq!(long, LONG);
+    }
+
+    #[test]
+    fn the_main_help_has_60_lines_and_names_each_command_once() {
+        let help = COMMANDS.parser(Help::Full).term_width(80).render_help().to_string();
+        assert!(help.lines().count() <= 60 && help.lines().all(|line| line.len() <= 80), "{help}");
+        let mut named = Vec::new();
+        for line in help.lines().filter_map(|line| line.strip_prefix("  ")) {
+            match line.strip_prefix("Also: ") {
+                Some(rare) => named.extend(rare.split(", ")),
+                None => named.extend(line.split(' ').next()),
+            }
+        }
+        for command in COMMANDS.parser(Help::Full).get_subcommands().map(clap::Command::get_name) {
+            assert_eq!(named.iter().filter(|name| **name == command).count(), 1, "{command}");
+        }
+    }
+
+    #[test]
+    fn other_spellings_mean_the_same() {
+        let meaning = |line: &str| {
+            let words = Vec::from_iter(format!("rmq {line}").split(' ').map(Into::into));
+            let matches = super::spellings::parse(|| COMMANDS.parser(Help::Short), &words).unwrap();
+            let (row, inner) = COMMANDS.chosen(&matches).unwrap();
+            let own = row.parser("", Help::Short);
+            let values = own.get_arguments().map(|arg| {
+                format!("{:?}", inner.get_raw(arg.get_id().as_str()).map(Vec::from_iter))
+            });
+            (row.path, Vec::from_iter(values))
+        };
+        for (other, shown) in [
+            ("topic ls", "topic list"),
+            ("topic rm T", "topic delete T"),
+            ("context rm c", "context remove c"),
+            ("group show -g G", "group describe G"),
+            ("produce hello -t T -k K", "produce T hello --key K"),
+            ("produce T -- -t", "produce -- T -t"),
+            ("consume -t A --topic=B -g G --to last", "consume A B --group G --until last"),
+            ("message list T --to now --limit 3", "message list T --until now --count 3"),
+            ("message by-key -k K T", "message by-key T K"),
+            ("offset reset -t T -g G --to first", "offset reset G T --to first"),
+            ("stats --system", "stats --internal"),
+        ] {
+            assert_eq!(meaning(other), meaning(shown));
+        }
     }
 }

@@ -72,7 +72,7 @@ use super::messages::message::{
 };
 use super::messages::{consume::Consume, produce::Produce};
 use super::parser::{Row, Table, command, view};
-use super::shell::{completions::Completions, man::Man};
+use super::shell::{completions::Completions, help::ShowHelp, help::Version, man::Man};
 use super::toolkit::backup::{create::BackupCreate, restore::BackupRestore, show::BackupShow};
 use super::toolkit::{apply::Apply, compare::Compare, mirror::Mirror};
 
@@ -150,9 +150,9 @@ const SECTIONS: &[(&str, &[Row])] = &[
         view::<TopicRoute>                 ("topic route",              "topicRoute"),
         view::<TopicStatus>                ("topic status",             "topicStatus"),
         view::<TopicDescribe>              ("topic describe",           ""),
-        view::<TopicClusters>              ("topic clusters",           "topicClusterList"),
+        view::<TopicClusters>              ("topic clusters",           "topicClusterList").hidden(),
         command::<TopicUpdate>             ("topic update",             "updateTopic"),
-        command::<TopicPerm>               ("topic perm",               "updateTopicPerm"),
+        command::<TopicPerm>               ("topic perm",               "updateTopicPerm").hidden(),
         command::<TopicOrder>              ("topic order",              "updateOrderConf"),
         command::<TopicDelete>             ("topic delete",             "deleteTopic"),
         view::<GroupList>                  ("group list",               ""),
@@ -166,7 +166,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         view::<ClientList>                 ("client list",              ""),
         view::<OffsetShow>                 ("offset show",              ""),
         command::<OffsetReset>             ("offset reset",             "resetOffsetByTime"),
-        command::<OffsetSkip>              ("offset skip",              "skipAccumulatedMessage"),
+        command::<OffsetSkip>              ("offset skip",              "skipAccumulatedMessage").hidden(),
         command::<OffsetClone>             ("offset clone",             "cloneGroupOffset"),
         view::<Stats>                      ("stats",                    "statsAll"),
         view::<AclList>                    ("acl list",                 "getAclConfig"),
@@ -204,11 +204,11 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<StoreDump>               ("store dump",               ""),
         command::<StoreRepair>             ("store repair",             ""),
         command::<StoreRebuild>            ("store rebuild",            ""),
+        command::<StoreConvert>            ("store convert",            ""),
     ]),
     ("Migration from Apache", &[
         command::<Mqadmin>                 ("mqadmin",                  ""),
         command::<Shims>                   ("shims",                    ""),
-        command::<StoreConvert>            ("store convert",            ""),
     ]),
     ("Command line", &[
         view::<ContextList>                ("context list",             ""),
@@ -218,6 +218,8 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<ContextRemove>           ("context remove",           ""),
         command::<Completions>             ("completions",              ""),
         command::<Man>                     ("man",                      ""),
+        command::<ShowHelp>                ("help",                     ""),
+        command::<Version>                 ("version",                  ""),
     ]),
 ];
 
@@ -235,13 +237,13 @@ const GROUPS: &[(&str, &str)] = &[
     ("context",        "Name clusters, and select the one that commands use"),
     ("dlq",            "List, export, resend and discard dead-letter messages"),
     ("export",         "Export a cluster file, or the metadata, settings and metrics of a cluster"),
-    ("group",          "Manage consumer groups"),
+    ("group",          "Show the lag and members of consumer groups, and manage them"),
     ("kv",             "Manage the key-value configuration of the name servers"),
-    ("message",        "Find, trace, resend and recall messages"),
+    ("message",        "Look at stored messages; trace, resend and recall them"),
     ("namesrv-config", "Show and change the settings of running name servers"),
-    ("offset",         "Show, reset, skip and copy offsets of consumer groups"),
+    ("offset",         "Move consumer groups, to consume messages again or skip them"),
     ("store",          "Check, dump and repair a store directory without a broker"),
-    ("topic",          "Manage topics"),
+    ("topic",          "Create, list, change and delete topics"),
 ];
 
 /// The web console of a name server shows results of the commands in this table.
@@ -294,6 +296,16 @@ impl Command for Man {
     const EXAMPLES: &'static [&'static str] =
         &["rmq man | man -l -", "rmq man ~/.local/share/man/man1"];
     const EXITS: &'static [Kind] = &[Kind::Failed];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        self.print(&COMMANDS, cli)
+    }
+}
+
+/// The help texts describe this table.
+impl Command for ShowHelp {
+    const EXAMPLES: &'static [&'static str] = &["rmq help topic create", "rmq help connections"];
+    const EXITS: &'static [Kind] = &[];
 
     fn run(self, cli: &Cli) -> CommandResult {
         self.print(&COMMANDS, cli)

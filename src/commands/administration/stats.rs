@@ -27,7 +27,7 @@ pub struct Stats {
     active: bool,
     /// Include system topics
     #[arg(long)]
-    system: bool,
+    internal: bool,
 }
 
 impl Command for Stats {
@@ -48,7 +48,7 @@ impl Command for Stats {
             return Err(CommandError::not_found(headline).hint("rmq topic list"));
         }
         topics.retain(|(topic, _)| {
-            only.is_some() || self.system || TopicKind::of(topic, &brokers) == TopicKind::User
+            only.is_some() || self.internal || TopicKind::of(topic, &brokers) == TopicKind::User
         });
         let mut rows = Vec::new();
         let mut failures = Vec::new();

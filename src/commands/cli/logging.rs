@@ -1,15 +1,17 @@
 //! Sets up logging to standard error.
 
+use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
+use tracing::{Event, Subscriber};
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::debug_fn;
-use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 use super::error::{CommandError, CommandResult};
 use super::invocation::Cli;
-use crate::commands::output::{self, log_files};
+use crate::commands::output::{self, Printer, log_files};
 use crate::engine::util::text::INPUT_LOG;
 use crate::engine::util::text::escaping::one_line;
 
@@ -22,10 +24,11 @@ pub(crate) fn copy_to_files(cli: &Cli, roles: &[&str], is_script: bool) {
     log_files::begin(roles, is_script).unwrap_or_else(|problem| cli.out.warn(&problem));
 }
 
-/// Starts logging at the level of `-v`, or else of `RMQ_LOG`. The default is `info` for servers and
-/// `error` for other commands, so that users see when the client library loses or skips a message.
+/// Starts logging at the level of `-v`, or else of `RMQ_LOG`. The default is `info` for servers.
+/// Other commands print warnings instead, so that users see when the client library loses or skips a message.
 pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
     let asked = std::env::var(LOG_VARIABLE).ok().filter(|text| !text.trim().is_empty());
+    let has_log = is_node || cli.global.verbose > 0 || asked.is_some();
     let directives = match (cli.global.verbose, asked, is_node) {
         (0, Some(text), _) => text,
         (0, None, false) => "error".to_owned(),
@@ -41,6 +44,11 @@ pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
             .because(error)
             .hint("write error, warn, info, debug or trace")
     })?;
+    if !has_log {
+        let out = cli.out.with_format(cli.out.format());
+        tracing_subscriber::registry().with(Warnings(out)).with(filter).init();
+        return Ok(());
+    }
     // Values can be names that clients have chosen. They must not begin a line or control a terminal.
     let fields = debug_fn(|line, field, value| {
         let value = format!("{value:?}");
@@ -59,4 +67,22 @@ pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
         .with(filter)
         .init();
     Ok(())
+}
+
+/// Prints events like the warnings of a command.
+struct Warnings(Printer);
+
+impl<S: Subscriber> Layer<S> for Warnings {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let (mut text, mut details, mut cause) = (String::new(), Vec::new(), String::new());
+        event.record(&mut |field: &Field, value: &dyn std::fmt::Debug| match field.name() {
+            "message" => text = format!("{value:?}"),
+            "error" => cause = format!(": {value:?}"),
+            name => details.push(format!("{name} {value:?}")),
+        });
+        if !details.is_empty() {
+            text = format!("{text} ({})", details.join(", "));
+        }
+        self.0.warn(&one_line(&(text + &cause)));
+    }
 }

@@ -8,6 +8,7 @@ pub mod encryption;
 pub mod error;
 pub mod invocation;
 pub mod logging;
+pub(crate) mod spellings;
 pub mod stopping;
 pub mod target;
 pub(crate) mod times;

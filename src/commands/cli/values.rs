@@ -54,10 +54,8 @@ pub enum Start {
 /// Parses a start position: `first`, `last`, `+N`, `-N`, `@N`, or a time as in [`time`].
 pub fn start(text: &str) -> Result<Start, String> {
     let number = |digits: &str| digits.parse::<i64>().ok().filter(|n| *n >= 0);
-    match text {
-        "first" => return Ok(Start::First),
-        "last" => return Ok(Start::Last),
-        _ => {}
+    if let Some(end) = named_end(text) {
+        return Ok(end);
     }
     if let Some(digits) = text.strip_prefix('@') {
         return number(digits)
@@ -77,6 +75,15 @@ pub fn start(text: &str) -> Result<Start, String> {
     })
 }
 
+/// The end of a queue that `word` names, here or in other tools.
+fn named_end(word: &str) -> Option<Start> {
+    match word {
+        "first" | "earliest" | "oldest" | "beginning" => Some(Start::First),
+        "last" | "latest" | "newest" | "end" => Some(Start::Last),
+        _ => None,
+    }
+}
+
 /// Whether the error of [`time`] is more useful for `text` than a list of all positions.
 fn is_like_time(text: &str) -> bool {
     text.chars().filter(char::is_ascii_digit).count() > 4
@@ -85,7 +92,11 @@ fn is_like_time(text: &str) -> bool {
 /// Parses a time that is expected in the past: `10m` for ten minutes ago, `yesterday`, a date and
 /// time with or without a zone, or epoch milliseconds.
 pub fn time(text: &str) -> Result<TimestampMs, String> {
-    times::parse(text, Tense::Past, &Zoned::now())
+    match named_end(text) {
+        Some(Start::First) => Ok(TimestampMs(0)),
+        Some(_) => Ok(TimestampMs::now()),
+        None => times::parse(text, Tense::Past, &Zoned::now()),
+    }
 }
 
 /// Like [`time`], but `10m` means in ten minutes.

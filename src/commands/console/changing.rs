@@ -131,7 +131,7 @@ impl Site {
             done: outcome.error.is_none(),
         };
         if let Err(error) = record.record_in(&viewer.cluster.name_servers) {
-            tracing::error!(?record, %error, "a change is missing in the records");
+            tracing::error!(user = record.user, address = record.address, command = record.command, %error, "a change is missing in the records");
         }
         Answer::new(outcome, began)
     }

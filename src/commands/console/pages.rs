@@ -141,7 +141,7 @@ pub const PAGES: &[Page] = &[
         panel("Settings",                "group describe -- {group}", 60),
         panel("Dead letters",            "dlq list -- {group}", 60).wide(),
     ]).changes(&[
-        change("Reset offsets",          "offset reset --to-time={time=1h} --all-topics{!topic} -- {group} {topic?}").named(),
+        change("Reset offsets",          "offset reset --to={time=1h} --all-topics{!topic} -- {group} {topic?}").named(),
         change("Skip the lag",           "offset skip -- {group} {topic}").named(),
         change("Copy the offsets to another group", "offset clone -- {group} {to} {topic}"),
         change("Resend all dead letters", "dlq resend --all -- {group}"),

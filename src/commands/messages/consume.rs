@@ -30,13 +30,13 @@ const COMMIT_EVERY: Duration = Duration::from_secs(5);
 /// Format of a message with `-o wide`.
 const WIDE: &str = "%d{iso}  %t  %b:%q@%o  %m  [%g]  [%k]  %v";
 
-/// Receive messages and print them
+/// Receive messages as they arrive, alone or in a consumer group
 ///
 /// Prints the body of each message on a line; -f and -o select other formats, and -o wide adds
 /// topic, queue, offset and message id. Messages of one queue are printed in order. Without
 /// --group, the command reads all queues and stores no offsets. With --group, it joins the consumer
 /// group as a member: it shares the queues with the other members and stores offsets. With --group
-/// and one of --exit-at-end, --to, --pull and --queue, the command uses the offsets of the group
+/// and one of --exit-at-end, --until, --pull and --queue, the command uses the offsets of the group
 /// without joining the group.
 ///
 /// A consumer group continues at its stored offsets; --from applies only to queues without a stored
@@ -50,7 +50,7 @@ const WIDE: &str = "%d{iso}  %t  %b:%q@%o  %m  [%g]  [%k]  %v";
 /// With --reply, the command answers requests of `rmq produce --request` and of other clients.
 ///
 /// After Ctrl-C, the command stores the offsets and ends with exit code 0. With --count, --idle,
-/// --to or --exit-at-end, the exit code is 130, because the end was not reached. A message whose body
+/// --until or --exit-at-end, the exit code is 130, because the end was not reached. A message whose body
 /// cannot be decompressed is reported and skipped, and the exit code is 1.
 #[derive(Debug, clap::Args)]
 pub struct Consume {
@@ -83,22 +83,22 @@ pub struct Consume {
     exit_at_end: bool,
     /// Exit before this position: last, offset @N, or a time as in --from
     #[arg(long, value_name = "END", value_parser = end)]
-    to: Option<Start>,
+    until: Option<Start>,
     /// Wait for new messages (the default)
-    #[arg(long, conflicts_with_all = ["exit_at_end", "to"])]
+    #[arg(long, conflicts_with_all = ["exit_at_end", "until"])]
     follow: bool,
     /// Receive all messages instead of a share (broadcasting mode)
-    #[arg(long, requires = "group", conflicts_with_all = ["exit_at_end", "to", "pull", "queue"])]
+    #[arg(long, requires = "group", conflicts_with_all = ["exit_at_end", "until", "pull", "queue"])]
     broadcast: bool,
     /// Lock each queue while it is consumed, so that the group consumes its messages in order
-    #[arg(long, requires = "group", conflicts_with_all = ["exit_at_end", "to", "pull", "queue"])]
+    #[arg(long, requires = "group", conflicts_with_all = ["exit_at_end", "until", "pull", "queue"])]
     orderly: bool,
     /// Reply to send to messages that request one; a format string as for -f
     #[arg(long, value_name = "FORMAT", requires = "group")]
-    #[arg(conflicts_with_all = ["exit_at_end", "to", "pull", "queue"])]
+    #[arg(conflicts_with_all = ["exit_at_end", "until", "pull", "queue"])]
     reply: Option<MessageFormat>,
     /// Record message traces in the topic RMQ_SYS_TRACE_TOPIC
-    #[arg(long, requires = "group", conflicts_with_all = ["exit_at_end", "to", "pull", "queue"])]
+    #[arg(long, requires = "group", conflicts_with_all = ["exit_at_end", "until", "pull", "queue"])]
     trace: bool,
     /// Namespace of the topics and the consumer group
     #[arg(long, value_name = "NAME")]
@@ -163,7 +163,7 @@ enum Ended {
 impl Consume {
     /// Whether an option makes the command end without Ctrl-C.
     fn has_an_end(&self) -> bool {
-        self.count.is_some() || self.exit_at_end || self.to.is_some() || self.idle.is_some()
+        self.count.is_some() || self.exit_at_end || self.until.is_some() || self.idle.is_some()
     }
 
     /// Waits until no message has arrived for `--idle` since `last`.
@@ -177,7 +177,7 @@ impl Consume {
     /// Returns the group to join as a member. Returns `None` if the queues are read without joining
     /// a group.
     fn joins(&self) -> Option<&str> {
-        let reads = self.exit_at_end || self.to.is_some() || self.pull || self.queue.is_some();
+        let reads = self.exit_at_end || self.until.is_some() || self.pull || self.queue.is_some();
         self.group.as_deref().filter(|_| !reads)
     }
 
@@ -264,7 +264,7 @@ impl Consume {
             start: self.from.unwrap_or(otherwise),
             resume: group.is_some(),
             exit_at_end: self.exit_at_end,
-            to: self.to,
+            to: self.until,
         };
         let config = self.client_config(cli)?;
         let consumer = Arc::new(PullConsumer::start(config, group.unwrap_or(TOOLS_GROUP)));

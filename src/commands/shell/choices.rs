@@ -26,7 +26,7 @@ pub(super) fn of(path: &str, id: &str) -> Option<Choices> {
         ("acl set", "topic_rights" | "group_rights") => {
             |typed| after_name(typed, |_| PERMISSIONS.to_vec())
         }
-        ("consume" | "bench consume", "from") => {
+        ("consume" | "bench consume", "from") | ("offset reset", "to") => {
             |_| owned(&["first", "last", "today", "yesterday"])
         }
         ("doctor", "rules") => |_| RULES.iter().map(|rule| rule.code.to_owned()).collect(),

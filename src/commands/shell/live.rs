@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clap::FromArgMatches;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
+use clap_complete::env::Shells;
 
 use super::choices;
 use crate::commands::administration::context::Contexts;
@@ -19,6 +20,7 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::local::nodes::Which;
 use crate::engine::admin::Admin;
 use crate::engine::admin::topics::kind::TopicKind;
+use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::cluster::Clusters;
 use crate::engine::protocol::names::TopicName;
 use crate::engine::protocol::names::is_group_topic;
@@ -51,9 +53,40 @@ enum Kind {
 /// creates the parser of the command line.
 pub fn answer(arguments: &[OsString], parser: fn() -> clap::Command) -> bool {
     let here = std::env::current_dir().ok();
+    let (shells, shell) = (Shells::builtins(), std::env::var(VARIABLE).unwrap_or_default());
+    if let (Some(shell), [_, dashes, words @ ..]) = (shells.completer(&shell), arguments)
+        && dashes == "--"
+        && !words.is_empty()
+    {
+        let (mut parser, mut found) = (parser(), Vec::new());
+        if words.get(1).is_some_and(|word| word == "help") {
+            parser = with_commands_after_help(parser);
+        }
+        // An invalid request counts as answered, without completions.
+        drop(shell.write_complete(&mut parser, words.to_vec(), here.as_deref(), &mut found));
+        let found = without_unasked_flags(&String::from_utf8_lossy(&found), words);
+        drop(Cli::new(GlobalArgs::default()).out.bytes(&[found.as_bytes()]));
+        return true;
+    }
+    // Without words, the variable asks for the script.
     let complete = clap_complete::CompleteEnv::with_factory(parser).var(VARIABLE);
-    // An invalid request counts as answered, without completions.
     complete.try_complete(arguments.iter().cloned(), here.as_deref()).unwrap_or(true)
+}
+
+fn with_commands_after_help(root: clap::Command) -> clap::Command {
+    let topics = ["connections", "output"].map(clap::Command::new);
+    let commands = Vec::from_iter(root.get_subcommands().cloned().chain(topics));
+    root.mut_subcommand("help", |help| help.subcommands(commands))
+}
+
+/// Leaves the flags out of `found`, unless the word that is being typed begins like one.
+fn without_unasked_flags(found: &str, words: &[OsString]) -> String {
+    let at = std::env::var("_CLAP_COMPLETE_INDEX").ok().and_then(|at| at.parse().ok());
+    let is_begun =
+        words.get(at.unwrap_or(words.len() - 1)).is_some_and(|word: &OsString| !word.is_empty());
+    let separator = std::env::var("_CLAP_IFS").unwrap_or_else(|_| "\n".to_owned());
+    Vec::from_iter(found.split(&separator).filter(|one| is_begun || !one.starts_with('-')))
+        .join(&separator)
 }
 
 /// Adds completion to `argument` if it expects a name. `path` is the command, for example
@@ -103,7 +136,9 @@ fn names(kind: Kind, typed: &OsStr) -> Vec<CompletionCandidate> {
         Kind::Node => nodes(),
         kind => of_cluster(kind),
     };
-    fitting(names.unwrap_or_default(), &typed)
+    let names = names.unwrap_or_default();
+    let parts = names.split(String::is_empty).take(if typed.is_empty() { 1 } else { 2 });
+    fitting(parts.flatten().cloned().collect(), &typed)
 }
 
 fn fitting(names: Vec<String>, typed: &str) -> Vec<CompletionCandidate> {
@@ -141,21 +176,26 @@ fn of_cluster(kind: Kind) -> CommandResult<Vec<String>> {
     Ok(names)
 }
 
+/// Returns the names of users. Internal names follow after an empty one.
 async fn ask(
     admin: &Admin,
     kind: Kind,
 ) -> Result<Vec<String>, crate::engine::client::error::ClientError> {
-    let text = |topics: Vec<TopicName>| topics.into_iter().map(|topic| topic.to_string());
-
+    let parted = |all: Vec<String>, is_own: &dyn Fn(&str) -> bool| {
+        let (own, internal): (Vec<_>, _) = all.into_iter().partition(|name| is_own(name));
+        if kind == Kind::UserTopic { own } else { [own, internal].join(&String::new()) }
+    };
     Ok(match kind {
-        Kind::Topic => {
-            text(admin.topic_names().await?).filter(|topic| !is_group_topic(topic)).collect()
-        }
-        Kind::UserTopic => {
+        Kind::Topic | Kind::UserTopic => {
             let (topics, brokers) = tokio::try_join!(admin.topic_names(), admin.all_brokers())?;
-            text(topics).filter(|topic| TopicKind::of(topic, &brokers) == TopicKind::User).collect()
+            parted(topics.iter().map(ToString::to_string).collect(), &|topic| {
+                TopicKind::of(topic, &brokers) == TopicKind::User
+            })
         }
-        Kind::Group => admin.group_names().await?.iter().map(ToString::to_string).collect(),
+        Kind::Group => parted(
+            admin.group_names().await?.iter().map(ToString::to_string).collect(),
+            &is_user_group,
+        ),
         Kind::Broker => {
             let brokers = admin.cluster_info().await?.broker_addr_table;
             brokers.into_keys().map(|name| name.to_string()).collect()

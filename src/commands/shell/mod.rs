@@ -2,6 +2,7 @@
 
 mod choices;
 pub mod completions;
+pub(crate) mod help;
 pub mod json_keys;
 pub mod live;
 pub mod man;

@@ -176,7 +176,7 @@ async fn lead_if_most_complete(
     if now.doubt != Doubt::VotesFrom(best.last) {
         tracing::info!(
             best = best.member,
-            last = ?best.last,
+            last_entry = best.last.map(|id| id.index),
             "too few members are sure of their log: the most complete may lead"
         );
         member.set_doubt(Doubt::VotesFrom(best.last));

@@ -197,8 +197,9 @@ pub fn update(server: &NameServer, connection: &Arc<Connection>, request: &Frame
     if let Err(error) = saved {
         return refuse(format!("cannot write {}: {error}", path.display()));
     }
-    let (keys, values) = (&change.keys, &change.entries);
-    tracing::info!(%keys, ?values, peer = %connection.peer(), "configuration changed");
+    let values = change.entries.iter().map(|(key, value)| format!("{key}={value}"));
+    let (keys, values) = (&change.keys, Vec::from_iter(values).join(", "));
+    tracing::info!(%keys, values, peer = %connection.peer(), "configuration changed");
     change.apply();
     added.apply();
     // Cached routes may be outdated, because `orderMessageEnable` changes their content.

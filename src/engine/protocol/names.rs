@@ -189,6 +189,13 @@ pub struct MessageQueue {
     pub topic: TopicName,
 }
 
+impl MessageQueue {
+    /// The queue for logs: `TOPIC:BROKER:ID`.
+    pub(crate) fn short(&self) -> String {
+        format!("{}:{}:{}", self.topic, self.broker_name, self.queue_id)
+    }
+}
+
 impl fmt::Display for MessageQueue {
     /// Formats the queue like Java's `MessageQueue.toString`. Clients that assign queues by
     /// consistent hashing hash this text.

@@ -514,7 +514,7 @@ impl Connection {
         match waiter {
             // If the caller has just timed out, the answer is dropped.
             Some(waiter) => drop(waiter.send(answer)),
-            None => tracing::debug!(connection = ?self, opaque = answer.opaque, "late answer"),
+            None => tracing::debug!(peer = %self.peer(), opaque = answer.opaque, "late answer"),
         }
     }
 }

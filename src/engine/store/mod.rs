@@ -265,7 +265,7 @@ impl Store {
             }
         }
         self.space.check();
-        tracing::info!(report = ?self.report, "store opened");
+        self.report.log();
         let config = self.config.load_full();
         let mut threads = Threads::new(config.root_dir.clone(), self.refusals.clone());
         threads.start("append", &self.appender, |a| a.submissions.close(), Appender::run)?;

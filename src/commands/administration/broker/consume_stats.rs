@@ -18,7 +18,7 @@ use crate::engine::protocol::names::{BrokerName, GroupName, QueueId, QueueOffset
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
-/// Show the lag of all consumer groups in each queue
+/// Show all lags on a broker; for groups, use `rmq group lag`
 ///
 /// Use --behind to hide the consumer groups that keep up.
 #[derive(Debug, clap::Args)]

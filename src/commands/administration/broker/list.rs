@@ -10,7 +10,7 @@ use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::protocol::names::{BrokerName, ClusterName};
 
-/// List the registered brokers and their addresses
+/// List addresses only; `rmq cluster-list` also asks the brokers
 ///
 /// This asks only the name server. `rmq cluster list` also asks the brokers, and shows their load.
 #[derive(Debug, clap::Args)]

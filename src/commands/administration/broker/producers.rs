@@ -14,7 +14,7 @@ use crate::engine::protocol::names::{BrokerName, ClientId, GroupName};
 use crate::engine::protocol::version::version_name;
 use crate::engine::util::clock::TimestampMs;
 
-/// List the producers that are connected to brokers
+/// List producers by broker; `rmq client list` has all clients
 ///
 /// A producer stays in the list for two minutes after its last heartbeat.
 #[derive(Debug, clap::Args)]

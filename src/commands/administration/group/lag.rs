@@ -8,7 +8,7 @@ use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
 
-/// Show whether consumer groups keep up, and when they catch up
+/// Show how far consumer groups are behind, and when they catch up
 ///
 /// Compares the rate at which each group consumes with the rate of its topics, both over the last
 /// minute. A group is up to date if it consumes its lag within 10 s. For a group that filters by tag,

@@ -9,7 +9,7 @@ use crate::commands::output::view::{Column, View};
 use crate::engine::admin::view::GroupRow;
 use crate::engine::protocol::version::version_name;
 
-/// List consumer groups with their members and lag
+/// List consumer groups with their members and kinds of client
 ///
 /// Lists the consumer groups that brokers know. LAG is the number of messages
 /// that a group has not consumed yet, and BEHIND is the age of the last message that it has consumed.

@@ -11,7 +11,7 @@ use crate::engine::admin::view::{GroupProgress as Progress, ProgressRow};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::names::{GroupName, TopicName};
 
-/// Show offsets and lag of a consumer group in each queue
+/// Show the lag in each queue, to find the one that is stuck
 ///
 /// OFFSET is the offset of the next message to consume, and MAX is the offset after the newest
 /// message. LAG is the difference: the number of messages that the group has not consumed yet. LAST

@@ -133,7 +133,7 @@ impl Plan<'_> {
             return Err(CommandError::failed(headline)
                 .because("online members would overwrite the new offsets with their own")
                 .hint(
-                    "stop them first; --to-time, --to-earliest and --to-latest also work online, for all queues",
+                    "stop them first; --to TIME, --to first and --to last also work online, for all queues",
                 ));
         }
         let moves = |row: &OffsetMove| row.result == WOULD_CHANGE;

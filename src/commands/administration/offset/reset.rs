@@ -7,23 +7,25 @@ use super::moves::{Plan, to_goal};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::time;
+use crate::commands::cli::values::{Start, start, time};
 use crate::engine::admin::Admin;
 use crate::engine::admin::groups::offset::Goal;
 use crate::engine::protocol::names::{GroupName, QueueOffset, RETRY_TOPIC_PREFIX, TopicName};
 use crate::engine::util::clock::TimestampMs;
 
-/// Move a consumer group to another offset or time in a topic
+/// Move a consumer group back, or forward to skip messages
 ///
 /// If no member is online, the command stores the new offsets on the brokers. Otherwise, it asks
 /// the online members to change their offsets, which Java's push consumers support. Members can be
-/// asked only with --to-time, --to-earliest and --to-latest: stop all members before you use
-/// --to-offset, --shift-by, --queue or --broker. With --to-time, online members move to the nearest message, which can
+/// asked to move to a time, to `first` and to `last`: stop all members before you use an offset,
+/// --shift-by, --queue or --broker. For a time, online members move to the nearest message, which can
 /// be the last one before the time. An offset outside a queue is replaced by the nearer end of the queue.
 /// CHANGE is the number of messages that are skipped or, if negative, consumed again.
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("goal").required(true))]
-#[command(override_usage = "rmq offset reset [OPTIONS] <--to-...|--shift-by <N>> <GROUP> [TOPIC]")]
+#[command(
+    override_usage = "rmq offset reset [OPTIONS] <--to <PLACE>|--shift-by <N>> <GROUP> [TOPIC]"
+)]
 pub struct OffsetReset {
     /// Name of the consumer group
     group: String,
@@ -39,18 +41,16 @@ pub struct OffsetReset {
     /// Move only in the queues of this broker
     #[arg(short, long, value_name = "NAME")]
     broker: Option<String>,
-    /// Move to the first message stored since this time: 10m (ago), yesterday, '2026-01-31 12:00',
-    /// 20260131120000 or epoch ms
-    #[arg(long, value_name = "TIME", value_parser = time, group = "goal")]
+    /// Where to continue: first, last (skips the lag), offset @N, or a time such as 10m (ago), yesterday or '2026-01-31 12:00'
+    #[arg(long, value_name = "PLACE", value_parser = place, group = "goal")]
+    to: Option<Start>,
+    #[arg(long, value_name = "TIME", value_parser = time, group = "goal", hide = true)]
     to_time: Option<TimestampMs>,
-    /// Move to the oldest message of each queue
-    #[arg(long, group = "goal")]
+    #[arg(long, alias = "to-first", group = "goal", hide = true)]
     to_earliest: bool,
-    /// Move to the end of each queue, after the newest message
-    #[arg(long, group = "goal")]
+    #[arg(long, alias = "to-last", group = "goal", hide = true)]
     to_latest: bool,
-    /// Move to this offset in each queue
-    #[arg(long, value_name = "N", group = "goal")]
+    #[arg(long, value_name = "N", group = "goal", hide = true)]
     to_offset: Option<i64>,
     /// Move by this number of messages in each queue; backwards if negative
     #[arg(long, value_name = "N", group = "goal", allow_negative_numbers = true)]
@@ -65,8 +65,8 @@ pub struct OffsetReset {
 
 impl Command for OffsetReset {
     const EXAMPLES: &'static [&'static str] = &[
-        "rmq offset reset my-group TopicTest --to-time 10m --dry-run",
-        "rmq offset reset my-group --all-topics --to-earliest --yes",
+        "rmq offset reset my-group TopicTest --to 10m --dry-run",
+        "rmq offset reset my-group --all-topics --to first --yes",
         "rmq offset reset my-group TopicTest --queue 2 --shift-by -100 --yes",
     ];
     const EXITS: &'static [Kind] =
@@ -118,12 +118,23 @@ async fn topics_of(admin: &Admin, group: &GroupName) -> CommandResult<Vec<TopicN
 
 impl OffsetReset {
     fn goal(&self) -> Goal {
-        match (self.to_time, self.to_offset, self.shift_by) {
-            (Some(time), _, _) => Goal::Time(time),
-            (_, Some(offset), _) => Goal::Offset(QueueOffset(offset)),
-            (_, _, Some(count)) => Goal::Shift(count),
-            _ if self.to_latest => Goal::Latest,
+        let to = self.to.or(self.to_time.map(Start::At)).or(self.to_offset.map(Start::Offset));
+        match (to.or(self.to_latest.then_some(Start::Last)), self.shift_by) {
+            (Some(Start::At(time)), _) => Goal::Time(time),
+            (Some(Start::Offset(offset)), _) => Goal::Offset(QueueOffset(offset)),
+            (Some(Start::Last), _) => Goal::Latest,
+            (_, Some(count)) => Goal::Shift(count),
             _ => Goal::Earliest,
         }
+    }
+}
+
+fn place(text: &str) -> Result<Start, String> {
+    match start(text) {
+        Ok(Start::Skip(_) | Start::Tail(_)) => Err(format!("write --shift-by {text}")),
+        Err(_) => {
+            time(text).map(Start::At).map_err(|problem| format!("{problem}; or first, last, @N"))
+        }
+        place => place,
     }
 }

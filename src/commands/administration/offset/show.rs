@@ -13,7 +13,7 @@ use crate::engine::protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
 
-/// Show the offset of a consumer group in each queue
+/// Show a group's offsets and the range in which `reset` can move them
 ///
 /// OFFSET is the offset of the next message to consume, MIN is the offset of the oldest message,
 /// and MAX is the offset after the newest message. A dash means that the group has no offset in

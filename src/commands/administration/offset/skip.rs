@@ -10,7 +10,7 @@ use crate::engine::protocol::names::{GroupName, TopicName};
 
 /// Skip all messages that a consumer group has not consumed
 ///
-/// Same as `rmq offset reset --to-latest`. The skipped messages stay in the topic.
+/// Same as `rmq offset reset --to last`. The skipped messages stay in the topic.
 #[derive(Debug, clap::Args)]
 pub struct OffsetSkip {
     /// Name of the consumer group

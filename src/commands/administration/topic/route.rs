@@ -14,7 +14,7 @@ use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
 use crate::engine::util::generics::SortIndirect;
 
-/// Show the brokers and queues of a topic
+/// Show the route that clients get; `describe` tells more
 ///
 /// This is the route that clients get from the name server.
 #[derive(Debug, clap::Args)]

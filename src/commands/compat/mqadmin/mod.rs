@@ -32,7 +32,7 @@ use crate::commands::compat::options::{
 use crate::commands::compat::usage;
 use crate::engine::admin::servers::outcome::Outcome;
 
-/// Run an mqadmin command, with the same options and output as in Apache RocketMQ
+/// Run a command of Apache's mqadmin, with the same options and output
 ///
 /// Options after the name of the command are those of mqadmin, not of rmq, even if they look the
 /// same, such as `-n`, `-c` and `-h`. Without a name, rmq lists all commands; `rmq mqadmin help

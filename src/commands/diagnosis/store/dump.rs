@@ -38,10 +38,10 @@ pub struct StoreDump {
     #[arg(long, value_name = "OFFSET")]
     from: Option<i64>,
     /// Commit log offset before which to stop
-    #[arg(long, value_name = "OFFSET")]
+    #[arg(long = "until", value_name = "OFFSET")]
     to: Option<i64>,
     /// Maximum number of rows
-    #[arg(long, value_name = "N")]
+    #[arg(long = "count", value_name = "N")]
     limit: Option<u64>,
     /// Include message bodies, except in tables
     #[arg(long)]

@@ -38,7 +38,7 @@ const LARGEST_PAGE: usize = 8 << 20;
 /// Messages with a key that a broker returns (`maxMsgsNumBatch`).
 const MOST_WITH_KEY: i32 = 64;
 
-/// Page through the messages of a topic, with any combination of filters
+/// Like `list`, but page by page, as the console does
 ///
 /// Shows the newest messages first or, with --from or --offset, the oldest ones. A search ends after
 /// 5 s. Notes on standard error name the options for the pages of older and newer messages. --key

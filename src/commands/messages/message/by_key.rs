@@ -11,7 +11,7 @@ use crate::engine::protocol::names::TopicName;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
-/// Find messages by key
+/// Find messages by key, without reading the whole topic
 ///
 /// Searches the index of each broker that has the topic. The oldest message is printed first. If
 /// more than --count messages of a broker match, the broker returns the newest ones. If a broker

@@ -11,7 +11,7 @@ use crate::engine::client::consume::subscription::Filter;
 use crate::engine::protocol::names::{QueueId, TopicName};
 use crate::engine::util::clock::TimestampMs;
 
-/// List messages of a topic by store time
+/// Show the newest messages, or search by time or content
 ///
 /// Shows the newest messages or, with --from, the first ones since that time. Joins no consumer
 /// group and stores no offsets. A note on standard error tells if there are more messages.

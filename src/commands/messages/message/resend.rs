@@ -34,7 +34,7 @@ pub struct MessageResend {
     #[arg(long, conflicts_with = "dry_run")]
     tag: Option<String>,
     /// Keys of the copy, separated by spaces; '' for none [default: the keys of the message]
-    #[arg(long, conflicts_with = "dry_run")]
+    #[arg(long = "key", conflicts_with = "dry_run")]
     keys: Option<String>,
     /// Show the message without sending it
     #[arg(long)]

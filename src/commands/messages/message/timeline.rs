@@ -8,7 +8,7 @@ use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::messages::timeline::{Step, StepKind};
 
-/// Show the delays and retries of a message, and its state in each consumer group
+/// Show what happened to a message; needs no traces
 ///
 /// Finds the copies that brokers store for delays, transactions, retries and dead letters, so the
 /// clients need no traces. Retries of POP and gRPC consumers are not shown.

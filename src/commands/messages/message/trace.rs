@@ -13,7 +13,7 @@ use crate::engine::protocol::name_rules::TRACE_TOPIC;
 use crate::engine::protocol::names::TopicName;
 use crate::engine::util::clock::TimestampMs;
 
-/// Show who sent and who consumed a message, and when
+/// Show the traces that clients have recorded of a message
 ///
 /// Clients record these steps only if message traces are enabled: with --trace in `rmq produce` and
 /// `rmq consume`, with enableMsgTrace in Java. A step appears shortly after it happens. AFTER is

@@ -129,7 +129,7 @@ async fn reset_offsets(
 ) {
     for (queue, offset) in targets {
         if queues.get(&queue).is_some_and(|process| queues.remove(&process)) {
-            tracing::info!(?queue, %offset, group = %queues.group, "offset reset");
+            tracing::info!(queue = %queue.short(), %offset, group = %queues.group, "offset reset");
             // The queue restarts at the committed offset, so the new one is committed first.
             offsets.store(vec![(queue, offset)]).await;
         }

@@ -120,9 +120,9 @@ impl PullLoop {
     async fn note_failure(&mut self, error: &ClientError, started: Instant) {
         let queue = &self.process.queue;
         if std::mem::replace(&mut self.failed, true) {
-            tracing::debug!(?queue, %error, "pull failed again");
+            tracing::debug!(queue = %queue.short(), %error, "pull failed again");
         } else {
-            tracing::warn!(?queue, %error, "pull failed");
+            tracing::warn!(queue = %queue.short(), %error, "pull failed");
         }
         let session = &self.common.session;
         // While the master is unreachable, the loop pulls from its slaves.
@@ -205,7 +205,7 @@ impl PullLoop {
         if !self.common.queues.replace(&self.process, &fresh) {
             return;
         }
-        tracing::warn!(queue = ?fresh.queue, %asked, from = %self.offset, "offset moved");
+        tracing::warn!(queue = %fresh.queue.short(), %asked, from = %self.offset, "offset moved");
         self.in_order = self.common.orderly.as_ref().map(|orderly| orderly.start(&fresh));
         self.process = fresh;
     }

@@ -101,14 +101,14 @@ impl Rebalance {
         for queue in new {
             match self.offsets.first_offset(&queue).await {
                 Ok(offset) => {
-                    tracing::info!(?queue, group = %self.queues.group, %offset, "queue taken over");
+                    tracing::info!(queue = %queue.short(), group = %self.queues.group, %offset, "queue taken over");
                     let (pull_loops, subscription) =
                         (self.pull_loops.clone(), subscription.clone());
                     self.queues
                         .start(queue, |process| pull_loops.run(subscription, process, offset));
                 }
                 Err(error) => {
-                    tracing::warn!(?queue, %error, "cannot tell where to start");
+                    tracing::warn!(queue = %queue.short(), %error, "cannot tell where to start");
                     is_complete = false;
                 }
             }
@@ -131,7 +131,7 @@ impl Rebalance {
             return false;
         }
         let queue = &process.queue;
-        tracing::info!(?queue, group = %self.queues.group, "queue released");
+        tracing::info!(queue = %queue.short(), group = %self.queues.group, "queue released");
         self.offsets.store_progress(std::slice::from_ref(process)).await;
         if let Some(locks) = &self.locks {
             locks.unlock([queue.clone()]).await;

@@ -61,7 +61,7 @@ fn fit_journal_to_log(storage: &Storage, journal: &mut Journal) -> io::Result<()
     }
     let last = last_stored(storage, journal)?;
     if last != journal.last() {
-        tracing::warn!(log_end = %end, ?last, "the commit log lacks the newest entries");
+        tracing::warn!(log_end = %end, last_entry = last.map(|id| id.index), "the commit log lacks the newest entries");
         journal.keep_up_to(last, "the commit log")?;
     }
     let known = journal.log_end();

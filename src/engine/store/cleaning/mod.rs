@@ -152,7 +152,8 @@ impl Cleaning {
             }
         }
         if cleaned != Cleaned::default() {
-            tracing::info!(?cleaned, %log_min, "cleaned");
+            let Cleaned { log_files, queue_files, index_files } = cleaned;
+            tracing::info!(log_files, queue_files, index_files, %log_min, "cleaned");
         }
         Ok(cleaned)
     }
@@ -204,7 +205,8 @@ impl Cleaning {
                 break;
             }
             tracing::info!(
-                path = %path.display(), last_written = ?modified, is_expired, ?used,
+                path = %path.display(), is_expired, used,
+                last_written = modified.and_then(|at| jiff::Timestamp::try_from(at).ok()).map(display),
                 "a commit log file is removed"
             );
             removed += 1;
@@ -216,7 +218,7 @@ impl Cleaning {
         }
         self.space.check();
         if removed == 0 && rules.is_short_of_room(used) {
-            tracing::warn!(?used, "the disk is nearly full, and no file can be removed");
+            tracing::warn!(used, "the disk is nearly full, and no file can be removed");
         }
         round.remind(rules);
         Ok(removed)

@@ -52,6 +52,16 @@ pub struct RecoveryReport {
     pub took: Duration,
 }
 
+impl RecoveryReport {
+    pub(in crate::engine::store) fn log(&self) {
+        tracing::info!(
+            clean = self.clean, scanned_from = %self.scanned_from, log_end = %self.log_end,
+            records = self.records, queues_rebuilt = self.queues_rebuilt,
+            replayed_from = self.replayed_from.map(|at| at.0), took = ?self.took, "store opened"
+        );
+    }
+}
+
 /// Input of the recovery.
 pub struct Recovery<'a> {
     pub config: &'a StoreConfig,
@@ -313,7 +323,7 @@ impl Recovery<'_> {
         let mut from = None;
         for LastUnit { queue, unit } in wrong {
             tracing::error!(
-                topic = %queue.topic(), queue = %queue.id(), max = %queue.max(), ?unit,
+                topic = %queue.topic(), queue = %queue.id(), max = %queue.max(), record = unit.map(|unit| unit.physical_offset.0),
                 "the queue does not end as it should; it is made again from the commit log"
             );
             let own = self.unit_check().cut_back(&queue)?;
@@ -393,8 +403,12 @@ impl Recovery<'_> {
         }
         let aside = set_aside(self.disk, self.log, tail.end)?;
         if aside.is_some() || matches!(tail.cause, EndCause::Damaged { .. }) {
+            let damage = match &tail.cause {
+                EndCause::Damaged { file, problem } => Some(format!("{file}: {problem}")),
+                _ => None,
+            };
             tracing::error!(
-                cause = ?tail.cause, end = %tail.end, copy = ?aside,
+                damage, end = %tail.end, copy = aside.as_ref().map(|path| path.display().to_string()),
                 "the commit log is cut off where good records end"
             );
         }

@@ -99,7 +99,9 @@ pub fn ask(broker: &Broker, session: &Session, question: &Frame) {
             session.command(command_of(Command::VerifyMessage(command)));
         }
         // Clients of RocketMQ 5 ask for their assignment regularly.
-        code => tracing::debug!(?code, client = %session.client, "not passed on to the client"),
+        code => {
+            tracing::debug!(code = code.name(), client = %session.client, "not passed on to the client")
+        }
     }
 }
 

@@ -388,10 +388,14 @@ async fn copy_queue_ends(
         && all.log_end <= store.max_physical_offset()
     {
         let (store, all) = (store.clone(), mem::take(&mut all.queue_ends));
-        *ends = match spawn_blocking(move || store.continue_queues(&all)).await {
-            Ok(Ok(())) => QueueEnds::Adopted,
-            failed => {
-                tracing::warn!(?failed, "the ends of the master's queues are not adopted");
+        let adopted = spawn_blocking(move || store.continue_queues(&all)).await;
+        *ends = match adopted
+            .map_err(|panic| panic.to_string())
+            .and_then(|done| done.map_err(|error| error.to_string()))
+        {
+            Ok(()) => QueueEnds::Adopted,
+            Err(error) => {
+                tracing::warn!(%error, "the ends of the master's queues are not adopted");
                 QueueEnds::Missing
             }
         };

@@ -250,7 +250,7 @@ impl Offsets {
             self.changed.store(true, Ordering::Release);
         }
         if before.is_some_and(|before| before > offset) {
-            tracing::debug!(topic, group, %queue, ?before, %offset, "an offset goes back");
+            tracing::debug!(topic, group, %queue, before = before.map(|at| at.0), %offset, "an offset goes back");
         }
     }
 

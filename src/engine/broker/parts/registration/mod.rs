@@ -222,7 +222,10 @@ impl Registration {
         };
         let master = some(reply.master_addr);
         if other(&self.master, master.clone()) {
-            tracing::info!(?master, "the name servers name another master");
+            tracing::info!(
+                master = master.as_deref().unwrap_or("none"),
+                "the name servers name another master"
+            );
         }
         if let (None, Some(address)) = (&config.ha_master_address, some(reply.ha_server_addr)) {
             other(&self.ha_master, Some(address));

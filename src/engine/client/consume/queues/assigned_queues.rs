@@ -110,7 +110,7 @@ impl AssignedQueues {
     /// rebalance.
     pub fn lose(&self, process: &Arc<ProcessQueue>) {
         if self.remove(process) {
-            tracing::warn!(queue = ?process.queue, group = %self.group, "lock lost");
+            tracing::warn!(queue = %process.queue.short(), group = %self.group, "lock lost");
             self.request_rebalance();
         }
     }

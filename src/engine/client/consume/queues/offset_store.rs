@@ -119,7 +119,7 @@ impl OffsetStore {
             calls.spawn(boxed(async move {
                 for (queue, offset) in offsets {
                     if let Err(error) = session.commit_offset(&group, &queue, offset).await {
-                        tracing::warn!(%group, ?queue, %offset, %error, "offset not stored");
+                        tracing::warn!(%group, queue = %queue.short(), %offset, %error, "offset not stored");
                     }
                 }
             }));
