@@ -63,6 +63,8 @@
 //!
 //! # The rest
 //!
+//! `examples/` has programs with transactions, ordered consumption and administration.
+//!
 //! [`engine`] has protocol, storage, servers and clients, and [`commands`] is the command line on
 //! top. `ARCHITECTURE.md` in the repository describes both.
 

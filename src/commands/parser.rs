@@ -117,11 +117,16 @@ fn show_times(matches: &ArgMatches, cli: &Cli) {
     for id in matches.ids().map(clap::Id::as_str) {
         if let (Ok(Some(time)), _) | (_, Ok(Some(Start::At(time)))) =
             (matches.try_get_one::<TimestampMs>(id), matches.try_get_one::<Start>(id))
-            && time.0 > 0
         {
-            let time = time.local_text("%Y-%m-%d %H:%M:%S%.3f %:z");
-            cli.out.note(&format!("--{} is {time}", id.replace('_', "-")));
+            show_time(cli, id, *time);
         }
+    }
+}
+
+pub(crate) fn show_time(cli: &Cli, option: &str, time: TimestampMs) {
+    if time.0 > 0 {
+        let time = time.local_text("%Y-%m-%d %H:%M:%S%.3f %:z");
+        cli.out.note(&format!("--{} is {time}", option.replace('_', "-")));
     }
 }
 

@@ -114,6 +114,11 @@ fn bash_completes_names_of_the_cluster() {
     assert!(joined.status.success());
     for (line, expected) in [
         ("rmq topic route Ord", &["Orders", "OrdersOld"] as &[&str]),
+        ("rmq consume ", &["Orders", "OrdersOld", "Other"]),
+        ("rmq consume %", &["%RETRY%shoppers"]),
+        ("rmq consume Orders --gr", &["--group"]),
+        ("rmq topic list ", &[]),
+        ("rmq help topic cr", &["create"]),
         ("rmq group progress sh", &["shoppers"]),
         ("rmq topic create New --cluster ", &["DefaultCluster"]),
         ("rmq broker config get --broker ", &["broker-a"]),

@@ -3,6 +3,7 @@
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::view::ClientRow;
 
@@ -19,12 +20,16 @@ impl Command for ClientList {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ClientRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let rows = cli.with_admin(async |admin| Ok(admin.clients().await?))?;
-        if rows.is_empty() {
-            cli.out.note("No clients are connected");
-        }
-        cli.out.list(&rows)
+        cli.out.report(fetch(cli)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli) -> Rows<ClientRow> {
+    let rows = cli.with_admin(async |admin| Ok(admin.clients().await?))?;
+    if rows.is_empty() {
+        cli.out.note("No clients are connected");
+    }
+    Ok(Report::whole(rows))
 }
 
 impl View for ClientRow {

@@ -4,6 +4,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::view::{Found, FoundKind};
 
@@ -24,21 +25,24 @@ impl Command for Find {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<Found>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let text = self.text.trim();
-        if text.is_empty() {
-            return Err(CommandError::usage("there is no text to find"));
-        }
-        let (found, problem) = cli.with_admin(async |admin| Ok(admin.find(text).await?))?;
-        if let Some(problem) = problem {
-            cli.out.list(&found)?;
-            return Err(problem.into());
-        }
-        if found.is_empty() {
-            return Err(CommandError::not_found(format!("nothing is named `{text}`"))
-                .hint("`rmq message list TOPIC --from 1h --body TEXT` searches in messages"));
-        }
-        cli.out.list(&found)
+        cli.out.report(fetch(cli, &self.text)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, text: &str) -> Rows<Found> {
+    let text = text.trim();
+    if text.is_empty() {
+        return Err(CommandError::usage("there is no text to find"));
+    }
+    let (found, problem) = cli.with_admin(async |admin| Ok(admin.find(text).await?))?;
+    if let Some(problem) = problem {
+        return Ok(Report { found, ending: Err(problem.into()) });
+    }
+    if found.is_empty() {
+        return Err(CommandError::not_found(format!("nothing is named `{text}`"))
+            .hint("`rmq message list TOPIC --from 1h --body TEXT` searches in messages"));
+    }
+    Ok(Report::whole(found))
 }
 
 impl View for Found {

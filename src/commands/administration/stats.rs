@@ -7,6 +7,7 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::topics::kind::TopicKind;
@@ -38,49 +39,53 @@ impl Command for Stats {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<FlowRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let only = self.topic.as_deref();
-        let (mut topics, brokers) = cli.with_admin(async |admin| {
-            Ok((admin.traffic(only).await?, admin.all_brokers().await?))
-        })?;
-        if let (Some(topic), true) = (only, topics.is_empty()) {
-            let headline =
-                format!("topic `{topic}` does not exist, or is a retry or dead-letter topic");
-            return Err(CommandError::not_found(headline).hint("rmq topic list"));
-        }
-        topics.retain(|(topic, _)| {
-            only.is_some() || self.internal || TopicKind::of(topic, &brokers) == TopicKind::User
-        });
-        let mut rows = Vec::new();
-        let mut failures = Vec::new();
-        for (topic, traffic) in &topics {
-            failures.push((topic.as_str(), traffic.as_ref().err().map(Failure::from)));
-            rows.extend(traffic.iter().flat_map(flows));
-        }
-        rows.retain(|row| !self.active || row.in_day > 0 || row.out_day.is_some_and(|n| n > 0));
-        cli.out.list(&rows)?;
-        let asked = failures.iter().map(|(topic, failure)| (*topic, failure.as_ref()));
-        conclude("topics have no statistics", asked)
+        let mut report = fetch(cli, self.topic.as_deref(), self.internal)?;
+        report.found.retain(|row| !self.active || row.is_active());
+        cli.out.report(report)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<FlowRow> {
+    let (mut topics, brokers) =
+        cli.with_admin(async |admin| Ok((admin.traffic(only).await?, admin.all_brokers().await?)))?;
+    if let (Some(topic), true) = (only, topics.is_empty()) {
+        let headline =
+            format!("topic `{topic}` does not exist, or is a retry or dead-letter topic");
+        return Err(CommandError::not_found(headline).hint("rmq topic list"));
+    }
+    topics.retain(|(topic, _)| {
+        only.is_some() || with_internal || TopicKind::of(topic, &brokers) == TopicKind::User
+    });
+    let mut rows = Vec::new();
+    let mut failures = Vec::new();
+    for (topic, traffic) in &topics {
+        failures.push((topic.as_str(), traffic.as_ref().err().map(Failure::from)));
+        rows.extend(traffic.iter().flat_map(flows));
+    }
+
+    let asked = failures.iter().map(|(topic, failure)| (*topic, failure.as_ref()));
+    let ending = conclude("topics have no statistics", asked);
+    Ok(Report { found: rows, ending })
 }
 
 /// Messages into a topic, and from there to one consumer group.
 #[derive(Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct FlowRow {
+pub(crate) struct FlowRow {
     /// The topic.
-    topic: TopicName,
+    pub(crate) topic: TopicName,
     /// The consumer group; null if the topic has no consumers.
-    group: Option<GroupName>,
+    pub(crate) group: Option<GroupName>,
     /// Number of messages that the group has not consumed yet; null if the topic has no consumers.
-    behind: Option<i64>,
+    pub(crate) behind: Option<i64>,
     /// Messages stored per second, over the last minute.
-    in_tps: f64,
+    pub(crate) in_tps: f64,
     /// Messages delivered to the group per second, over the last minute.
-    out_tps: Option<f64>,
+    pub(crate) out_tps: Option<f64>,
     /// Messages stored in the last day, as far as it was counted.
-    in_day: i64,
+    pub(crate) in_day: i64,
     /// Messages delivered to the group in the last day, as far as it was counted.
-    out_day: Option<i64>,
+    pub(crate) out_day: Option<i64>,
 }
 
 fn flows(traffic: &TopicTraffic) -> Vec<FlowRow> {
@@ -105,6 +110,12 @@ fn flows(traffic: &TopicTraffic) -> Vec<FlowRow> {
         ..alone
     });
     to_groups.collect()
+}
+
+impl FlowRow {
+    pub(crate) fn is_active(&self) -> bool {
+        self.in_day > 0 || self.out_day.is_some_and(|n| n > 0)
+    }
 }
 
 impl View for FlowRow {

@@ -24,6 +24,10 @@ impl TargetArgs {
         Self { cluster, broker: None }
     }
 
+    pub(crate) fn of_broker(broker: &str) -> Self {
+        Self { cluster: None, broker: Some(broker.to_owned()) }
+    }
+
     /// Returns the selected cluster or broker. Without a selection, returns the only cluster.
     ///
     /// # Errors

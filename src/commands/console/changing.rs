@@ -5,17 +5,19 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use serde_json::Value;
 use tokio::time::Instant;
 
+use super::access::User;
 use super::data::cache::Answer;
-use super::data::panel;
+use super::data::command;
+use super::data::page::{Change, Page};
 use super::data::template::{Values, filled, gaps, typed};
 use super::journal::ConsoleChange;
-use super::pages::{Change, Page};
 use super::scene;
 use super::site::{Site, Viewer, refused};
 use super::views::change::{self, Stage};
+use crate::commands::messages::message_view::MessageView;
+use crate::commands::parser::Table;
 
 use crate::commands::cli::error::CommandError;
 use crate::commands::output::Format;
@@ -59,18 +61,19 @@ impl Site {
             let mut words = words.to_vec();
             let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
             words.insert(end, DRY_RUN.to_owned());
-            return Some(Answer::of(self.ask(words, viewer)).await);
+            let (table, user) = (self.table, viewer.user.clone());
+            let running = spawn_blocking(move || run(table, &words, &user, Arc::default()));
+            return Some(Answer::of(running).await);
         }
-        if let Err(error) = panel::parsed(self.table, words) {
+        if let Err(error) = command::parsed(self.table, words) {
             return Some(Answer::failed(error));
         }
         self.subject(change, values, viewer).await.filter(|subject| subject.error.is_some())
     }
 
-    /// Runs the command that describes what `change` applies to.
+    /// Fetches what `change` applies to.
     async fn subject(&self, change: &Change, values: &Values, viewer: &Viewer) -> Option<Answer> {
-        let words = filled(change.filled_by?, &values.all())?;
-        Some(Answer::of(self.ask(words, viewer)).await)
+        Some(Answer::of(self.fetch(change.filled_by?, values.all(), viewer)).await)
     }
 
     /// Makes a change that a form of the console has confirmed, or previews it.
@@ -107,20 +110,11 @@ impl Site {
 
     /// Runs the command of a change, and records it. Blocks.
     fn make(&self, words: &[String], token: &str, viewer: &Viewer) -> Answer {
-        let (began, meter) = (Instant::now(), Arc::new(Meter::default()));
+        let meter = Arc::new(Meter::default());
         self.meters.lock().insert(token.to_owned(), meter.clone());
         let mut user = viewer.user.clone();
         user.global.yes = true;
-        let (format, asked) = (Format::Json, Asked::default());
-        let outcome = panel::run_with(
-            self.table,
-            &user,
-            words,
-            format,
-            asked,
-            Some(meter),
-            &|row, matches, cli| row.run(matches, cli),
-        );
+        let answer = run(self.table, words, &user, meter);
         self.meters.lock().remove(token);
         self.cache.clear();
         let record = ConsoleChange {
@@ -128,12 +122,12 @@ impl Site {
             user: viewer.user.name.clone(),
             address: viewer.address.clone(),
             command: typed(words),
-            done: outcome.error.is_none(),
+            done: answer.error.is_none(),
         };
         if let Err(error) = record.record_in(&viewer.cluster.name_servers) {
             tracing::error!(user = record.user, address = record.address, command = record.command, %error, "a change is missing in the records");
         }
-        Answer::new(outcome, began)
+        answer
     }
 
     async fn show(
@@ -147,6 +141,16 @@ impl Site {
         scene::respond(self, page, values, viewer, &|scene| change::page(scene, change, stage))
             .await
     }
+}
+
+/// Runs the command line that the dialog shows and the journal records. The result is a list of its rows.
+fn run(table: &Table, words: &[String], user: &User, meter: Arc<Meter>) -> Answer {
+    let (began, mut cli) = (Instant::now(), command::cli_of(user, Format::Json, Asked::default()));
+    cli.out = cli.out.for_change(meter);
+    let error =
+        command::parsed(table, words).and_then(|(row, matches)| row.run(&matches, &cli)).err();
+    let notes = cli.out.collected_notes();
+    Answer { result: Some(Box::new(cli.out.into_kept())), error, notes, ..Answer::since(began) }
 }
 
 /// Why a confirmed change must not be made.
@@ -167,19 +171,17 @@ fn objection(
 
 /// What a form contains at first: the fields of its `subject`.
 fn proposals(subject: Option<Answer>) -> BTreeMap<String, String> {
-    let Some(Value::Object(fields)) = subject.map(|answer| answer.result) else {
+    let Some(MessageView { tag, keys, body, .. }) = subject.as_ref().and_then(Answer::get) else {
         return BTreeMap::new();
     };
-    let text = |value: Value| match value {
-        // A form would change such a text. Without a proposal, the original is kept.
-        Value::String(text) if text.len() > LONGEST_PROPOSAL || printable(&text) != text => None,
-        Value::String(text) => Some(text),
-        Value::Array(items) => {
-            Some(items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "))
-        }
-        _ => None,
-    };
-    fields.into_iter().filter_map(|(name, value)| Some((name, text(value)?))).collect_sorted()
+    // A form would change other texts. Without a proposal, the original is kept.
+    let is_plain = |text: &String| text.len() <= LONGEST_PROPOSAL && printable(text) == **text;
+    let fields = [
+        ("tag", tag.clone().filter(is_plain)),
+        ("keys", Some(keys.join(" "))),
+        ("body", body.clone().filter(is_plain)),
+    ];
+    fields.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?))).collect_sorted()
 }
 
 /// The change that a form has chosen.

@@ -11,16 +11,16 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::access::{ADMIN, User};
-use super::data::panel;
+use crate::commands::administration::acl;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::output::report::{Report, Rows};
+
 use super::directory;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::Format;
-use crate::commands::output::html::Asked;
 use crate::commands::output::view::{Column, View};
-use crate::commands::parser::Table;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::text::versioned;
 
@@ -97,20 +97,20 @@ impl Command for ConsoleChanges {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ConsoleChange>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        show(cli, &|_| true)
+        cli.out.report(fetch(cli, &|_| true)?)
     }
 }
 
 /// Shows the changes that `user` may read in the console of the cluster with these `name_servers`.
-pub(super) fn show_to(user: &User, table: &Table, name_servers: &str, cli: &Cli) -> CommandResult {
+pub(super) fn visible_to(user: &User, name_servers: &str, cli: &Cli) -> Rows<ConsoleChange> {
     // The password of `admin` opens all consoles that write to the file.
     if !user.is_account && user.name.as_deref() == Some(ADMIN) {
-        return show(cli, &|_| true);
+        return fetch(cli, &|_| true);
     }
-    let sees_all = user.is_account && is_administrator(user, table);
+    let sees_all = user.is_account && is_administrator(user, cli);
     // `viewer` reads with the rights of the console, with which these changes were made.
     let is_viewer = !user.is_account && user.name.is_some();
-    show(cli, &|record| {
+    fetch(cli, &|record| {
         let author = record.change.user.as_deref();
         let is_own = author == user.name.as_deref();
         let is_of_console = author.is_none_or(|author| author == ADMIN);
@@ -120,15 +120,15 @@ pub(super) fn show_to(user: &User, table: &Table, name_servers: &str, cli: &Cli)
 }
 
 /// Whether the account of `user` is an administrator on all brokers that know it.
-fn is_administrator(user: &User, table: &Table) -> bool {
-    let words = ["acl", "list"].map(str::to_owned);
-    let listed = panel::run(table, user, &words, Format::Json, Asked::default()).json();
-    let rows = listed["result"].as_array().into_iter().flatten();
-    let mut own = rows.filter(|row| row["account"].as_str() == user.name.as_deref()).peekable();
-    own.peek().is_some() && own.all(|row| row["admin"] == true)
+fn is_administrator(user: &User, cli: &Cli) -> bool {
+    let rows = acl::list::fetch(cli, &TargetArgs::of_cluster(None))
+        .into_iter()
+        .flat_map(|report| report.found);
+    let mut own = rows.filter(|row| Some(&row.account) == user.name.as_ref()).peekable();
+    own.peek().is_some() && own.all(|row| row.admin)
 }
 
-fn show(cli: &Cli, is_shown: &dyn Fn(&Record<ConsoleChange>) -> bool) -> CommandResult {
+fn fetch(cli: &Cli, is_shown: &dyn Fn(&Record<ConsoleChange>) -> bool) -> Rows<ConsoleChange> {
     let mut changes: Vec<ConsoleChange> = Vec::new();
     for file in files() {
         let text = match fs::read_to_string(&file) {
@@ -154,7 +154,7 @@ fn show(cli: &Cli, is_shown: &dyn Fn(&Record<ConsoleChange>) -> bool) -> Command
     if changes.is_empty() {
         cli.out.note("No changes were made");
     }
-    cli.out.list(&changes)
+    Ok(Report::whole(changes))
 }
 
 impl View for ConsoleChange {

@@ -1,11 +1,11 @@
 //! `rmq console`: the web console of a cluster.
 //!
-//! Pages (`views/`) show the JSON results of commands (`data/sources.rs`), which run in this process. The
-//! console therefore has no requests to brokers of its own. `pages.rs` lists the addresses and the changes.
+//! Pages (`views/`) call the same functions as commands (`data/sources.rs`), so the console has no requests
+//! to brokers of its own. `pages/` lists the addresses and the changes; `api/` answers programs.
 
 mod access;
+mod api;
 mod changing;
-mod chinese;
 mod data;
 mod entrance;
 pub mod journal;
@@ -31,7 +31,6 @@ use hyper::Request;
 use hyper::body::Incoming;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
-use tokio::time::MissedTickBehavior;
 use tower::ServiceExt;
 
 use self::access::{Access, Passwords, has_account, password_file};
@@ -51,8 +50,8 @@ use crate::engine::util::addresses::listening::{bindable, listen};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::spawn_blocking;
 
-/// Time before the first figures are recorded. New brokers need it to register.
-const FIRST_SAMPLE: Duration = Duration::from_secs(5);
+/// Seconds before each of the first samples, so that a new cluster has charts at once.
+const FIRST_PAUSES: [u64; 7] = [2, 2, 2, 4, 5, 5, 10];
 /// Connections that the kernel queues.
 const BACKLOG: u32 = 1024;
 /// Number of samples after which the history is saved.
@@ -262,16 +261,14 @@ fn save(site: &Site) {
 }
 
 async fn record(site: &Site) {
-    tokio::time::sleep(FIRST_SAMPLE).await;
-    let mut times = tokio::time::interval(Duration::from_secs(PERIOD_S));
-    times.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    for number in 1_u64.. {
-        times.tick().await;
+    let pauses = FIRST_PAUSES.into_iter().chain(std::iter::repeat(PERIOD_S));
+    for (number, pause) in (1_u64..).zip(pauses) {
+        tokio::time::sleep(Duration::from_secs(pause)).await;
         site.cache.sweep();
-        let table = site.table;
+
         let sampled = site.clusters.all().into_iter().map(|cluster| {
             spawn_blocking(move || {
-                cluster.history.add(TimestampMs::now(), Sample::take(table, &cluster.global));
+                cluster.history.add(TimestampMs::now(), Sample::take(&cluster.global));
                 if number.is_multiple_of(SAVED_EVERY) {
                     cluster.history.save();
                 }

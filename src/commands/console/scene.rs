@@ -8,6 +8,8 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Display;
+use std::marker::PhantomData;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,17 +17,17 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::{join_all, select_all};
 use maud::Markup;
-use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::chinese;
 use super::data::cache::{Answer, Key};
-use super::data::fields::Fields;
+use crate::commands::output::language::chinese;
+
 use super::data::history::History;
-use super::data::sources::{BROKERS, ON_DEMAND, Source};
+use super::data::page::Page;
+use super::data::source::{AnySource, ON_DEMAND, Source};
+use super::data::sources::BROKERS;
 use super::data::template::{Values, filled};
-use super::pages::Page;
 use super::site::{Site, Viewer, html};
 use crate::commands::cli::error::{CommandError, Kind};
 use crate::commands::output::html::{encoded, with_code};
@@ -136,21 +138,36 @@ pub async fn respond(
 }
 
 /// The results of a command, as far as they have arrived.
-pub struct Data {
-    pub source: Source,
+pub struct Data<T>(Fetched, PhantomData<T>);
+
+impl<T: 'static> Data<T> {
+    pub fn get(&self) -> Option<&T> {
+        self.answer.as_ref()?.get()
+    }
+}
+
+impl<T: 'static> Data<Vec<T>> {
+    pub fn rows(&self) -> &[T] {
+        self.get().map_or(&[], Vec::as_slice)
+    }
+}
+
+impl<T> Deref for Data<T> {
+    type Target = Fetched;
+
+    fn deref(&self) -> &Fetched {
+        &self.0
+    }
+}
+
+/// The part of [`Data`] that does not depend on the type of the results.
+pub struct Fetched {
+    pub source: AnySource,
     pub words: Vec<String>,
     pub answer: Option<Arc<Answer>>,
 }
 
-impl Data {
-    pub fn value(&self) -> &Value {
-        self.answer.as_ref().map_or(&Value::Null, |answer| &answer.result)
-    }
-
-    pub fn rows(&self) -> &[Value] {
-        self.value().as_array().map_or(&[], Vec::as_slice)
-    }
-
+impl Fetched {
     pub fn error(&self) -> Option<&CommandError> {
         self.answer.as_ref()?.error.as_ref()
     }
@@ -159,9 +176,14 @@ impl Data {
         self.answer.is_none()
     }
 
-    /// Whether the command has printed results, which can be incomplete.
+    /// Whether there are results, which can be incomplete.
     pub fn is_known(&self) -> bool {
-        !self.value().is_null()
+        self.answer.as_ref().is_some_and(|answer| answer.result.is_some())
+    }
+
+    /// Whether the results are an empty list.
+    pub fn is_empty(&self) -> bool {
+        self.answer.as_ref().is_some_and(|answer| answer.bytes == "[]".len())
     }
 
     /// Whether the command has reported that something does not exist.
@@ -181,28 +203,28 @@ pub struct Scene<'s> {
 
 impl Scene<'_> {
     /// The results of `source`, with the values of the address.
-    pub fn ask(&self, source: Source) -> Data {
+    pub fn ask<T>(&self, source: Source<T>) -> Data<T> {
         self.ask_with(source, &[])
     }
 
     /// Like [`Scene::ask`], with other values for some gaps.
-    pub fn ask_with(&self, source: Source, others: &[(&str, &str)]) -> Data {
-        self.data(source, &self.values_with(others), Need::Content)
+    pub fn ask_with<T>(&self, source: Source<T>, others: &[(&str, &str)]) -> Data<T> {
+        Data(self.data(source.any, &self.values_with(others), Need::Content), source.result)
     }
 
     /// Like [`Scene::ask`], for results that must not delay the page.
-    pub fn peek(&self, source: Source) -> Data {
-        self.data(source, &self.values.path, Need::Aside)
+    pub fn peek<T>(&self, source: Source<T>) -> Data<T> {
+        Data(self.data(source.any, &self.values.path, Need::Aside), source.result)
     }
 
     /// Like [`Scene::ask`], for the result that shows whether the subject of the page exists.
-    pub fn require(&self, source: Source) -> Data {
+    pub fn require<T>(&self, source: Source<T>) -> Data<T> {
         self.require_with(source, &[])
     }
 
     /// Like [`Scene::require`], with other values for some gaps.
-    pub fn require_with(&self, source: Source, others: &[(&str, &str)]) -> Data {
-        self.data(source, &self.values_with(others), Need::Subject)
+    pub fn require_with<T>(&self, source: Source<T>, others: &[(&str, &str)]) -> Data<T> {
+        Data(self.data(source.any, &self.values_with(others), Need::Subject), source.result)
     }
 
     fn values_with(&self, others: &[(&str, &str)]) -> BTreeMap<String, String> {
@@ -211,17 +233,17 @@ impl Scene<'_> {
         values
     }
 
-    fn data(&self, source: Source, values: &BTreeMap<String, String>, need: Need) -> Data {
+    fn data(&self, source: AnySource, values: &BTreeMap<String, String>, need: Need) -> Fetched {
         let Some(words) = filled(source.command, values) else {
             let answer = Answer::failed(CommandError::usage("the address is incomplete"));
-            return Data { source, words: Vec::new(), answer: Some(Arc::new(answer)) };
+            return Fetched { source, words: Vec::new(), answer: Some(Arc::new(answer)) };
         };
         let mut feed = self.feed.borrow_mut();
         let (period, held) = (Duration::from_secs(source.period), feed.held.get(&words).cloned());
         // In a large cluster, a slow command must not keep the brokers busy all the time.
         let pause = |held: &Answer| period.max(held.took * SLOW_PAUSE);
         if held.as_ref().is_some_and(|held| !feed.is_live || held.ended.elapsed() < pause(held)) {
-            return Data { source, words, answer: held };
+            return Fetched { source, words, answer: held };
         }
         let Viewer { user, cluster, .. } = self.viewer;
         let (context, is_account) = (cluster.context.clone(), user.is_account);
@@ -233,10 +255,11 @@ impl Scene<'_> {
             words: words.clone(),
         };
         let age = if feed.is_live || need == Need::Aside { period } else { FRESH + feed.waited };
-        let entry = self.site.cache.get(key, age, || self.site.ask(words.clone(), self.viewer));
+        let entry =
+            self.site.cache.get(key, age, || self.site.fetch(source, values.clone(), self.viewer));
         let Some(running) = entry.running else {
             feed.held.extend(entry.last.clone().map(|answer| (words.clone(), answer)));
-            return Data { source, words, answer: entry.last };
+            return Fetched { source, words, answer: entry.last };
         };
         // Older results bridge the time, unless they would never be replaced or can cause a wrong 404.
         let is_usable = |last: &Arc<Answer>| need != Need::Subject || last.error.is_none();
@@ -248,7 +271,7 @@ impl Scene<'_> {
             None => need,
         };
         feed.running.push((need, running));
-        Data { source, words, answer }
+        Fetched { source, words, answer }
     }
 
     /// Gives the response the status 404.
@@ -259,8 +282,9 @@ impl Scene<'_> {
     /// The recorded figures, unless the brokers refuse their figures to this user.
     pub fn history(&self) -> Option<&History> {
         let brokers = self.ask(BROKERS);
-        let is_refused = brokers.rows().iter().any(|row| row["error"]["refused"] == true);
-        let is_shown = brokers.rows().iter().any(|row| row.has("load"));
+        let is_refused =
+            brokers.rows().iter().any(|row| row.error.as_ref().is_some_and(|error| error.refused));
+        let is_shown = brokers.rows().iter().any(|row| row.load.is_some());
         (is_shown && !is_refused).then_some(&self.viewer.cluster.history)
     }
 
@@ -288,7 +312,7 @@ impl Scene<'_> {
 
     /// Returns a fixed text in the language of the reader.
     pub fn say(&self, english: &'static str) -> &'static str {
-        chinese::say(self.viewer.language, english)
+        self.viewer.language.say(english)
     }
 
     /// Like [`Scene::say`]. `{0}`, `{1}` and so on are replaced by `parts`.
@@ -306,7 +330,7 @@ impl Scene<'_> {
 
     /// Returns a text of a command in the language of the reader, with its commands as code.
     pub fn told(&self, english: &str) -> Markup {
-        let text = chinese::translated(self.viewer.language, english);
+        let text = self.viewer.language.translate(english);
         with_code(&text)
     }
 }

@@ -10,21 +10,23 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Form, Router};
-use maud::Markup;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
+use super::api::{self, failure, json_response, panels};
 use super::data::cache::Answer;
+use super::data::page::{NOT_FOUND, Page};
 use super::data::sources::{MESSAGE, SOURCES};
 use super::data::template::{Values, filled};
 use super::entrance::{enter, identify, sign_in, sign_in_form, sign_out};
-use super::pages::{NOT_FOUND, PAGES, Page};
-use super::site::{Site, Viewer, html};
+use super::pages::PAGES;
+use super::site::{Site, Viewer};
+use super::views::Content;
 use super::views::message::body_of;
 use super::{live, scene, views};
-use crate::commands::cli::error::{CommandError, Kind};
+use crate::commands::messages::message_view::MessageView;
 use crate::commands::output::Format;
-use crate::commands::output::html::{Asked, encoded};
-use crate::engine::util::generics::{CollectSorted, spawn_blocking};
+use crate::commands::output::html::encoded;
+use crate::engine::util::generics::CollectSorted;
 use crate::engine::util::monitor::Monitor;
 
 /// Path of the login form.
@@ -40,13 +42,13 @@ pub fn router(site: Arc<Site>) -> Router {
     let css = || async { ([(CONTENT_TYPE, "text/css")], include_str!("static/console.css")) };
     let js = || async { ([(CONTENT_TYPE, "text/javascript")], include_str!("static/console.js")) };
     let mut pages = Router::new();
-    for page in PAGES {
+    for entry @ (_, page) in PAGES {
         let show = async |State(site): State<Arc<Site>>,
                           Extension(viewer): Extension<Arc<Viewer>>,
                           path: RawPathParams,
                           Query(query): Query<Pairs>| {
             let values = site.values(&path, query);
-            site.answer(page, values, viewer).await
+            site.answer(entry, values, viewer).await
         };
         let change = async |State(site): State<Arc<Site>>,
                             Extension(viewer): Extension<Arc<Viewer>>,
@@ -77,7 +79,7 @@ async fn not_found(
     if viewer.format == Format::Json {
         return StatusCode::NOT_FOUND.into_response();
     }
-    scene::respond(&site, &NOT_FOUND, &Values::default(), &viewer, &views::page).await
+    scene::respond(&site, &NOT_FOUND, &Values::default(), &viewer, &views::not_found).await
 }
 
 /// Answers with the progress of the change whose form has this token.
@@ -108,14 +110,14 @@ impl Site {
     /// Answers a request for a page, its updates, its data, or the preview of a change.
     async fn answer(
         self: Arc<Self>,
-        page: &'static Page,
+        entry @ (content, page): &'static (Content, Page),
         mut values: Values,
         viewer: Arc<Viewer>,
     ) -> Response {
         if let Some(late) = values.query.remove("live") {
             return match self.live_pages.clone().try_acquire_owned() {
-                Ok(permit) if late == "page" => live::page(self, page, values, viewer, permit),
-                Ok(permit) => live::results(self, page, Arc::new(values), viewer, &late, permit),
+                Ok(permit) if late == "page" => live::page(self, entry, values, viewer, permit),
+                Ok(permit) => api::results(self, page, Arc::new(values), viewer, &late, permit),
                 Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
             };
         }
@@ -125,99 +127,31 @@ impl Site {
         let only = values.query.remove("panel").and_then(|number| number.parse::<usize>().ok());
         let source =
             SOURCES.iter().find(|known| known.name.eq_ignore_ascii_case(values.get("source")));
-        let panel = only.and_then(|number| page.panels.get(number));
+        let panel = only.and_then(|number| panels::of_page(page).get(number));
         let command = panel.map(|panel| panel.command).or(source.map(|source| source.command));
         match (values.get("as"), command) {
+            ("body", _) if filled(MESSAGE.any.command, &values.all()).is_none() => {
+                StatusCode::NOT_FOUND.into_response()
+            }
             ("body", _) => self.download_body(&values, &viewer).await,
             ("", _) | (_, None) if only.is_some() || viewer.format == Format::Json => {
                 self.panels(page, only, &values, &viewer).await
             }
             ("", _) | (_, None) => {
-                scene::respond(&self, page, &values, &viewer, &views::page).await
+                scene::respond(&self, page, &values, &viewer, &|s| views::page(s, *content)).await
             }
             (format, Some(command)) => self.export(command, &values, &viewer, format).await,
         }
     }
 
-    /// Answers with the results of all panels of `page`, or with those of one.
-    async fn panels(
-        &self,
-        page: &'static Page,
-        only: Option<usize>,
-        values: &Values,
-        viewer: &Viewer,
-    ) -> Response {
-        let numbers = (0..page.panels.len()).filter(|at| only.is_none_or(|only| only == *at));
-        let started = |at: usize| Some((&page.panels[at], self.start(page, at, values, viewer)?));
-        let running: Vec<_> = numbers.filter_map(started).collect();
-        let (mut results, mut markup) = (Map::new(), Markup::default());
-        for (panel, task) in running {
-            let Ok(outcome) = task.await else { continue };
-            match viewer.format {
-                Format::Json => drop(results.insert(panel.heading.to_owned(), outcome.json())),
-                _ => markup = outcome.html(viewer.language),
-            }
-        }
-        if viewer.format == Format::Json { json_response(&results.into()) } else { html(markup) }
-    }
-
-    /// Answers with the results of `command` as a file.
-    async fn export(
-        &self,
-        command: &'static str,
-        values: &Values,
-        viewer: &Viewer,
-        format: &str,
-    ) -> Response {
-        // Without a byte order mark, Excel reads CSV in the encoding of the system.
-        let (format, kind, ending, mark) = match format {
-            "csv" => (Format::Csv, "text/csv; charset=utf-8", "csv", "\u{feff}"),
-            _ => (Format::Json, "application/json", "json", ""),
-        };
-        let Some(words) = filled(command, &values.all()) else {
-            return StatusCode::NOT_FOUND.into_response();
-        };
-        let name = words.iter().take_while(|word| !word.starts_with('-')).take(2);
-        let name = name.map(|word| encoded(word)).collect::<Vec<_>>().join("-");
-        let name = format!("attachment; filename=\"{name}.{ending}\"");
-        let Ok(outcome) = spawn_blocking(self.job(words, viewer, format, Asked::default())).await
-        else {
-            return StatusCode::INTERNAL_SERVER_ERROR.into_response();
-        };
-        match outcome.into_file() {
-            Ok(text) => {
-                ([(CONTENT_TYPE, kind), (CONTENT_DISPOSITION, &name)], format!("{mark}{text}"))
-                    .into_response()
-            }
-            Err(error) => failure(&error),
-        }
-    }
-
     /// Answers with the bytes of the body of a message.
     async fn download_body(&self, values: &Values, viewer: &Viewer) -> Response {
-        let Some(words) = filled(MESSAGE.command, &values.all()) else {
-            return StatusCode::NOT_FOUND.into_response();
+        let answer = Answer::of(self.fetch(MESSAGE.any, values.all(), viewer)).await;
+        let Some(message) = answer.get::<MessageView>() else {
+            return answer.error.as_ref().map_or(StatusCode::NOT_FOUND.into_response(), failure);
         };
-        let answer = Answer::of(self.ask(words, viewer)).await;
-        if let Some(error) = &answer.error {
-            return failure(error);
-        }
         let name = format!("attachment; filename=\"{}.bin\"", encoded(values.get("id")));
         let headers = [(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, &name)];
-        (headers, body_of(&answer.result)).into_response()
+        (headers, body_of(message)).into_response()
     }
-}
-
-fn failure(error: &CommandError) -> Response {
-    let status = match error.kind {
-        Kind::Usage => StatusCode::BAD_REQUEST,
-        Kind::NotFound => StatusCode::NOT_FOUND,
-        Kind::Refused => StatusCode::FORBIDDEN,
-        _ => StatusCode::BAD_GATEWAY,
-    };
-    (status, format!("{error}\n")).into_response()
-}
-
-fn json_response(value: &Value) -> Response {
-    ([(CONTENT_TYPE, "application/json")], value.to_string()).into_response()
 }

@@ -1,6 +1,6 @@
 //! What all pages of the console use: the commands, the logins, and the history of the cluster.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use axum::http::StatusCode;
@@ -8,26 +8,19 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use maud::Markup;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
 use super::access::{Access, User};
 use super::data::cache::{Answer, Cache};
 use super::data::clusters::{Cluster, Clusters};
-use super::data::panel::{self, Outcome};
-use super::data::template::{Values, filled};
-use super::journal;
-use super::pages::Page;
-use crate::commands::cli::error::CommandError;
-use crate::commands::cli::invocation::Cli;
+use super::data::source::AnySource;
+
 use crate::commands::output::Format;
-use crate::commands::output::html::{Asked, text};
 use crate::commands::output::language::Language;
 use crate::commands::output::progress::Meter;
 use crate::commands::parser::Table;
-use crate::engine::util::generics::{spawn, spawn_blocking};
+use crate::engine::util::generics::spawn_blocking;
 use crate::engine::util::monitor::{Labels, Metrics, Monitored};
 
 /// Limit for the pages in browsers that receive new results at the same time.
@@ -70,61 +63,15 @@ pub struct Viewer {
 }
 
 impl Site {
-    /// Starts to collect the results of a panel; `None` if `values` lacks words of its command.
-    pub fn start(
+    /// Fetches `source` for `viewer` on a thread of its own.
+    pub fn fetch(
         &self,
-        page: &'static Page,
-        number: usize,
-        values: &Values,
+        source: AnySource,
+        values: BTreeMap<String, String>,
         viewer: &Viewer,
-    ) -> Option<JoinHandle<Outcome>> {
-        let panel = page.panels.get(number)?;
-        let words = filled(panel.command, &values.all())?;
-        if panel.is_chart {
-            let (cluster, user) = (viewer.cluster.clone(), viewer.user.clone());
-            let format = viewer.format;
-            return Some(spawn(async move {
-                // Brokers show their figures to every account, but the history may have been recorded
-                // with an account while this user has none.
-                if user.is_refused_by_brokers().await {
-                    let reason = "the brokers refuse this user; sign in with an account";
-                    return Outcome::failed(CommandError::usage(reason));
-                }
-                let line = |name: &str| (name.to_owned(), json!(cluster.history.line(name)));
-                let json = words.join(" ").split(" + ").map(line).collect::<Value>().to_string();
-                Outcome::of(if format == Format::Json { json } else { text(&json).0 })
-            }));
-        }
-        let (most_rows, is_wide, language) = (panel.most_rows, panel.is_wide, viewer.language);
-        let query = values.query.clone();
-        let asked = Asked { query, table: number, most_rows, is_wide, language };
-        Some(spawn_blocking(self.job(words, viewer, viewer.format, asked)))
-    }
-
-    /// Runs a command for `viewer` on a thread of its own, and parses its results.
-    pub fn ask(&self, words: Vec<String>, viewer: &Viewer) -> JoinHandle<Answer> {
-        let (job, began) =
-            (self.job(words, viewer, Format::Json, Asked::default()), Instant::now());
-        spawn_blocking(move || Answer::new(job(), began))
-    }
-
-    /// Returns a function that runs a command for `viewer`, and blocks meanwhile.
-    pub fn job(
-        &self,
-        words: Vec<String>,
-        viewer: &Viewer,
-        format: Format,
-        asked: Asked,
-    ) -> impl FnOnce() -> Outcome + Send + use<> {
-        let (table, user, cluster) = (self.table, viewer.user.clone(), viewer.cluster.clone());
-        move || {
-            if words != journal::COMMAND {
-                return panel::run(table, &user, &words, format, asked);
-            }
-            // No broker checks who reads this file.
-            let show = |cli: &Cli| journal::show_to(&user, table, &cluster.name_servers, cli);
-            panel::run_with(table, &user, &words, format, asked, None, &|_, _, cli| show(cli))
-        }
+    ) -> JoinHandle<Answer> {
+        let (user, name_servers) = (viewer.user.clone(), viewer.cluster.name_servers.clone());
+        spawn_blocking(move || source.answer(user, name_servers, values))
     }
 }
 

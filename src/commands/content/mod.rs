@@ -31,9 +31,9 @@ and .properties.NAME. A body that is JSON, or protobuf with --proto, is a value:
 pub(crate) struct FilterArgs {
     /// jq expression that messages must match: '.body.amount > 100'
     #[arg(long = "where", value_name = "EXPR")]
-    condition: Option<String>,
+    pub(crate) condition: Option<String>,
     #[command(flatten)]
-    proto: ProtoArgs,
+    pub(crate) proto: ProtoArgs,
 }
 
 /// Options that select messages, and the parts of them that are printed.

@@ -14,10 +14,10 @@ use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 pub(crate) struct ProtoArgs {
     /// .proto file with the type of the bodies, to convert them to and from JSON
     #[arg(long, value_name = "FILE", requires = "type_name")]
-    proto: Option<PathBuf>,
+    pub(crate) proto: Option<PathBuf>,
     /// Name of this protobuf type, such as shop.Order
     #[arg(long = "type", value_name = "NAME", requires = "proto")]
-    type_name: Option<String>,
+    pub(crate) type_name: Option<String>,
 }
 
 impl ProtoArgs {

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::message_format::Fields;
 use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::view::{Column, View};
+use crate::commands::output::view::{AnyRow, Column, View};
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::upper_hex;
@@ -19,45 +19,45 @@ use crate::engine::util::clock::TimestampMs;
 const BODY_START: usize = 60;
 
 /// A message. A body that is not UTF-8 is in `bodyHex` instead of `body`.
-#[derive(Debug, Serialize, schemars::JsonSchema)]
+#[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MessageView {
     /// The topic.
-    pub(super) topic: TopicName,
+    pub(crate) topic: TopicName,
     /// Name of the broker.
-    pub(super) broker_name: BrokerName,
+    pub(crate) broker_name: BrokerName,
     /// Id of the queue.
-    queue_id: QueueId,
+    pub(crate) queue_id: QueueId,
     /// Offset in the queue.
-    queue_offset: QueueOffset,
+    pub(crate) queue_offset: QueueOffset,
     /// Message id that the producer assigned.
-    msg_id: String,
+    pub(crate) msg_id: String,
     /// Offset id: the broker's address and the offset in its commit log.
-    offset_msg_id: String,
+    pub(crate) offset_msg_id: String,
     /// The tag.
-    pub(super) tag: Option<String>,
+    pub(crate) tag: Option<String>,
     /// The message keys.
-    keys: Vec<String>,
+    pub(crate) keys: Vec<String>,
     /// Properties that the sender set, except tag and keys.
-    properties: BTreeMap<String, String>,
+    pub(crate) properties: BTreeMap<String, String>,
     /// The body; null if it is not UTF-8.
-    body: Option<String>,
+    pub(crate) body: Option<String>,
     /// The body in hexadecimal digits if it is not UTF-8, otherwise null.
-    body_hex: Option<String>,
+    pub(crate) body_hex: Option<String>,
     /// Size of the body in bytes.
-    body_size: usize,
+    pub(crate) body_size: usize,
     /// When the producer created the message.
-    born_timestamp: TimestampMs,
+    pub(crate) born_timestamp: TimestampMs,
     /// When the broker stored the message.
-    pub(super) store_timestamp: TimestampMs,
+    pub(crate) store_timestamp: TimestampMs,
     /// Address of the producer, `ip:port`.
-    born_host: String,
+    pub(crate) born_host: String,
     /// Address of the broker that stored the message, `ip:port`.
-    store_host: String,
+    pub(crate) store_host: String,
     /// Offset in the commit log.
-    commit_log_offset: PhysicalOffset,
+    pub(crate) commit_log_offset: PhysicalOffset,
     /// Number of retries so far.
-    reconsume_times: i32,
+    pub(crate) reconsume_times: i32,
 }
 
 /// Returns the properties that the sender set, except tag and keys.
@@ -157,5 +157,9 @@ impl View for MessageView {
 
     fn name(&self) -> String {
         self.msg_id.clone()
+    }
+
+    fn for_console(&self) -> Option<AnyRow> {
+        Some(Box::new(self.clone()))
     }
 }

@@ -2,34 +2,34 @@
 
 use serde::Serialize;
 
-use crate::commands::output::view::{Column, View};
+use crate::commands::output::view::{AnyRow, Column, View};
 use crate::engine::client::produce::producer::SendResult;
 use crate::engine::client::produce::transaction::LocalState;
 use crate::engine::protocol::names::{BrokerName, QueueId, QueueOffset, TopicName};
 
 /// A sent message or batch.
-#[derive(Debug, Serialize, schemars::JsonSchema)]
+#[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SendView {
     /// SEND_OK, or which flush or replication did not finish in time.
-    send_status: &'static str,
+    pub(crate) send_status: &'static str,
     /// Message id that the producer assigned; several ids of a batch are separated by commas.
-    msg_id: String,
+    pub(crate) msg_id: String,
     /// Offset id: the broker's address and the offset in its commit log; several ids of a batch are
     /// separated by commas.
-    offset_msg_id: String,
+    pub(crate) offset_msg_id: String,
     /// The topic.
-    topic: TopicName,
+    pub(crate) topic: TopicName,
     /// Name of the broker.
-    broker_name: BrokerName,
+    pub(crate) broker_name: BrokerName,
     /// Id of the queue.
-    queue_id: QueueId,
+    pub(crate) queue_id: QueueId,
     /// Offset in the queue.
-    queue_offset: QueueOffset,
+    pub(crate) queue_offset: QueueOffset,
     /// Result of the transaction, as in Java's `LocalTransactionState`: `COMMIT_MESSAGE`,
     /// `ROLLBACK_MESSAGE` or `UNKNOW`; missing without a transaction.
     #[serde(skip_serializing_if = "Option::is_none")]
-    transaction_state: Option<&'static str>,
+    pub(crate) transaction_state: Option<&'static str>,
 }
 
 impl From<SendResult> for SendView {
@@ -90,5 +90,9 @@ impl View for SendView {
 
     fn name(&self) -> String {
         self.msg_id.clone()
+    }
+
+    fn for_console(&self) -> Option<AnyRow> {
+        Some(Box::new(self.clone()))
     }
 }

@@ -5,7 +5,7 @@ use std::future::Future;
 
 use serde::Serialize;
 
-use super::view::{Column, View};
+use super::view::{AnyRow, Column, View};
 use crate::commands::cli::client_errors::{WHO_ANSWERS, WHO_SIGNS};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -82,6 +82,10 @@ impl View for ChangeRow {
 
     fn name(&self) -> String {
         self.server.clone()
+    }
+
+    fn for_console(&self) -> Option<AnyRow> {
+        Some(Box::new(self.clone()))
     }
 }
 

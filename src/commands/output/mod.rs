@@ -10,6 +10,7 @@ pub mod html;
 pub mod language;
 pub(crate) mod log_files;
 pub mod progress;
+pub(crate) mod report;
 pub mod selection;
 pub(crate) mod spreadsheet;
 pub mod stream;
@@ -33,7 +34,7 @@ use self::html::Asked;
 use self::progress::Meter;
 use self::selection::ViewArgs;
 use self::spreadsheet::csv_text;
-use self::view::{Grid, Heading, View};
+use self::view::{AnyRow, Grid, Heading, View};
 use super::cli::error::{CommandError, CommandResult, Kind};
 use crate::engine::util::text::escaping::{one_line, printable};
 
@@ -88,6 +89,8 @@ pub struct Printer {
     notes: Mutex<Vec<String>>,
     /// Receives the progress for a browser.
     meter: Option<Arc<Meter>>,
+    /// Keeps the rows of a change for the console, instead of printing them.
+    kept: Option<Mutex<Vec<AnyRow>>>,
     /// The address of the browser, if its user has signed in with an account of the cluster.
     pub(crate) browser: Option<IpAddr>,
 }
@@ -108,6 +111,7 @@ impl Printer {
             asked: None,
             notes: Mutex::default(),
             meter: None,
+            kept: None,
             browser: None,
         }
     }
@@ -130,9 +134,13 @@ impl Printer {
         std::mem::take(&mut self.notes.lock())
     }
 
-    /// Reports the progress of long work to `meter`.
-    pub(crate) fn with_meter(self, meter: Option<Arc<Meter>>) -> Self {
-        Self { meter, ..self }
+    /// For a change in the console: keeps its rows, and reports its progress to `meter`.
+    pub(crate) fn for_change(self, meter: Arc<Meter>) -> Self {
+        Self { meter: Some(meter), kept: Some(Mutex::default()), ..self }
+    }
+
+    pub(crate) fn into_kept(self) -> Vec<AnyRow> {
+        self.kept.unwrap_or_default().into_inner()
     }
 
     /// Applies the options for rows and columns.
@@ -209,6 +217,10 @@ impl Printer {
 
     /// Prints a list of views as a table, an array or lines, depending on the format.
     pub fn list<T: View>(&self, rows: &[T]) -> CommandResult {
+        if let Some(kept) = &self.kept {
+            kept.lock().extend(rows.iter().filter_map(T::for_console));
+            return Ok(());
+        }
         self.rows(&Grid::new(rows), T::SPARE, &|row| &rows[row], &|row| rows[row].name())
     }
 

@@ -27,6 +27,7 @@ impl<'p> Stream<'p> {
         let first = self.written == 0;
         self.written += 1;
         match self.out.format() {
+            _ if self.out.kept.is_some() => self.out.list(&[view()]),
             Format::Table | Format::Wide => self.out.raw(&text()),
             Format::Json => self.out.raw(&json(&view(), self.separators())?),
             Format::Jsonl if self.out.view.columns.is_empty() => {

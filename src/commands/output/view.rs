@@ -2,6 +2,9 @@
 
 use serde::Serialize;
 
+/// A view of any type.
+pub(crate) type AnyRow = Box<dyn std::any::Any + Send + Sync>;
+
 /// Heading of a column, and how its cells are shown.
 #[derive(Clone, Copy)]
 pub struct Heading {
@@ -68,4 +71,10 @@ pub trait View: Serialize + Sized {
 
     /// Returns the text for `-o name`.
     fn name(&self) -> String;
+
+    /// For the results of changes: a copy, which the console shows in its own way.
+    #[doc(hidden)]
+    fn for_console(&self) -> Option<AnyRow> {
+        None
+    }
 }

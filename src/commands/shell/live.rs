@@ -22,8 +22,6 @@ use crate::engine::admin::Admin;
 use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::cluster::Clusters;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::names::is_group_topic;
 use crate::engine::util::text_file;
 
 /// Environment variable with which a completion script asks for completions.

@@ -226,7 +226,7 @@ fn permitted(route: &TopicRouteData, topic: &TopicName) -> Look {
         (_, Some((first, _))) => {
             let (topic, first) = (quoted(topic), quoted(first));
             let fix = format!(
-                "`rmq topic perm {topic} rw`, or `rmq broker add-write {first}` if the whole broker \
+                "`rmq topic update {topic} --perm rw`, or `rmq broker add-write {first}` if the whole broker \
                  is not writable"
             );
             let closed: Vec<String> =

@@ -9,7 +9,6 @@ use tokio::net::TcpStream;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::route::{ClusterInfo, MASTER_ID, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::headers::route::GetRouteInfoHeader;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::address_server::get;

@@ -25,7 +25,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::broker::config::start_error::listen_address;
 use crate::engine::namesrv::NameServer;
-use crate::engine::namesrv::config::NamesrvConfig;
+use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::Frame;
 use crate::engine::remoting::http::{Answering, HttpService};
@@ -65,6 +65,7 @@ pub struct StandaloneOptions {
 pub struct Prepared {
     broker: BrokerSettings,
     namesrv: NamesrvConfig,
+    added: AddedKeys,
     file: Option<PathBuf>,
     warnings: Vec<Warning>,
     address: SocketAddr,
@@ -74,8 +75,12 @@ impl StandaloneOptions {
     /// Reads and checks the configuration.
     pub fn prepare(&self) -> Result<Prepared, StartError> {
         let own = |key: &str| BrokerSettings::key_names().any(|known| known == key);
-        let only_namesrv =
-            |key: &str| !own(key) && NamesrvConfig::key_names().any(|known| known == key);
+        let only_namesrv = |key: &str| {
+            !own(key)
+                && NamesrvConfig::key_names()
+                    .chain(AddedKeys::key_names())
+                    .any(|known| known == key)
+        };
         let (for_namesrv, mut settings): (Vec<_>, Vec<_>) =
             self.settings.iter().cloned().partition(|(key, _)| only_namesrv(key));
         let mut defaults = vec![("brokerName".to_owned(), BROKER.to_owned())];
@@ -109,10 +114,10 @@ impl StandaloneOptions {
             strict: self.strict,
             ..NamesrvOptions::default()
         };
-        let (mut namesrv, _) = namesrv.load()?;
+        let (mut namesrv, added, _) = namesrv.load_all()?;
         namesrv.config_store_path = changes;
         namesrv.kv_config_path = directory.join("kvConfig.json");
-        Ok(Prepared { broker, namesrv, file: self.config.clone(), warnings, address })
+        Ok(Prepared { broker, namesrv, added, file: self.config.clone(), warnings, address })
     }
 
     /// The addresses for clients. By default, these are the addresses that they use already, except behind
@@ -179,7 +184,7 @@ impl Prepared {
     ) -> Result<(Arc<Broker>, Beside), StartError> {
         refuse_used_store(self.broker.root())?;
         let kv_path = self.namesrv.kv_config_path.clone();
-        let name_server = NameServer::new(self.namesrv.clone())
+        let name_server = NameServer::with_keys(self.namesrv.clone(), self.added.clone())
             .map_err(|source| StartError::File { path: kv_path, source })?;
         let share = |broker: Arc<dyn Router>| -> Arc<dyn Router> {
             let http = broker.http().map(|broker| -> Arc<dyn HttpService> {

@@ -89,7 +89,7 @@ async function groups(page, on) {
     await page.getByLabel('Pick a date and time').fill('2020-01-31T08:00');
     await isSound(page);
     await submit(page, { topic: 'web-topic' });
-    assert.match(await confirm(page, 'web-idle'), /consume again: [1-9][^]*--to-time=2020-01-31 08:00/);
+    assert.match(await confirm(page, 'web-idle'), /consume again: [1-9][^]*--to=2020-01-31 08:00/);
     await until('a lag', () => lag('web-idle') > 0);
     await on('/groups/web-idle');
     await change(page, 'Copy the offsets', { to: 'web-other', topic: 'web-topic' });

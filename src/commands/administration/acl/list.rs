@@ -8,6 +8,7 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::or_dash;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::access::users::Access;
 use crate::engine::admin::servers::BrokerAt;
@@ -38,48 +39,52 @@ impl Command for AclList {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<AccountRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let brokers = cli.with_admin(async |admin| {
-            Ok(admin.access_of(self.target.brokers(&admin).await?).await)
-        })?;
-        let mut rows = Vec::new();
-        for Access { accounts: row, users } in &brokers {
-            rows.extend(accounts(row).map(|account| AccountRow::new(&row.broker, account)));
-            let users = users.iter().flat_map(|table| &table.users);
-            rows.extend(users.map(|user| AccountRow::of_user(&row.broker, user)));
-        }
-        cli.out.list(&rows)?;
-        conclude_asked(brokers.iter().map(|access| &access.accounts))
+        cli.out.report(fetch(cli, &self.target)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<AccountRow> {
+    let brokers =
+        cli.with_admin(async |admin| Ok(admin.access_of(target.brokers(&admin).await?).await))?;
+    let mut rows = Vec::new();
+    for Access { accounts: row, users } in &brokers {
+        rows.extend(accounts(row).map(|account| AccountRow::new(&row.broker, account)));
+        let users = users.iter().flat_map(|table| &table.users);
+        rows.extend(users.map(|user| AccountRow::of_user(&row.broker, user)));
+    }
+
+    let ending = conclude_asked(brokers.iter().map(|access| &access.accounts));
+    Ok(Report { found: rows, ending })
 }
 
 /// An account on one broker, without its secret.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct AccountRow {
+pub(crate) struct AccountRow {
     /// Access key of the account.
-    account: String,
+    pub(crate) account: String,
     /// Name of the broker.
-    broker_name: BrokerName,
+    pub(crate) broker_name: BrokerName,
     /// Id of the broker; 0 is the master.
-    broker_id: i64,
+    pub(crate) broker_id: i64,
     /// Address of the broker, `ip:port`.
-    address: String,
+    pub(crate) address: String,
     /// Whether the account may run administrative commands.
-    admin: bool,
+    pub(crate) admin: bool,
     /// Permission for topics that are not in `topicPerms`; null is DENY.
-    default_topic_perm: Option<String>,
+    pub(crate) default_topic_perm: Option<String>,
     /// Permission for consumer groups that are not in `groupPerms`; null is DENY.
-    default_group_perm: Option<String>,
+    pub(crate) default_group_perm: Option<String>,
     /// Permissions for single topics, each as `TOPIC=PERMISSION`.
-    topic_perms: Vec<String>,
+    pub(crate) topic_perms: Vec<String>,
     /// Permissions for single consumer groups, each as `GROUP=PERMISSION`.
-    group_perms: Vec<String>,
+    pub(crate) group_perms: Vec<String>,
     /// Addresses from which the account needs no signature.
-    white_remote_address: Option<String>,
+    pub(crate) white_remote_address: Option<String>,
     /// 1 for an account of RocketMQ 4, 2 for a user of ACL 2.0.
-    acl_version: u8,
+    pub(crate) acl_version: u8,
     /// False for a user that is disabled.
-    enabled: bool,
+    pub(crate) enabled: bool,
 }
 
 impl AccountRow {

@@ -8,6 +8,7 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::or_dash;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
@@ -43,46 +44,55 @@ impl Command for AclShow {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<RightRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let brokers = cli.with_admin(async |admin| {
-            Ok(admin.access_of(self.target.brokers(&admin).await?).await)
-        })?;
-        let name = &self.account;
-        let only = self.topic.as_deref().map(|topic| (Resource::Topic, topic));
-        let only = only.or(self.group.as_deref().map(|group| (Resource::Group, group)));
-        let mut rows = Vec::new();
-        for access in &brokers {
-            let broker = &access.accounts.broker;
-            if let Some(all) =
-                account(&access.accounts, name).map(|account| rights(broker, account))
-            {
-                match only {
-                    Some((resource, name)) => rows.extend(applying(all, resource, name)),
-                    None => rows.extend(all),
-                }
-            }
-            if let Some(mut all) = access.user(name).map(|user| rights_of_user(broker, user)) {
-                all.retain(|row| only.is_none_or(|(resource, name)| row.matches(resource, name)));
-                rows.extend(all);
+        cli.out.report(fetch(
+            cli,
+            &self.target,
+            &self.account,
+            self.topic.as_deref(),
+            self.group.as_deref(),
+        )?)
+    }
+}
+
+pub(crate) fn fetch(
+    cli: &Cli,
+    target: &TargetArgs,
+    name: &str,
+    topic: Option<&str>,
+    group: Option<&str>,
+) -> Rows<RightRow> {
+    let brokers =
+        cli.with_admin(async |admin| Ok(admin.access_of(target.brokers(&admin).await?).await))?;
+
+    let only = topic.map(|topic| (Resource::Topic, topic));
+    let only = only.or(group.map(|group| (Resource::Group, group)));
+    let mut rows = Vec::new();
+    for access in &brokers {
+        let broker = &access.accounts.broker;
+        if let Some(all) = account(&access.accounts, name).map(|account| rights(broker, account)) {
+            match only {
+                Some((resource, name)) => rows.extend(applying(all, resource, name)),
+                None => rows.extend(all),
             }
         }
-        if !rows.is_empty() {
-            cli.out.list(&rows)?;
-        }
-        conclude_asked(brokers.iter().map(|access| &access.accounts))?;
-        match rows.is_empty() {
-            false => Ok(()),
-            true => Err(CommandError::not_found(format!(
-                "account `{name}` does not exist on any broker"
-            ))
-            .hint("rmq acl list")),
+        if let Some(mut all) = access.user(name).map(|user| rights_of_user(broker, user)) {
+            all.retain(|row| only.is_none_or(|(resource, name)| row.matches(resource, name)));
+            rows.extend(all);
         }
     }
+    let ending = conclude_asked(brokers.iter().map(|access| &access.accounts));
+    if !rows.is_empty() {
+        return Ok(Report { found: rows, ending });
+    }
+    ending?;
+    Err(CommandError::not_found(format!("account `{name}` does not exist on any broker"))
+        .hint("rmq acl list"))
 }
 
 /// What a permission applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-enum Resource {
+pub(crate) enum Resource {
     /// Topics.
     Topic,
     /// Consumer groups.
@@ -102,27 +112,27 @@ enum Resource {
 /// One permission of an account on one broker.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct RightRow {
+pub(crate) struct RightRow {
     /// Access key of the account.
-    account: String,
+    pub(crate) account: String,
     /// Name of the broker.
-    broker_name: BrokerName,
+    pub(crate) broker_name: BrokerName,
     /// Id of the broker; 0 is the master.
-    broker_id: i64,
+    pub(crate) broker_id: i64,
     /// Address of the broker, `ip:port`.
-    address: String,
+    pub(crate) address: String,
     /// What the permission applies to.
-    resource: Resource,
+    pub(crate) resource: Resource,
     /// The topic, consumer group or addresses; null for all topics or groups without a permission
     /// of their own.
-    name: Option<String>,
+    pub(crate) name: Option<String>,
     /// DENY, PUB, SUB or PUB|SUB; `yes` or `no` for administration, `unsigned` for addresses. For a
     /// user of ACL 2.0 also other actions, DENY before some of them, and `disabled` for administration.
-    right: String,
+    pub(crate) right: String,
     /// Whether it is an entry of ACL 2.0 that counts only if no other one matches.
-    default_policy: bool,
+    pub(crate) default_policy: bool,
     /// The addresses of the clients to which an entry of ACL 2.0 is limited.
-    source_ips: Vec<String>,
+    pub(crate) source_ips: Vec<String>,
 }
 
 impl RightRow {

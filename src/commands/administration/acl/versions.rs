@@ -8,6 +8,7 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::local_time;
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::protocol::names::{BrokerName, ClusterName};
 use crate::engine::util::clock::TimestampMs;
@@ -30,44 +31,48 @@ impl Command for AclVersions {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<VersionRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let brokers = cli.with_admin(async |admin| {
-            Ok(admin.acl_versions_of(self.target.brokers(&admin).await?).await)
-        })?;
-        let mut rows = Vec::new();
-        for broker in &brokers {
-            rows.extend(broker.files.iter().map(|(file, version)| VersionRow {
-                cluster: broker.cluster.clone(),
-                broker_name: broker.broker_name.clone(),
-                address: broker.address.clone(),
-                file: file.clone(),
-                version: version.counter,
-                changed: version.timestamp,
-            }));
-        }
-        cli.out.list(&rows)?;
-        conclude(
-            "brokers did not return the versions of their account files",
-            brokers.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
-        )
+        cli.out.report(fetch(cli, &self.target)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<VersionRow> {
+    let brokers = cli
+        .with_admin(async |admin| Ok(admin.acl_versions_of(target.brokers(&admin).await?).await))?;
+    let mut rows = Vec::new();
+    for broker in &brokers {
+        rows.extend(broker.files.iter().map(|(file, version)| VersionRow {
+            cluster: broker.cluster.clone(),
+            broker_name: broker.broker_name.clone(),
+            address: broker.address.clone(),
+            file: file.clone(),
+            version: version.counter,
+            changed: version.timestamp,
+        }));
+    }
+
+    let ending = conclude(
+        "brokers did not return the versions of their account files",
+        brokers.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
+    );
+    Ok(Report { found: rows, ending })
 }
 
 /// Version of an account file on one broker.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct VersionRow {
+pub(crate) struct VersionRow {
     /// Cluster of the broker.
-    cluster: ClusterName,
+    pub(crate) cluster: ClusterName,
     /// Name of the broker.
-    broker_name: BrokerName,
+    pub(crate) broker_name: BrokerName,
     /// Address of the broker, `ip:port`.
-    address: String,
+    pub(crate) address: String,
     /// Path of the file on the broker.
-    file: String,
+    pub(crate) file: String,
     /// How often the file has changed.
-    version: i64,
+    pub(crate) version: i64,
     /// Time of the last change.
-    changed: TimestampMs,
+    pub(crate) changed: TimestampMs,
 }
 
 impl View for VersionRow {

@@ -6,6 +6,7 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::engine::node::settings;
 
 /// Show the configuration of running brokers
@@ -34,29 +35,39 @@ impl Command for BrokerConfigGet {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<EntryRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let configs = cli.with_admin(async |admin| {
-            let brokers = self.target.brokers(&admin).await?;
-            Ok(admin.configs_of(brokers).await)
-        })?;
-        let defaults = self.changed.then(settings::broker_defaults);
-        let mut rows = Vec::new();
-        for broker in &configs {
-            let shown = broker.config.iter().filter(|(key, value)| {
-                defaults.as_ref().is_none_or(|defaults| defaults.get(key.as_str()) != Some(value))
-            });
-            rows.extend(shown.map(|(key, value)| EntryRow {
-                broker_name: broker.broker_name.clone(),
-                broker_id: broker.broker_id,
-                address: broker.address.clone(),
-                key: key.clone(),
-                value: value.clone(),
-            }));
-        }
-        keep(&mut rows, &self.keys)?;
-        cli.out.list(&rows)?;
-        conclude(
-            "brokers did not return their configuration",
-            configs.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
-        )
+        cli.out.report(fetch(cli, &self.target, &self.keys, self.changed)?)
     }
+}
+
+pub(crate) fn fetch(
+    cli: &Cli,
+    target: &TargetArgs,
+    keys: &[String],
+    only_changed: bool,
+) -> Rows<EntryRow> {
+    let configs = cli.with_admin(async |admin| {
+        let brokers = target.brokers(&admin).await?;
+        Ok(admin.configs_of(brokers).await)
+    })?;
+    let defaults = only_changed.then(settings::broker_defaults);
+    let mut rows = Vec::new();
+    for broker in &configs {
+        let shown = broker.config.iter().filter(|(key, value)| {
+            defaults.as_ref().is_none_or(|defaults| defaults.get(key.as_str()) != Some(value))
+        });
+        rows.extend(shown.map(|(key, value)| EntryRow {
+            broker_name: broker.broker_name.clone(),
+            broker_id: broker.broker_id,
+            address: broker.address.clone(),
+            key: key.clone(),
+            value: value.clone(),
+        }));
+    }
+    keep(&mut rows, keys)?;
+
+    let ending = conclude(
+        "brokers did not return their configuration",
+        configs.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
+    );
+    Ok(Report { found: rows, ending })
 }

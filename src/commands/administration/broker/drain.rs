@@ -12,7 +12,7 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{duration, or_dash};
 use crate::commands::output::changes::conclude_outcomes;
 use crate::commands::output::progress::Status;
-use crate::commands::output::view::{Column, View};
+use crate::commands::output::view::{AnyRow, Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::cluster::log_end;
 use crate::engine::admin::servers::{BrokerAt, Target};
@@ -224,5 +224,9 @@ impl View for HeldRow {
 
     fn name(&self) -> String {
         self.0.reason.words().to_owned()
+    }
+
+    fn for_console(&self) -> Option<AnyRow> {
+        Some(Box::new(self.0.clone()))
     }
 }

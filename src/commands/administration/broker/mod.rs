@@ -11,7 +11,7 @@ pub mod producers;
 pub mod status;
 pub mod write_perm;
 
-mod entries;
+pub(crate) mod entries;
 mod setting_view;
 
 use std::path::PathBuf;

@@ -6,6 +6,7 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::engine::admin::servers::outcome::Failure;
 
 /// Show the runtime statistics of brokers
@@ -32,29 +33,34 @@ impl Command for BrokerStatus {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<EntryRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let (mut rows, asked) = cli.with_admin(async |admin| {
-            let brokers = self.target.brokers(&admin).await?;
-            let (mut rows, mut asked) = (Vec::new(), Vec::new());
-            for (broker, figures) in admin.broker_figures(brokers).await {
-                match figures {
-                    Ok(figures) => {
-                        rows.extend(figures.into_iter().map(|(key, value)| EntryRow {
-                            broker_name: broker.name.clone(),
-                            broker_id: broker.id,
-                            address: broker.address.clone(),
-                            key,
-                            value,
-                        }));
-                        asked.push((broker.address, None));
-                    }
-                    Err(error) => asked.push((broker.address, Some(Failure::from(&error)))),
-                }
-            }
-            Ok((rows, asked))
-        })?;
-        keep(&mut rows, &self.keys)?;
-        cli.out.list(&rows)?;
-        let asked = asked.iter().map(|(address, failure)| (address.as_str(), failure.as_ref()));
-        conclude("brokers did not return their statistics", asked)
+        cli.out.report(fetch(cli, &self.target, &self.keys)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, target: &TargetArgs, keys: &[String]) -> Rows<EntryRow> {
+    let (mut rows, asked) = cli.with_admin(async |admin| {
+        let brokers = target.brokers(&admin).await?;
+        let (mut rows, mut asked) = (Vec::new(), Vec::new());
+        for (broker, figures) in admin.broker_figures(brokers).await {
+            match figures {
+                Ok(figures) => {
+                    rows.extend(figures.into_iter().map(|(key, value)| EntryRow {
+                        broker_name: broker.name.clone(),
+                        broker_id: broker.id,
+                        address: broker.address.clone(),
+                        key,
+                        value,
+                    }));
+                    asked.push((broker.address, None));
+                }
+                Err(error) => asked.push((broker.address, Some(Failure::from(&error)))),
+            }
+        }
+        Ok((rows, asked))
+    })?;
+    keep(&mut rows, keys)?;
+
+    let asked = asked.iter().map(|(address, failure)| (address.as_str(), failure.as_ref()));
+    let ending = conclude("brokers did not return their statistics", asked);
+    Ok(Report { found: rows, ending })
 }

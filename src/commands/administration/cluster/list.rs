@@ -5,6 +5,7 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::view::{BrokerLoad, BrokerRow, GroupPlace};
@@ -35,30 +36,32 @@ impl Command for ClusterList {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<BrokerRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let config = cli.client_config()?;
-        let mut rows =
-            cli.block_on(async { Ok(Admin::with_config(config).cluster_list().await?) })?;
-        if let Some(wanted) = &self.cluster {
-            let known: Vec<String> = rows.iter().map(|row| row.cluster.to_string()).collect();
-            rows.retain(|row| row.cluster.as_str() == wanted);
-            if rows.is_empty() {
-                let cluster = wanted.clone();
-                return Err(crate::engine::client::error::ClientError::NoCluster {
-                    cluster,
-                    known,
-                }
-                .into());
-            }
-        }
-        if rows.is_empty() {
-            cli.out.note("No brokers are registered with the name server");
-        }
-        cli.out.list(&rows)?;
-        conclude(
-            "brokers did not return their load",
-            rows.iter().map(|r| (r.address.as_str(), r.error.as_ref())),
-        )
+        cli.out.report(fetch(cli, self.cluster.as_deref())?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, cluster: Option<&str>) -> Rows<BrokerRow> {
+    let config = cli.client_config()?;
+    let mut rows = cli.block_on(async { Ok(Admin::with_config(config).cluster_list().await?) })?;
+    if let Some(wanted) = cluster {
+        let known: Vec<String> = rows.iter().map(|row| row.cluster.to_string()).collect();
+        rows.retain(|row| row.cluster.as_str() == wanted);
+        if rows.is_empty() {
+            let cluster = wanted.to_owned();
+            return Err(
+                crate::engine::client::error::ClientError::NoCluster { cluster, known }.into()
+            );
+        }
+    }
+    if rows.is_empty() {
+        cli.out.note("No brokers are registered with the name server");
+    }
+
+    let ending = conclude(
+        "brokers did not return their load",
+        rows.iter().map(|r| (r.address.as_str(), r.error.as_ref())),
+    );
+    Ok(Report { found: rows, ending })
 }
 
 fn figure<T>(

@@ -8,6 +8,7 @@ use super::progress::never_online;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
@@ -35,42 +36,46 @@ impl Command for GroupClients {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<MemberRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let group = GroupName::from(self.group);
-        let online = cli.with_admin(async |admin| {
-            let online = match &self.broker {
-                Some(address) => admin.group_connections_at(&group, address).await,
-                None => admin.group_connections(&group).await,
-            };
-            online.map_err(|error| never_online(&group, error))
-        })?;
-        let rows = online.map(rows).unwrap_or_default();
-        if rows.is_empty() {
-            cli.out.note(&format!("Consumer group {group} has no members online"));
-        }
-        cli.out.list(&rows)
+        cli.out.report(fetch(cli, &self.group, self.broker.as_deref())?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, group: &str, broker: Option<&str>) -> Rows<MemberRow> {
+    let group = GroupName::from(group);
+    let online = cli.with_admin(async |admin| {
+        let online = match broker {
+            Some(address) => admin.group_connections_at(&group, address).await,
+            None => admin.group_connections(&group).await,
+        };
+        online.map_err(|error| never_online(&group, error))
+    })?;
+    let rows = online.map(rows).unwrap_or_default();
+    if rows.is_empty() {
+        cli.out.note(&format!("Consumer group {group} has no members online"));
+    }
+    Ok(Report::whole(rows))
 }
 
 /// A member of a consumer group.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct MemberRow {
+pub(crate) struct MemberRow {
     /// Client id of the member.
-    client_id: ClientId,
+    pub(crate) client_id: ClientId,
     /// Address of the member, `ip:port`.
-    client_addr: String,
+    pub(crate) client_addr: String,
     /// Language of the client library.
-    language: &'static str,
+    pub(crate) language: &'static str,
     /// Protocol version of the client library, such as `V4_9_7`.
-    version: String,
+    pub(crate) version: String,
     /// Whether the members are push or pull consumers.
-    consume_type: &'static str,
+    pub(crate) consume_type: &'static str,
     /// `CLUSTERING` or `BROADCASTING`.
-    message_model: &'static str,
+    pub(crate) message_model: &'static str,
     /// Where a new consumer group starts.
-    consume_from_where: &'static str,
+    pub(crate) consume_from_where: &'static str,
     /// Filter expression for each topic.
-    subscriptions: BTreeMap<TopicName, String>,
+    pub(crate) subscriptions: BTreeMap<TopicName, String>,
 }
 
 fn rows(online: ConsumerConnection) -> Vec<MemberRow> {

@@ -5,6 +5,7 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::view::GroupConfigRow;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
@@ -30,17 +31,22 @@ impl Command for GroupDescribe {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<GroupConfigRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let group = GroupName::from(self.group);
-        let rows = cli.with_admin(async |admin| Ok(admin.group_configs(&group).await?))?;
-        if rows.is_empty() {
-            return Err(unknown(&group));
-        }
-        cli.out.list(&rows)?;
-        conclude(
-            "brokers did not return the settings of the consumer group",
-            rows.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
-        )
+        cli.out.report(fetch(cli, &self.group)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, group: &str) -> Rows<GroupConfigRow> {
+    let group = GroupName::from(group);
+    let rows = cli.with_admin(async |admin| Ok(admin.group_configs(&group).await?))?;
+    if rows.is_empty() {
+        return Err(unknown(&group));
+    }
+
+    let ending = conclude(
+        "brokers did not return the settings of the consumer group",
+        rows.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
+    );
+    Ok(Report { found: rows, ending })
 }
 
 /// Creates the error for a group that does not exist on any broker.

@@ -5,6 +5,7 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
 
@@ -15,6 +16,8 @@ use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
 /// the estimate is too pessimistic, because brokers do not count the skipped messages.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GroupLag {
+    /// Only this consumer group
+    group: Option<String>,
     /// Include the groups of brokers and tools
     #[arg(long)]
     internal: bool,
@@ -22,20 +25,38 @@ pub(crate) struct GroupLag {
 
 impl Command for GroupLag {
     const EXAMPLES: &'static [&'static str] = &["rmq group lag", "rmq group lag --sort-by=-LAG"];
-    const EXITS: &'static [Kind] = &[Kind::Failed, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<GroupOutlook>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let rows = cli.with_admin(async |admin| Ok(admin.group_outlook(self.internal).await?))?;
-        if rows.is_empty() {
-            cli.out.note("No consumer groups");
-        }
-        cli.out.list(&rows)?;
-        conclude(
-            "consumer groups have incomplete data",
-            rows.iter().map(|own| (own.row.group.as_str(), own.row.error.as_ref())),
-        )
+        cli.out.report(fetch(cli, self.group.as_deref(), self.internal)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<GroupOutlook> {
+    let mut rows = cli.with_admin(async |admin| {
+        Ok(admin.group_outlook(with_internal || only.is_some()).await?)
+    })?;
+    if let Some(group) = only {
+        let names = || rows.iter().map(|own| own.row.group.as_str());
+        if names().all(|name| name != group) {
+            // A broker that has not answered may know the group.
+            let failures = rows.iter().map(|own| (own.row.group.as_str(), own.row.error.as_ref()));
+            conclude("consumer groups have incomplete data", failures)?;
+            return Err(super::describe::unknown(&group.into()).did_you_mean(group, names()));
+        }
+        rows.retain(|own| own.row.group.as_str() == group);
+    }
+    if rows.is_empty() {
+        cli.out.note("No consumer groups");
+    }
+
+    let ending = conclude(
+        "consumer groups have incomplete data",
+        rows.iter().map(|own| (own.row.group.as_str(), own.row.error.as_ref())),
+    );
+    Ok(Report { found: rows, ending })
 }
 
 impl View for GroupOutlook {

@@ -5,6 +5,7 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::view::GroupRow;
 use crate::engine::protocol::version::version_name;
@@ -24,16 +25,21 @@ impl Command for GroupList {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<GroupRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let rows = cli.with_admin(async |admin| Ok(admin.group_list().await?))?;
-        if rows.is_empty() {
-            cli.out.note("No consumer groups");
-        }
-        cli.out.list(&rows)?;
-        conclude(
-            "consumer groups have incomplete data",
-            rows.iter().map(|row| (row.group.as_str(), row.error.as_ref())),
-        )
+        cli.out.report(fetch(cli)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli) -> Rows<GroupRow> {
+    let rows = cli.with_admin(async |admin| Ok(admin.group_list().await?))?;
+    if rows.is_empty() {
+        cli.out.note("No consumer groups");
+    }
+
+    let ending = conclude(
+        "consumer groups have incomplete data",
+        rows.iter().map(|row| (row.group.as_str(), row.error.as_ref())),
+    );
+    Ok(Report { found: rows, ending })
 }
 
 impl View for GroupRow {

@@ -5,6 +5,7 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::changes::{conclude, results};
+use crate::commands::output::report::Report;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::view::{GroupProgress as Progress, ProgressRow};
@@ -33,18 +34,27 @@ impl Command for GroupProgress {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ProgressRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let (group, topic) = (GroupName::from(self.group), self.topic.map(TopicName::from));
-        let progress =
-            cli.with_admin(async |admin| progress(&admin, &group, topic.as_ref()).await)?;
-        cli.out.list(&progress.queues)?;
+        let Report { found, ending } = fetch(cli, &self.group, self.topic.as_deref())?;
+        cli.out.list(&found.queues)?;
         if cli.out.is_table() {
-            let (behind, rate) = (progress.diff_total, progress.consume_tps);
+            let (behind, rate) = (found.diff_total, found.consume_tps);
             cli.out
                 .note(&format!("Lag: {behind} messages. Consumed: {rate:.2} messages per second"));
         }
-        let answered = progress.queues.iter().map(|queue| (queue.broker_name.as_str(), None));
-        conclude("results are missing", answered.chain(results(&progress.failures)))
+        ending
     }
+}
+
+pub(crate) fn fetch(
+    cli: &Cli,
+    group: &str,
+    topic: Option<&str>,
+) -> CommandResult<Report<Progress>> {
+    let (group, topic) = (GroupName::from(group), topic.map(TopicName::from));
+    let progress = cli.with_admin(async |admin| progress(&admin, &group, topic.as_ref()).await)?;
+    let answered = progress.queues.iter().map(|queue| (queue.broker_name.as_str(), None));
+    let ending = conclude("results are missing", answered.chain(results(&progress.failures)));
+    Ok(Report { found: progress, ending })
 }
 
 /// Returns the progress of `group`, in all its topics or only in `topic`.

@@ -9,6 +9,7 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::protocol::bodies::groups::running_info::{
@@ -52,85 +53,96 @@ impl Command for GroupRunningInfo {
     ];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let group = GroupName::from(self.group.as_str());
-        let infos = cli.with_admin(async |admin| {
-            let online = admin.group_connections(&group).await;
-            let online = online.map_err(|error| never_online(&group, error))?;
-            let members = online.map(|online| online.connection_set).unwrap_or_default();
-            let wanted = |id: &ClientId| self.client.as_ref().is_none_or(|c| c == id.as_str());
-            let mut infos = Vec::new();
-            for client in members.into_iter().map(|m| m.client_id).filter(wanted) {
-                let info = admin.running_info(&group, &client, self.stacks).await;
-                infos.push((client, info.map_err(|error| Failure::from(&error))));
-            }
-            Ok(infos)
-        })?;
-        if infos.is_empty() {
-            let headline = match &self.client {
-                Some(client) => format!("consumer group `{group}` has no member `{client}` online"),
-                None => format!("consumer group `{group}` has no members online"),
-            };
-            return Err(CommandError::not_found(headline)
-                .hint(format!("rmq group clients {}", quoted(&group))));
+        let (group, client) = (&self.group, self.client.as_deref());
+        if self.rates {
+            return cli.out.report(rates(cli, group, client)?);
         }
-        self.show(cli, &infos)?;
-        conclude(
-            "members did not answer",
-            infos.iter().map(|(client, info)| (client.as_str(), info.as_ref().err())),
-        )
+        if !self.stacks {
+            return cli.out.report(queues(cli, group, client)?);
+        }
+        let report = stacks(cli, group, client)?;
+        if !cli.out.is_table() {
+            return cli.out.report(report);
+        }
+        report.found.iter().try_for_each(|row| cli.out.text(&row.text())).and(report.ending)
     }
 }
 
-/// A member, and its report or the reason why there is none.
-type Told = (ClientId, Result<ConsumerRunningInfo, Failure>);
-
-impl GroupRunningInfo {
-    fn show(&self, cli: &Cli, infos: &[Told]) -> CommandResult {
-        let told = infos.iter().filter_map(|(client, info)| Some((client, info.as_ref().ok()?)));
-        if self.stacks {
-            let rows: Vec<StackRow> = told
-                .map(|(client, info)| StackRow {
-                    client_id: client.clone(),
-                    stacks: info.jstack.clone(),
-                })
-                .collect();
-            return if cli.out.is_table() {
-                rows.iter().try_for_each(|row| cli.out.text(&row.text()))
-            } else {
-                cli.out.list(&rows)
-            };
+fn fetch(
+    cli: &Cli,
+    group: &str,
+    client: Option<&str>,
+    with_stacks: bool,
+) -> Rows<(ClientId, ConsumerRunningInfo)> {
+    let group = GroupName::from(group);
+    let infos = cli.with_admin(async |admin| {
+        let online = admin.group_connections(&group).await;
+        let online = online.map_err(|error| never_online(&group, error))?;
+        let members = online.map(|online| online.connection_set).unwrap_or_default();
+        let wanted = |id: &ClientId| client.is_none_or(|c| c == id.as_str());
+        let mut infos = Vec::new();
+        for client in members.into_iter().map(|m| m.client_id).filter(wanted) {
+            let info = admin.running_info(&group, &client, with_stacks).await;
+            infos.push((client, info.map_err(|error| Failure::from(&error))));
         }
-        if self.rates {
-            let rows = told.flat_map(|(client, info)| {
-                info.status_table.iter().map(|(topic, rates)| RateRow {
-                    client_id: client.clone(),
-                    topic: topic.clone(),
-                    rates: *rates,
-                })
-            });
-            return cli.out.list(&rows.collect::<Vec<_>>());
-        }
-        let rows = told.flat_map(|(client, info)| {
-            info.mq_table.iter().map(|(queue, state)| HeldRow {
-                client_id: client.clone(),
-                queue: queue.clone(),
-                state: *state,
-            })
-        });
-        cli.out.list(&rows.collect::<Vec<_>>())
+        Ok(infos)
+    })?;
+    if infos.is_empty() {
+        let headline = match client {
+            Some(client) => format!("consumer group `{group}` has no member `{client}` online"),
+            None => format!("consumer group `{group}` has no members online"),
+        };
+        return Err(
+            CommandError::not_found(headline).hint(format!("rmq group clients {}", quoted(&group)))
+        );
     }
+    let asked = infos.iter().map(|(client, info)| (client.as_str(), info.as_ref().err()));
+    let ending = conclude("members did not answer", asked);
+    let found = infos.into_iter().filter_map(|(client, info)| Some((client, info.ok()?))).collect();
+    Ok(Report { found, ending })
+}
+
+pub(crate) fn queues(cli: &Cli, group: &str, client: Option<&str>) -> Rows<HeldRow> {
+    let Report { found, ending } = fetch(cli, group, client, false)?;
+    let rows = found.iter().flat_map(|(client, info)| {
+        info.mq_table.iter().map(|(queue, state)| HeldRow {
+            client_id: client.clone(),
+            queue: queue.clone(),
+            state: *state,
+        })
+    });
+    Ok(Report { found: rows.collect(), ending })
+}
+
+fn rates(cli: &Cli, group: &str, client: Option<&str>) -> Rows<RateRow> {
+    let Report { found, ending } = fetch(cli, group, client, false)?;
+    let rows = found.iter().flat_map(|(client, info)| {
+        info.status_table.iter().map(|(topic, rates)| RateRow {
+            client_id: client.clone(),
+            topic: topic.clone(),
+            rates: *rates,
+        })
+    });
+    Ok(Report { found: rows.collect(), ending })
+}
+
+pub(crate) fn stacks(cli: &Cli, group: &str, client: Option<&str>) -> Rows<StackRow> {
+    let Report { found, ending } = fetch(cli, group, client, true)?;
+    let rows =
+        found.into_iter().map(|(client_id, info)| StackRow { client_id, stacks: info.jstack });
+    Ok(Report { found: rows.collect(), ending })
 }
 
 /// State of a queue that a member consumes.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct HeldRow {
+pub(crate) struct HeldRow {
     /// Client id of the member.
-    client_id: ClientId,
+    pub(crate) client_id: ClientId,
     #[serde(flatten)]
-    queue: MessageQueue,
+    pub(crate) queue: MessageQueue,
     #[serde(flatten)]
-    state: ProcessQueueInfo,
+    pub(crate) state: ProcessQueueInfo,
 }
 
 /// A time, or `-` for something that has not happened yet.
@@ -194,11 +206,11 @@ impl View for RateRow {
 /// Stack traces of a member.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct StackRow {
+pub(crate) struct StackRow {
     /// Client id of the member.
-    client_id: ClientId,
+    pub(crate) client_id: ClientId,
     /// Stack traces in the format of its language; null if the client does not support them.
-    stacks: Option<String>,
+    pub(crate) stacks: Option<String>,
 }
 
 impl StackRow {

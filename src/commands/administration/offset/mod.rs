@@ -5,4 +5,4 @@ pub mod reset;
 pub mod show;
 pub mod skip;
 
-mod moves;
+pub(crate) mod moves;

@@ -6,7 +6,7 @@ use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{counted, or_dash};
 use crate::commands::output::changes::{UNCHANGED, WOULD_CHANGE, conclude};
-use crate::commands::output::view::{Column, View};
+use crate::commands::output::view::{AnyRow, Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::groups::offset::{Goal, Place};
 use crate::engine::admin::servers::outcome::Failure;
@@ -25,24 +25,24 @@ const TOLD: &str = "told";
 #[serde(rename_all = "camelCase")]
 pub struct OffsetMove {
     /// The topic.
-    topic: TopicName,
+    pub(crate) topic: TopicName,
     /// Name of the broker.
-    broker_name: BrokerName,
+    pub(crate) broker_name: BrokerName,
     /// Id of the queue.
-    queue_id: QueueId,
+    pub(crate) queue_id: QueueId,
     /// Old offset; null if the group had none.
-    before: Option<QueueOffset>,
+    pub(crate) before: Option<QueueOffset>,
     /// New offset.
-    after: Option<QueueOffset>,
+    pub(crate) after: Option<QueueOffset>,
     /// Number of messages between the two offsets: skipped if positive, consumed again if negative.
-    by: Option<i64>,
+    pub(crate) by: Option<i64>,
     /// `done`, `told` (online members were asked to change their offsets), `would change`,
     /// `unchanged` or `failed`.
-    result: &'static str,
+    pub(crate) result: &'static str,
     /// Why the offset was not changed.
-    error: Option<String>,
+    pub(crate) error: Option<String>,
     #[serde(skip)]
-    failure: Option<Failure>,
+    pub(crate) failure: Option<Failure>,
 }
 
 impl OffsetMove {
@@ -97,6 +97,10 @@ impl View for OffsetMove {
 
     fn name(&self) -> String {
         format!("{}:{}:{}", self.topic, self.broker_name, self.queue_id)
+    }
+
+    fn for_console(&self) -> Option<AnyRow> {
+        Some(Box::new(self.clone()))
     }
 }
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::moves::OffsetMove;
-use super::moves::{Plan, to_goal};
+use super::moves::{OffsetMove, Plan, to_goal};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;

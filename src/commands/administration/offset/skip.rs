@@ -1,7 +1,6 @@
 //! `rmq offset skip`: skip all messages that a consumer group has not consumed yet.
 
-use super::moves::OffsetMove;
-use super::moves::{Plan, to_goal};
+use super::moves::{OffsetMove, Plan, to_goal};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;

@@ -8,6 +8,7 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::changes::conclude_outcomes;
+use crate::commands::output::report::Report;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
 use crate::engine::admin::view::{QueueRow, TopicStatus};
@@ -34,46 +35,48 @@ impl Command for TopicDescribe {
     const JSON: &'static [JsonForm] = &[JsonForm::one::<Description>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let topic = TopicName::from(self.topic);
-        let (description, status) = cli.with_admin(async |admin| {
-            let route = admin.topic_route(&topic).await?;
-            let status = admin.topic_status(&topic).await?;
-            let groups = admin.groups_of(&topic).await?;
-            let order = admin.kv_get(ORDER_TOPIC_CONFIG, &topic).await?;
-            let mut brokers = rows(&route, &status);
-            for row in &mut brokers {
-                let broker = route.broker(&row.broker_name);
-                if let Some(address) = broker.and_then(BrokerData::master_addr) {
-                    row.message_type =
-                        admin.topic_type(&topic, address).await.map(|kind| kind.name());
-                }
-            }
-            Ok((Description { topic: topic.clone(), order, groups, brokers }, status))
-        })?;
-        if cli.out.is_table() {
-            cli.out.text(&format!("Topic:   {topic}"))?;
-            cli.out.text(&format!("Groups:  {}", super::list::joined(&description.groups)))?;
-            cli.out.text(&format!("Order:   {}\n", or_dash(description.order.as_ref())))?;
-            cli.out.list(&description.brokers)?;
-        } else {
-            cli.out.item(&description, String::new)?;
+        let Report { found, ending } = fetch(cli, &self.topic)?;
+        if !cli.out.is_table() {
+            return cli.out.item(&found, String::new).and(ending);
         }
-        conclude_outcomes(&status.failures)
+        cli.out.text(&format!("Topic:   {}", found.topic))?;
+        cli.out.text(&format!("Groups:  {}", super::list::joined(&found.groups)))?;
+        cli.out.text(&format!("Order:   {}\n", or_dash(found.order.as_ref())))?;
+        cli.out.list(&found.brokers).and(ending)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, topic: &str) -> CommandResult<Report<Description>> {
+    let topic = TopicName::from(topic);
+    let (description, status) = cli.with_admin(async |admin| {
+        let route = admin.topic_route(&topic).await?;
+        let status = admin.topic_status(&topic).await?;
+        let groups = admin.groups_of(&topic).await?;
+        let order = admin.kv_get(ORDER_TOPIC_CONFIG, &topic).await?;
+        let mut brokers = rows(&route, &status);
+        for row in &mut brokers {
+            let broker = route.broker(&row.broker_name);
+            if let Some(address) = broker.and_then(BrokerData::master_addr) {
+                row.message_type = admin.topic_type(&topic, address).await.map(|kind| kind.name());
+            }
+        }
+        Ok((Description { topic: topic.clone(), order, groups, brokers }, status))
+    })?;
+    Ok(Report { found: description, ending: conclude_outcomes(&status.failures) })
 }
 
 /// A topic.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct Description {
+pub(crate) struct Description {
     /// The topic.
-    topic: TopicName,
+    pub(crate) topic: TopicName,
     /// Number of queues on each broker if the topic is ordered, as `BROKER:QUEUES;...`.
-    order: Option<String>,
+    pub(crate) order: Option<String>,
     /// Consumer groups of the topic.
-    groups: Vec<GroupName>,
+    pub(crate) groups: Vec<GroupName>,
     /// The topic on each broker.
-    brokers: Vec<HoldRow>,
+    pub(crate) brokers: Vec<HoldRow>,
 }
 
 impl View for Description {
@@ -89,25 +92,25 @@ impl View for Description {
 /// A topic on one broker.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct HoldRow {
+pub(crate) struct HoldRow {
     /// Cluster of the broker.
-    cluster: ClusterName,
+    pub(crate) cluster: ClusterName,
     /// Name of the broker.
-    broker_name: BrokerName,
+    pub(crate) broker_name: BrokerName,
     /// Number of queues for reading.
-    read_queue_nums: i32,
+    pub(crate) read_queue_nums: i32,
     /// Number of queues for writing.
-    write_queue_nums: i32,
+    pub(crate) write_queue_nums: i32,
     /// Permission bits: 4 read, 2 write.
-    perm: i32,
+    pub(crate) perm: i32,
     /// Unit bits: 1 for a unit topic, 2 for a topic with unit subscribers.
-    topic_sys_flag: i32,
+    pub(crate) topic_sys_flag: i32,
     /// Type of the messages that clients of RocketMQ 5 may send, such as `FIFO`; null for all.
-    message_type: Option<&'static str>,
+    pub(crate) message_type: Option<&'static str>,
     /// Number of stored messages; null if the broker did not answer.
-    messages: Option<i64>,
+    pub(crate) messages: Option<i64>,
     /// Store time of the newest message.
-    last_updated: Option<TimestampMs>,
+    pub(crate) last_updated: Option<TimestampMs>,
 }
 
 fn rows(route: &TopicRouteData, status: &TopicStatus) -> Vec<HoldRow> {

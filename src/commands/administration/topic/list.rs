@@ -5,6 +5,7 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::topics::kind::TopicKind;
@@ -41,15 +42,10 @@ impl Command for TopicList {
     ];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let admin = Admin::with_config(cli.client_config()?);
         if self.usage {
-            let rows = cli.block_on(async { Ok(admin.topic_usage(self.internal).await?) })?;
-            cli.out.list(&rows)?;
-            return conclude(
-                "topics have incomplete data",
-                rows.iter().map(|row| (row.topic.as_str(), row.error.as_ref())),
-            );
+            return cli.out.report(usage(cli, self.internal)?);
         }
+        let admin = Admin::with_config(cli.client_config()?);
         if self.groups {
             let rows = cli.block_on(async { Ok(admin.topic_list_with_groups().await?) })?;
             cli.out.list(&rows)?;
@@ -69,6 +65,12 @@ impl Command for TopicList {
             .collect();
         cli.out.list(&rows)
     }
+}
+
+pub(crate) fn usage(cli: &Cli, with_internal: bool) -> Rows<TopicUsage> {
+    let found = cli.with_admin(async |admin| Ok(admin.topic_usage(with_internal).await?))?;
+    let asked = found.iter().map(|row| (row.topic.as_str(), row.error.as_ref()));
+    Ok(Report { ending: conclude("topics have incomplete data", asked), found })
 }
 
 fn word(kind: TopicKind) -> &'static str {

@@ -8,6 +8,7 @@ use super::perm_text;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::protocol::bodies::route::TopicRouteData;
@@ -30,29 +31,33 @@ impl Command for TopicRoute {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<RouteRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let admin = Admin::with_config(cli.client_config()?);
-        let topic = TopicName::from(self.topic);
-        let route = cli.block_on(async { Ok(admin.topic_route(&topic).await?) })?;
-        cli.out.list(&rows(route))
+        cli.out.report(fetch(cli, &self.topic)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, topic: &str) -> Rows<RouteRow> {
+    let admin = Admin::with_config(cli.client_config()?);
+    let topic = TopicName::from(topic);
+    let route = cli.block_on(async { Ok(admin.topic_route(&topic).await?) })?;
+    Ok(Report::whole(rows(route)))
 }
 
 /// A topic on one broker.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct RouteRow {
+pub(crate) struct RouteRow {
     /// Cluster of the broker.
-    cluster: ClusterName,
+    pub(crate) cluster: ClusterName,
     /// Name of the broker.
-    broker_name: BrokerName,
+    pub(crate) broker_name: BrokerName,
     /// Addresses by broker id; 0 is the master.
-    broker_addrs: BTreeMap<i64, String>,
+    pub(crate) broker_addrs: BTreeMap<i64, String>,
     /// Number of queues for reading.
-    read_queue_nums: i32,
+    pub(crate) read_queue_nums: i32,
     /// Number of queues for writing.
-    write_queue_nums: i32,
+    pub(crate) write_queue_nums: i32,
     /// Permission bits: 4 read, 2 write.
-    perm: i32,
+    pub(crate) perm: i32,
 }
 
 fn rows(route: TopicRouteData) -> Vec<RouteRow> {

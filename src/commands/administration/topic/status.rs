@@ -5,6 +5,7 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::local_time;
 use crate::commands::output::changes::{conclude, results};
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::view::QueueRow;
@@ -27,16 +28,21 @@ impl Command for TopicStatus {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<QueueRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let admin = Admin::with_config(cli.client_config()?);
-        let topic = TopicName::from(self.topic);
-        let status = cli.block_on(async { Ok(admin.topic_status(&topic).await?) })?;
-        cli.out.list(&status.queues)?;
-        let brokers: std::collections::BTreeSet<_> =
-            status.queues.iter().map(|queue| queue.broker_name.as_str()).collect();
-        let answered = brokers.into_iter().map(|broker| (broker, None));
-        let failed = results(&status.failures);
-        conclude("brokers did not return their queues", answered.chain(failed))
+        cli.out.report(fetch(cli, &self.topic)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, topic: &str) -> Rows<QueueRow> {
+    let admin = Admin::with_config(cli.client_config()?);
+    let topic = TopicName::from(topic);
+    let status = cli.block_on(async { Ok(admin.topic_status(&topic).await?) })?;
+
+    let brokers: std::collections::BTreeSet<_> =
+        status.queues.iter().map(|queue| queue.broker_name.as_str()).collect();
+    let answered = brokers.into_iter().map(|broker| (broker, None));
+    let failed = results(&status.failures);
+    let ending = conclude("brokers did not return their queues", answered.chain(failed));
+    Ok(Report { found: status.queues, ending })
 }
 
 impl View for QueueRow {

@@ -1,12 +1,10 @@
 //! The table of the commands of mqadmin 4.9, in the order in which mqadmin lists them. They also have the
 //! options that mqadmin 5 has added.
 
-use super::call::Call;
 use super::groups::{offsets, progress};
 use super::messages::{find, read, send};
 use super::row::{KEY, NEW_VALUE, PLACE, TOPIC, command};
 use super::{accounts, brokers, clients, export, five, groups, name_servers, topics};
-use crate::commands::cli::error::CommandResult;
 use crate::commands::compat::options::{Opt, flag, value};
 use crate::engine::admin::broker::Cleaning;
 

@@ -3,18 +3,17 @@
 //! Each user of each cluster has own entries. A command runs only once at a time for one entry. Entries
 //! are limited in age, number and size.
 
+use std::any::Any;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use serde_json::Value;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::panel::Outcome;
 use crate::commands::cli::error::CommandError;
 use crate::engine::util::generics::spawn;
 
@@ -24,34 +23,32 @@ const MOST_ENTRIES: usize = 256;
 /// Limit for the JSON text of all results.
 const MOST_BYTES: usize = 16 << 20;
 
-/// The parsed results of a command.
+/// The results of a source or a change.
 pub struct Answer {
-    pub result: Value,
+    pub result: Option<Box<dyn Any + Send + Sync>>,
     pub error: Option<CommandError>,
     /// Notes and warnings.
     pub notes: Vec<String>,
     pub ended: Instant,
     pub took: Duration,
-    bytes: usize,
+    /// Length of the result as JSON.
+    pub bytes: usize,
 }
 
 impl Answer {
-    /// Parses the results of a command that started at `began` and printed JSON.
-    pub fn new(Outcome { text, error, notes }: Outcome, began: Instant) -> Self {
-        let result = serde_json::from_str(&text).unwrap_or_default();
-        Self {
-            result,
-            error,
-            notes,
-            ended: Instant::now(),
-            took: began.elapsed(),
-            bytes: text.len(),
-        }
+    /// An empty answer to work that started at `began`.
+    pub fn since(began: Instant) -> Self {
+        let (ended, took) = (Instant::now(), began.elapsed());
+        Self { result: None, error: None, notes: Vec::new(), ended, took, bytes: 0 }
+    }
+
+    pub fn get<T: Any>(&self) -> Option<&T> {
+        self.result.as_ref()?.downcast_ref()
     }
 
     /// The answer of a command that did not run, or has panicked.
     pub fn failed(error: CommandError) -> Self {
-        Self::new(Outcome::failed(error), Instant::now())
+        Self { error: Some(error), ..Self::since(Instant::now()) }
     }
 
     /// Waits for a command.
@@ -140,9 +137,9 @@ impl Cache {
 
 #[cfg(test)]
 mod tests {
-    use super::{Answer, Arc, Cache, Duration, Instant, Key, MOST_ENTRIES, Outcome, spawn};
+    use super::{Answer, Arc, Cache, Duration, Instant, Key, MOST_ENTRIES, spawn};
 
-    async fn ask(cache: &Arc<Cache>, user: &str, result: usize) -> serde_json::Value {
+    async fn ask(cache: &Arc<Cache>, user: &str, result: usize) -> usize {
         let key = Key {
             browser: None,
             context: None,
@@ -151,11 +148,11 @@ mod tests {
             words: Vec::new(),
         };
         loop {
-            let answer = Answer::new(Outcome::of(result.to_string()), Instant::now());
+            let answer = Answer { result: Some(Box::new(result)), ..Answer::since(Instant::now()) };
             let entry = cache.get(key.clone(), Duration::from_secs(60), || spawn(async { answer }));
             match entry.running {
                 Some(mut running) => drop(running.changed().await),
-                None => return entry.last.unwrap().result.clone(),
+                None => return *entry.last.unwrap().get().unwrap(),
             }
         }
     }

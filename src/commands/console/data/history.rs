@@ -5,15 +5,16 @@ use std::path::PathBuf;
 
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use super::fields::Fields;
-use super::panel;
+use super::command::cli_of;
+use crate::commands::administration::{cluster, group, stats};
 use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::console::access::User;
+use crate::commands::messages::dlq;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
-use crate::commands::parser::Table;
+use crate::commands::output::report::Rows;
+use crate::engine::admin::view::BrokerRow;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::{INPUT_LOG, versioned};
@@ -27,29 +28,9 @@ const MOST_LINES: usize = 1000;
 /// Value of a line at a time without a figure.
 const MISSING: f32 = -1.0;
 
-/// Adds the figures in a row of a command's results to a sample.
-type Reader = fn(&Value, &mut Sample);
-
-/// The commands whose results are recorded.
-const RECORDED: &[(&str, Reader)] = &[
-    ("cluster list", |row, sample| {
-        // Slaves count what they copy from their masters.
-        if row["brokerId"] == 0 {
-            sample.add("in", &row["load"]["inTps"]);
-        }
-        sample.add("out", &row["load"]["outTps"]);
-        if row.has("load") {
-            sample.0.insert(node_line(row.text("brokerName"), &node_name(row)), 1.0);
-        }
-    }),
-    ("group list", |row, sample| sample.set("lag of", &row["group"], &row["diffTotal"])),
-    ("stats --active", |row, sample| sample.set("in of", &row["topic"], &row["inTps"])),
-    ("dlq list", |row, sample| sample.add("dead letters", &row["messages"])),
-];
-
 /// Name of a row of `rmq cluster list` among the nodes of its broker: the member, or the id.
-pub fn node_name(row: &Value) -> String {
-    row["group"]["member"].as_str().map_or_else(|| row["brokerId"].to_string(), str::to_owned)
+pub fn node_name(row: &BrokerRow) -> String {
+    row.group.as_ref().map_or_else(|| row.broker_id.to_string(), |group| group.member.clone())
 }
 
 /// Name of the line that has a figure while `node` of `broker` answers.
@@ -62,33 +43,34 @@ pub fn node_line(broker: &str, node: &str) -> String {
 pub struct Sample(BTreeMap<String, f32>);
 
 impl Sample {
-    fn add(&mut self, line: &str, figure: &Value) {
-        if let Some(figure) = figure.as_f64() {
+    fn add(&mut self, line: &str, figure: Option<f64>) {
+        if let Some(figure) = figure {
             *self.0.entry(line.to_owned()).or_default() += figure as f32;
         }
     }
 
-    fn set(&mut self, line: &str, name: &Value, figure: &Value) {
-        if let (Some(name), Some(figure)) = (name.as_str(), figure.as_f64()) {
-            self.0.insert(format!("{line} {name}"), figure as f32);
+    /// Asks the cluster. Blocks. Figures that it does not return leave a gap in their lines.
+    pub fn take(global: &GlobalArgs) -> Self {
+        fn rows<T>(fetched: Rows<T>) -> Vec<T> {
+            fetched.map(|report| report.found).unwrap_or_default()
         }
-    }
-
-    /// Runs the commands, and reads their results. Takes as long as they do.
-    pub fn take(table: &Table, global: &GlobalArgs) -> Self {
+        let cli = cli_of(&User::anonymous(global.clone(), false), Format::Json, Asked::default());
         let mut sample = Self::default();
-        for (command, read) in RECORDED {
-            let words: Vec<String> = command.split(' ').map(str::to_owned).collect();
-            let outcome = panel::run(
-                table,
-                &User::anonymous(global.clone(), false),
-                &words,
-                Format::Json,
-                Asked::default(),
-            );
-            for row in outcome.json()["result"].as_array().into_iter().flatten() {
-                read(row, &mut sample);
-            }
+        for row in rows(cluster::list::fetch(&cli, None)) {
+            let Some(load) = &row.load else { continue };
+            // Slaves count what they copy from their masters.
+            sample.add("in", load.in_tps.filter(|_| row.broker_id == 0));
+            sample.add("out", load.out_tps);
+            sample.0.insert(node_line(&row.broker_name, &node_name(&row)), 1.0);
+        }
+        for row in rows(group::list::fetch(&cli)) {
+            sample.0.insert(format!("lag of {}", row.group), row.diff_total as f32);
+        }
+        for row in rows(stats::fetch(&cli, None, false)).iter().filter(|row| row.is_active()) {
+            sample.0.insert(format!("in of {}", row.topic), row.in_tps as f32);
+        }
+        for row in rows(dlq::list::groups(&cli, false)) {
+            sample.add("dead letters", Some(row.messages as f64));
         }
         sample
     }
@@ -213,7 +195,6 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::{History, MOST_LINES, MOST_SAMPLES, Sample, TimestampMs};
 
@@ -242,10 +223,10 @@ mod tests {
         for time in 0..MOST_SAMPLES as i64 + 10 {
             let mut sample = Sample::default();
             for line in 0..MOST_LINES + 5 {
-                sample.set("lag of", &json!(format!("{line:05}")), &json!(time));
+                sample.add(&format!("lag of {line:05}"), Some(time as f64));
             }
             if time == 0 {
-                sample.add("in", &json!(1));
+                sample.add("in", Some(1.0));
             }
             history.add(TimestampMs(time), sample);
         }

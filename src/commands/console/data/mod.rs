@@ -1,11 +1,12 @@
-//! Runs commands for pages, and keeps their results and the history of each cluster.
+//! Fetches what pages show, and keeps it and the history of each cluster.
 
 pub mod cache;
 pub mod clusters;
+pub mod command;
 mod expression;
-pub mod fields;
 pub mod history;
 pub mod nodes;
-pub mod panel;
+pub mod page;
+pub mod source;
 pub mod sources;
 pub mod template;

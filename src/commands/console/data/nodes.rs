@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
-use super::fields::Fields;
 use super::history::{History, node_line, node_name};
+use crate::engine::admin::view::BrokerRow;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
@@ -17,7 +15,7 @@ pub struct Node<'r> {
     /// The member, such as `n0`, or the id.
     pub name: String,
     /// `None` if the node is not registered.
-    pub row: Option<&'r Value>,
+    pub row: Option<&'r BrokerRow>,
     pub is_up: bool,
     /// When the console has last seen the node answer.
     pub last_seen: Option<TimestampMs>,
@@ -25,7 +23,7 @@ pub struct Node<'r> {
 
 impl Node<'_> {
     pub fn is_master(&self) -> bool {
-        self.row.map_or(self.name == "0", |row| row["brokerId"] == 0)
+        self.row.map_or(self.name == "0", |row| row.broker_id == 0)
     }
 }
 
@@ -43,28 +41,37 @@ impl Broker<'_> {
     }
 }
 
-pub fn brokers<'r>(rows: &'r [Value], history: &History) -> Vec<Broker<'r>> {
-    let mut by_name: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
+/// A broker that refuses the request runs.
+pub fn answers(row: &BrokerRow) -> bool {
+    row.error.as_ref().is_none_or(|error| !error.unreachable)
+}
+
+pub fn brokers<'r>(rows: &'r [BrokerRow], history: &History) -> Vec<Broker<'r>> {
+    let mut by_name: BTreeMap<&str, Vec<&BrokerRow>> = BTreeMap::new();
     for row in rows {
-        by_name.entry(row.text("brokerName")).or_default().push(row);
+        by_name.entry(&row.broker_name).or_default().push(row);
     }
     by_name.into_iter().map(|(name, rows)| broker(name, &rows, history)).collect()
 }
 
-fn broker<'r>(name: &'r str, rows: &[&'r Value], history: &History) -> Broker<'r> {
-    let members: Vec<&str> = rows.iter().flat_map(|row| row.texts("group.members")).collect();
+fn broker<'r>(name: &'r str, rows: &[&'r BrokerRow], history: &History) -> Broker<'r> {
+    let members: Vec<&str> = rows
+        .iter()
+        .flat_map(|row| &row.group)
+        .flat_map(|group| &group.members)
+        .map(String::as_str)
+        .collect();
     let has_failover = !members.is_empty();
-    let is_shown = rows.iter().any(|row| row.has("load"));
+    let is_shown = rows.iter().any(|row| row.load.is_some());
     let seen = if is_shown { history.last_seen(&node_line(name, "")) } else { Vec::new() };
-    let node = |name: String, row: Option<&'r Value>| Node {
-        // A broker that refuses the request runs.
-        is_up: row.is_some_and(|row| row["error"]["unreachable"] != true),
+    let node = |name: String, row: Option<&'r BrokerRow>| Node {
+        is_up: row.is_some_and(answers),
         last_seen: seen.iter().find(|(node, _)| *node == name).map(|(_, time)| *time),
         name,
         row,
     };
     // A member that does not answer cannot name itself. It is added below.
-    let named = rows.iter().filter(|row| !has_failover || row.has("group"));
+    let named = rows.iter().filter(|row| !has_failover || row.group.is_some());
     let mut nodes: Vec<Node> = named.map(|row| node(node_name(row), Some(row))).collect();
     let recent = seen.iter().filter(|(_, time)| TimestampMs::now().since(*time) < REMEMBERED_MS);
     let ids = recent.map(|(id, _)| id.as_str()).filter(|id| id.parse::<i64>().is_ok());
@@ -79,23 +86,37 @@ fn broker<'r>(name: &'r str, rows: &[&'r Value], history: &History) -> Broker<'r
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::{History, brokers};
+    use crate::engine::admin::servers::outcome::Failure;
+    use crate::engine::admin::view::{BrokerLoad, BrokerRow, GroupPlace};
 
     #[test]
     fn missing_members_and_masters_are_down() {
         let directory = tempfile::tempdir().unwrap();
         let history = History::open(directory.path().join("history.json"));
-        let member = |id, name| {
-            let group = json!({ "member": name, "members": ["n0", "n1", "n2"] });
-            json!({ "brokerName": "a", "brokerId": id, "group": group, "load": {} })
+        let row = |name: &str, broker_id| BrokerRow {
+            cluster: "c".into(),
+            broker_name: name.into(),
+            broker_id,
+            address: String::new(),
+            behind_bytes: None,
+            group: None,
+            load: Some(BrokerLoad::default()),
+            error: None,
         };
+        let member = |id, name: &str| {
+            let members = ["n0", "n1", "n2"].map(str::to_owned).into();
+            let group = GroupPlace { member: name.into(), term: 1, members, silent: Vec::new() };
+            BrokerRow { group: Some(group), ..row("a", id) }
+        };
+        let error =
+            Some(Failure { message: String::new(), code: None, unreachable: true, refused: false });
         let rows = [
             member(3, "n2"),
             member(0, "n1"),
-            json!({ "brokerName": "a", "brokerId": 1, "error": { "unreachable": true } }),
-            json!({ "brokerName": "b", "brokerId": 1, "load": {} }),
+            BrokerRow { load: None, error, ..row("a", 1) },
+            row("b", 1),
         ];
         let all = brokers(&rows, &history);
         let nodes = all.iter().flat_map(|broker| &broker.nodes);

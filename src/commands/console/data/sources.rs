@@ -1,24 +1,52 @@
-//! The commands whose results the pages show. `template.rs` explains the words in braces.
+//! What the pages show. Each row has the type of the result, the seconds between two fetches, the command that
+//! prints the same, and the function of that command. `template.rs` explains the words in braces.
 
-/// A command that changes nothing.
-#[derive(Clone, Copy)]
-pub struct Source {
-    /// Name in the addresses of downloads.
-    pub name: &'static str,
-    /// The command, without `rmq`.
-    pub command: &'static str,
-    /// Seconds between two runs while a page is open.
-    pub period: u64,
-}
+use std::marker::PhantomData;
 
-/// Period of commands that run once for each page.
-pub const ON_DEMAND: u64 = 3600;
+use super::expression;
+use super::source::{AnySource, Given, ON_DEMAND, Source};
+use crate::commands::administration::broker::entries::EntryRow;
+use crate::commands::administration::{acl, broker, clients, cluster, find, group, stats, topic};
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::console::journal;
+use crate::commands::content::FilterArgs;
+use crate::commands::content::protobuf::ProtoArgs;
+use crate::commands::diagnosis::{doctor, explain};
+use crate::commands::messages::dlq;
+use crate::commands::messages::message::browse::{
+    self, MOST_COUNT, MessageBrowse, MessagePage, USUAL_COUNT,
+};
+use crate::commands::messages::message::find::Named;
+use crate::commands::messages::message::{get, timeline, trace, waiting};
+use crate::commands::messages::message_view::MessageView;
+use crate::commands::output::report::{Report, Rows};
+use crate::engine::admin::groups::outlook::GroupOutlook;
+use crate::engine::admin::messages::timeline::Step;
+use crate::engine::admin::topics::usage::TopicUsage;
+use crate::engine::admin::view::{
+    BrokerRow, ClientRow, Found, GroupConfigRow, ProgressRow, QueueRow,
+};
+use crate::engine::doctor::finding::Finding;
+use crate::engine::protocol::name_rules::TRACE_TOPIC;
+use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 
 macro_rules! sources {
-    ($($name:ident, $period:expr, $command:expr;)*) => {
-        $(pub const $name: Source = Source { name: stringify!($name), command: $command, period: $period };)*
-        /// All sources.
-        pub const SOURCES: &[Source] = &[$($name),*];
+    ($($name:ident: $result:ty, $period:expr, $command:expr, $fetch:expr;)*) => {
+        $(pub const $name: Source<$result> = Source {
+            any: AnySource { name: stringify!($name), command: $command, period: $period, fetch: |cli, given| {
+                // Unit tests fetch nothing, and compile faster without this code.
+                if cfg!(test) {
+                    return Err(CommandError::failed("not in unit tests"));
+                }
+                let fetch: fn(&Cli, &Given) -> CommandResult<Report<$result>> = $fetch;
+                let Report { found, ending } = fetch(cli, given)?;
+                Ok(Report { found: Box::new(found), ending })
+            } },
+            result: PhantomData,
+        };)*
+        pub const SOURCES: &[AnySource] = &[$($name.any),*];
     };
 }
 
@@ -35,38 +63,121 @@ macro_rules! browse {
 }
 
 sources! {
-    FINDINGS,         60,        "doctor";
-    BROKERS,          5,         "cluster list";
-    BROKER_STATE,     5,         "broker status --broker={broker}";
-    SETTINGS,         60,        "broker config get --broker={broker}";
-    CHANGED_SETTINGS, 60,        "broker config get --changed --broker={broker}";
-    CLUSTER_SETTINGS, 60,        "broker config get";
-    TOPICS,           10,        "topic list --usage --internal{internal!}";
-    ROUTE,            30,        "topic route -- {topic}";
-    TOPIC,            5,         "topic describe -- {topic}";
-    QUEUES,           5,         "topic status -- {topic}";
-    RATES,            5,         "stats -- {topic}";
-    MESSAGES,         ON_DEMAND, browse!("--offset={offset?} --count={count?} -- {topic}");
-    LETTERS,          ON_DEMAND, browse!("--offset={offset?} --pending{!handled} --count=100 -- %DLQ%{group}");
-    DELAYED,          ON_DEMAND, browse!("--waiting --count={count?} -- {topic?}");
-    MESSAGE,          ON_DEMAND, "message get --no-track --topic={topic} -- {id}";
-    DECODED,          ON_DEMAND, "message browse --broker={broker} --queue={queue} --offset={offset} --count=1 --proto={proto} --type={type} -- {topic}";
-    TIMELINE,         10,        "message timeline --topic={topic} -- {id}";
-    TRACE,            30,        "message trace -- {id}";
-    GROUPS,           10,        "group lag --internal{internal!}";
-    GROUP,            30,        "group describe -- {group}";
-    PROGRESS,         5,         "group progress -- {group}";
-    MEMBERS,          10,        "group clients -- {group}";
-    ASSIGNMENT,       10,        "group running-info -- {group}";
-    STACKS,           ON_DEMAND, "group running-info --stacks --client={client} -- {group}";
-    DEAD_LETTERS,     15,        "dlq list";
-    WAITING,          5,         "message waiting";
-    CLIENTS,          10,        "client list";
-    ACCOUNTS,         60,        "acl list";
-    WHITE_LIST,       60,        "acl white-list get";
-    ACCOUNT_FILES,    60,        "acl versions";
-    RIGHTS,           60,        "acl show --topic={topic?} --group={group?} -- {account}";
-    CHANGES,          10,        "console changes";
-    EXPLANATIONS,     ON_DEMAND, "explain -- {text?}";
-    FOUND,            ON_DEMAND, "find -- {text}";
+    FINDINGS: Vec<Finding>, 60, "doctor",
+        |cli, _| Ok(Report::whole(doctor::fetch(cli, &|_| true)?.findings));
+    BROKERS: Vec<BrokerRow>, 5, "cluster list",
+        |cli, _| cluster::list::fetch(cli, None);
+    BROKER_STATE: Vec<EntryRow>, 5, "broker status --broker={broker}",
+        |cli, given| broker::status::fetch(cli, &TargetArgs::of_broker(given.text("broker")?), &[]);
+    SETTINGS: Vec<EntryRow>, 60, "broker config get --broker={broker}",
+        |cli, given| broker::config_get::fetch(cli, &TargetArgs::of_broker(given.text("broker")?), &[], false);
+    CHANGED_SETTINGS: Vec<EntryRow>, 60, "broker config get --changed --broker={broker}",
+        |cli, given| broker::config_get::fetch(cli, &TargetArgs::of_broker(given.text("broker")?), &[], true);
+    CLUSTER_SETTINGS: Vec<EntryRow>, 60, "broker config get",
+        |cli, _| broker::config_get::fetch(cli, &everywhere(), &[], false);
+    TOPICS: Vec<TopicUsage>, 10, "topic list --usage --internal{internal!}",
+        |cli, given| topic::list::usage(cli, given.optional("internal").is_some());
+    ROUTE: Vec<topic::route::RouteRow>, 30, "topic route -- {topic}",
+        |cli, given| topic::route::fetch(cli, given.text("topic")?);
+    TOPIC: topic::describe::Description, 5, "topic describe -- {topic}",
+        |cli, given| topic::describe::fetch(cli, given.text("topic")?);
+    QUEUES: Vec<QueueRow>, 5, "topic status -- {topic}",
+        |cli, given| topic::status::fetch(cli, given.text("topic")?);
+    RATES: Vec<stats::FlowRow>, 5, "stats -- {topic}",
+        |cli, given| stats::fetch(cli, Some(given.text("topic")?), false);
+    MESSAGES: MessagePage, ON_DEMAND, browse!("--offset={offset?} --count={count?} -- {topic}"),
+        |cli, given| browse::fetch(cli, &filters(cli, given)?);
+    LETTERS: MessagePage, ON_DEMAND, browse!("--offset={offset?} --pending{!handled} --count=100 -- %DLQ%{group}"),
+        |cli, given| letters(cli, given);
+    DELAYED: MessagePage, ON_DEMAND, browse!("--waiting --count={count?} -- {topic?}"),
+        |cli, given| browse::fetch(cli, &MessageBrowse { waiting: true, ..filters(cli, given)? });
+    MESSAGE: MessageView, ON_DEMAND, "message get --no-track --topic={topic} -- {id}",
+        |cli, given| get::fetch(cli, &named(given)?, false).map(|(found, queue, _)| Report::whole(MessageView::new(&found, &queue)));
+    DECODED: MessagePage, ON_DEMAND, "message browse --broker={broker} --queue={queue} --offset={offset} --count=1 --proto={proto} --type={type} -- {topic}",
+        |cli, given| browse::fetch(cli, &MessageBrowse { count: 1, ..filters(cli, given)? });
+    TIMELINE: Vec<Step>, 10, "message timeline --topic={topic} -- {id}",
+        |cli, given| timeline::fetch(cli, &named(given)?);
+    TRACE: Vec<trace::StepRow>, 30, "message trace -- {id}",
+        |cli, given| trace::fetch(cli, TRACE_TOPIC, given.text("id")?);
+    GROUPS: Vec<GroupOutlook>, 10, "group lag --internal{internal!}",
+        |cli, given| group::lag::fetch(cli, None, given.optional("internal").is_some());
+    GROUP: Vec<GroupConfigRow>, 30, "group describe -- {group}",
+        |cli, given| group::describe::fetch(cli, given.text("group")?);
+    PROGRESS: Vec<ProgressRow>, 5, "group progress -- {group}",
+        |cli, given| group::progress::fetch(cli, given.text("group")?, None).map(|all| Report { found: all.found.queues, ending: all.ending });
+    MEMBERS: Vec<group::clients::MemberRow>, 10, "group clients -- {group}",
+        |cli, given| group::clients::fetch(cli, given.text("group")?, None);
+    ASSIGNMENT: Vec<group::running_info::HeldRow>, 10, "group running-info -- {group}",
+        |cli, given| group::running_info::queues(cli, given.text("group")?, None);
+    STACKS: Vec<group::running_info::StackRow>, ON_DEMAND, "group running-info --stacks --client={client} -- {group}",
+        |cli, given| group::running_info::stacks(cli, given.text("group")?, Some(given.text("client")?));
+    DEAD_LETTERS: Vec<dlq::list::DeadRow>, 15, "dlq list",
+        |cli, _| dlq::list::groups(cli, false);
+    WAITING: Vec<waiting::WaitingRow>, 5, "message waiting",
+        |cli, _| waiting::fetch(cli, &everywhere());
+    CLIENTS: Vec<ClientRow>, 10, "client list",
+        |cli, _| clients::fetch(cli);
+    ACCOUNTS: Vec<acl::list::AccountRow>, 60, "acl list",
+        |cli, _| acl::list::fetch(cli, &everywhere());
+    WHITE_LIST: Vec<acl::white_list::get::WhiteRow>, 60, "acl white-list get",
+        |cli, _| acl::white_list::get::fetch(cli, &everywhere());
+    ACCOUNT_FILES: Vec<acl::versions::VersionRow>, 60, "acl versions",
+        |cli, _| acl::versions::fetch(cli, &everywhere());
+    RIGHTS: Vec<acl::show::RightRow>, 60, "acl show --topic={topic?} --group={group?} -- {account}",
+        |cli, given| rights(cli, given);
+    CHANGES: Vec<journal::ConsoleChange>, 10, "console changes",
+        |cli, given| journal::visible_to(&given.user, &given.name_servers, cli);
+    EXPLANATIONS: Vec<explain::Explanation>, ON_DEMAND, "explain -- {text?}",
+        |_, given| explain::fetch(given.optional("text").unwrap_or_default()).map(Report::whole);
+    FOUND: Vec<Found>, ON_DEMAND, "find -- {text}",
+        |cli, given| find::fetch(cli, given.text("text")?);
+}
+
+fn everywhere() -> TargetArgs {
+    TargetArgs::of_cluster(None)
+}
+
+fn named(given: &Given) -> CommandResult<Named> {
+    Ok(Named { id: given.text("id")?.to_owned(), topic: given.parsed("topic")? })
+}
+
+fn rights(cli: &Cli, given: &Given) -> Rows<acl::show::RightRow> {
+    given.either("topic", "group")?;
+    let [topic, group] = ["topic", "group"].map(|name| given.optional(name));
+    acl::show::fetch(cli, &everywhere(), given.text("account")?, topic, group)
+}
+
+fn letters(cli: &Cli, given: &Given) -> CommandResult<Report<MessagePage>> {
+    let topic = Some(format!("{DEAD_LETTER_TOPIC_PREFIX}{}", given.text("group")?));
+    let pending = given.optional("handled").is_none();
+    browse::fetch(cli, &MessageBrowse { topic, pending, count: 100, ..filters(cli, given)? })
+}
+
+/// The fields of the filter bar.
+fn filters(cli: &Cli, given: &Given) -> CommandResult<MessageBrowse> {
+    given.either("before", "after")?;
+    given.optional("where").map(expression::check).transpose()?;
+    let count = given.parsed("count")?.unwrap_or(USUAL_COUNT);
+    if !(1..=MOST_COUNT).contains(&count) {
+        return Err(given.invalid("count", &format!("a page has 1 to {MOST_COUNT} messages")));
+    }
+    let proto = ProtoArgs { proto: given.parsed("proto")?, type_name: given.parsed("type")? };
+    Ok(MessageBrowse {
+        waiting: false,
+        pending: false,
+        from: given.time(cli, "from")?,
+        until: given.time(cli, "until")?,
+        topic: given.parsed("topic")?,
+        broker: given.parsed("broker")?,
+        queue: given.parsed("queue")?,
+        offset: given.parsed("offset")?,
+        tag: given.parsed("tag")?,
+        key: given.parsed("key")?,
+        sql: given.parsed("sql")?,
+        body: given.parsed("body")?,
+        before: given.parsed("before")?,
+        after: given.parsed("after")?,
+        filter: FilterArgs { condition: given.parsed("where")?, proto },
+        count,
+    })
 }

@@ -4,12 +4,12 @@ use maud::{DOCTYPE, Markup, Render, html};
 
 use super::numbers::count;
 use super::parts::{Tone, badge, dot, empty};
-use crate::commands::console::chinese::{say, translated};
-use crate::commands::console::data::fields::sum;
+
 use crate::commands::console::data::nodes::brokers;
+use crate::commands::console::data::page::FIND;
 use crate::commands::console::data::sources::{BROKERS, DEAD_LETTERS};
-use crate::commands::console::pages::FIND;
 use crate::commands::console::scene::{Scene, address};
+use crate::commands::console::ui::numbers::sum;
 use crate::commands::output::language::Language;
 use crate::engine::util::text::escaping::one_line;
 
@@ -70,7 +70,7 @@ fn side_bar(s: &Scene) -> Markup {
     let (listed, letters) = (s.peek(BROKERS), s.peek(DEAD_LETTERS));
     let all = brokers(listed.rows(), &s.viewer.cluster.history);
     let down: usize = all.iter().map(|broker| broker.down()).sum();
-    let letters = sum(letters.rows(), "messages").unwrap_or_default() as i64;
+    let letters = sum(letters.rows().iter().map(|row| row.messages)).unwrap_or_default();
     let tone = match () {
         () if listed.is_late() => Tone::Plain,
         () if down > 0 || all.is_empty() => Tone::Bad,
@@ -210,13 +210,13 @@ pub fn missing(s: &Scene, text: &str) -> Markup {
 /// Asks for a name and a password. `next` is the address of the page that follows. Strangers learn nothing
 /// about the cluster, not even its address.
 pub fn sign_in(language: Language, problem: Option<&str>, next: &str) -> Markup {
-    let say = |text| say(language, text);
+    let say = |text| language.say(text);
     let body = html! {
         main.login {
             form.card.fields method="post" action="/sign-in" {
                 span.brand { "rmq" }
                 h1 { (say("Sign in")) }
-                @if let Some(problem) = problem { p.notice.bad role="alert" { (translated(language, problem)) } }
+                @if let Some(problem) = problem { p.notice.bad role="alert" { (language.translate(problem)) } }
                 input type="hidden" name="next" value=(next);
                 label { (say("Name")) input name="name" required autocomplete="username"; }
                 label {

@@ -14,6 +14,16 @@ pub fn count(number: i64) -> String {
     format!("{}{}", if number < 0 { "−" } else { "" }, HumanCount(number.unsigned_abs()))
 }
 
+/// Like [`count`], for a number that may be unknown.
+pub fn counted(number: Option<i64>) -> String {
+    number.map_or_else(|| DASH.to_owned(), count)
+}
+
+/// The sum; `None` without numbers.
+pub fn sum(numbers: impl Iterator<Item = i64>) -> Option<i64> {
+    numbers.reduce(i64::saturating_add)
+}
+
 /// A number with a decimal place only if it is small: `0.4`, `12`, `1,240`.
 pub fn decimal(number: f64) -> String {
     match number {
@@ -53,7 +63,8 @@ pub fn period(s: &Scene, ms: i64) -> String {
 }
 
 /// The distance of a time from now: `6 min ago`, `in 2 h`.
-pub fn relative(s: &Scene, time: i64) -> String {
+pub fn relative(s: &Scene, time: Option<TimestampMs>) -> String {
+    let time = time.unwrap_or_default().0;
     match TimestampMs::now().0.saturating_sub(time) {
         _ if time <= 0 => DASH.to_owned(),
         age @ -1000.. => s.fill("{0} ago", &[&period(s, age)]),

@@ -3,9 +3,9 @@
 use maud::{Markup, Render, html};
 
 use crate::commands::cli::error::{CommandError, Kind};
-use crate::commands::console::chinese::translated;
+
 use crate::commands::console::data::template::typed;
-use crate::commands::console::scene::{Data, Scene, address};
+use crate::commands::console::scene::{Fetched, Scene, address};
 use crate::commands::output::html::{encoded, note};
 use crate::engine::util::text::escaping::one_line;
 
@@ -67,12 +67,17 @@ pub fn card(heading: &str, tools: impl Render, content: impl Render) -> Markup {
 }
 
 /// A card with the results in `data` and their command. Calls `content` only if there are results.
-pub fn results(s: &Scene, heading: &str, data: &Data, content: impl FnOnce() -> Markup) -> Markup {
+pub fn results(
+    s: &Scene,
+    heading: &str,
+    data: &Fetched,
+    content: impl FnOnce() -> Markup,
+) -> Markup {
     card(heading, "", html! { (loaded(s, data, content)) (command(s, data)) })
 }
 
 /// The `content` for the results in `data`, their error, or a sign that they are on their way.
-pub fn loaded(s: &Scene, data: &Data, content: impl FnOnce() -> Markup) -> Markup {
+pub fn loaded(s: &Scene, data: &Fetched, content: impl FnOnce() -> Markup) -> Markup {
     html! {
         @if data.is_late() {
             p.late data-late {
@@ -82,14 +87,14 @@ pub fn loaded(s: &Scene, data: &Data, content: impl FnOnce() -> Markup) -> Marku
         }
         @if let Some(error) = data.error() { (problem(s, error)) }
         // An empty list beside an error does not show that there is nothing.
-        @if data.is_known() && !(data.error().is_some() && data.value().as_array().is_some_and(Vec::is_empty)) {
+        @if data.is_known() && !(data.error().is_some() && data.is_empty()) {
             (content())
         }
     }
 }
 
 /// The command behind `data`, with links to its results as files.
-pub fn command(s: &Scene, data: &Data) -> Markup {
+pub fn command(s: &Scene, data: &Fetched) -> Markup {
     let source = data.source.name.to_lowercase();
     html! {
         footer.command {
@@ -137,7 +142,7 @@ pub fn notes(s: &Scene, notes: &[String]) -> Markup {
     html! {
         @for text in notes {
             // Such a note repeats a time that the command has understood.
-            @if text.starts_with("--") { (note(&translated(s.viewer.language, text))) }
+            @if text.starts_with("--") { (note(&s.viewer.language.translate(text))) }
             @else { p.notice.warning[text.starts_with("warning:")] { (s.told(text)) } }
         }
     }

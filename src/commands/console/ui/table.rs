@@ -1,14 +1,14 @@
-//! Tables of JSON rows. The address keeps the filter (`find`), the order (`sort`) and the page (`page`).
+//! Tables. The address keeps the filter (`find`), the order (`sort`) and the page (`page`).
 
 use std::cmp::Ordering;
+use std::rc::Rc;
 
 use maud::{Markup, Render, html};
-use serde_json::Value;
 
-use super::numbers::{DASH, count, moment, rate};
+use super::numbers::{count, counted, moment, rate};
 use super::parts::{empty, link};
-use crate::commands::console::data::fields::Fields;
 use crate::commands::console::scene::Scene;
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::escaping::one_line;
 
@@ -16,107 +16,191 @@ const ROWS_OF_A_PAGE: usize = 50;
 /// Tables with more rows have a filter.
 const FEW_ROWS: usize = 5;
 
-struct Column<'t> {
-    name: &'static str,
-    /// The field by which the column is sorted and searched; empty if there is none.
-    key: &'static str,
-    is_number: bool,
-    cell: Box<dyn Fn(&Value) -> Markup + 't>,
+/// What the rows are sorted and searched by in a column.
+#[derive(PartialEq, PartialOrd)]
+pub enum Key {
+    Missing,
+    Number(f64),
+    Text(String),
 }
 
-pub struct Table<'t> {
+impl From<&str> for Key {
+    fn from(text: &str) -> Self {
+        Self::Text(text.to_owned())
+    }
+}
+
+impl From<f64> for Key {
+    fn from(number: f64) -> Self {
+        if number.is_nan() { Self::Missing } else { Self::Number(number) }
+    }
+}
+
+impl From<i64> for Key {
+    fn from(number: i64) -> Self {
+        Self::Number(number as f64)
+    }
+}
+
+impl From<TimestampMs> for Key {
+    fn from(time: TimestampMs) -> Self {
+        time.0.into()
+    }
+}
+
+impl<T: Into<Key>> From<Option<T>> for Key {
+    fn from(value: Option<T>) -> Self {
+        value.map_or(Self::Missing, Into::into)
+    }
+}
+
+/// Returns something of the row with a number.
+type Of<'t, T> = Box<dyn Fn(usize) -> T + 't>;
+
+struct Column<'t> {
+    name: &'static str,
+    /// Its name in the address; empty if rows cannot be sorted by it.
+    key: &'static str,
+    is_number: bool,
+    cell: Of<'t, Markup>,
+    value: Of<'t, Key>,
+}
+
+pub struct Table<'t, R> {
+    rows: Rc<[&'t R]>,
+    grid: Grid<'t>,
+}
+
+/// The part of a table that is compiled once for all types of rows.
+struct Grid<'t> {
     s: &'t Scene<'t>,
-    rows: Vec<&'t Value>,
+    rows: Vec<usize>,
     columns: Vec<Column<'t>>,
-    /// The field by which rows are sorted at first; with `-` in descending order.
+    /// The column by which rows are sorted at first; with `-` in descending order.
     order: &'static str,
 }
 
-impl<'t> Table<'t> {
-    pub fn new(s: &'t Scene<'t>, rows: impl IntoIterator<Item = &'t Value>) -> Self {
-        Self { s, rows: rows.into_iter().collect(), columns: Vec::new(), order: "" }
+impl<'t, R> Table<'t, R> {
+    pub fn new(s: &'t Scene<'t>, rows: impl IntoIterator<Item = &'t R>) -> Self {
+        let rows = Rc::<[_]>::from(Vec::from_iter(rows));
+        Self {
+            grid: Grid { s, rows: (0..rows.len()).collect(), columns: Vec::new(), order: "" },
+            rows,
+        }
     }
 
-    pub fn sorted_by(self, order: &'static str) -> Self {
-        Self { order, ..self }
+    pub fn sorted_by(mut self, order: &'static str) -> Self {
+        self.grid.order = order;
+        self
     }
 
     /// Adds a column that is aligned to the left.
-    pub fn column<R: Render>(
-        mut self,
-        name: &'static str,
-        key: &'static str,
-        cell: impl Fn(&Value) -> R + 't,
-    ) -> Self {
-        let cell = Box::new(move |row: &Value| cell(row).render());
-        self.columns.push(Column { name, key, is_number: false, cell });
+    pub fn column<M: Render>(mut self, name: &'static str, cell: impl Fn(&'t R) -> M + 't) -> Self {
+        let rows = self.rows.clone();
+        self.grid.add(name, Box::new(move |at| cell(rows[at]).render()));
         self
     }
 
     /// Adds a column that is aligned to the right.
-    pub fn number<R: Render>(
-        self,
-        name: &'static str,
-        key: &'static str,
-        cell: impl Fn(&Value) -> R + 't,
-    ) -> Self {
-        let mut table = self.column(name, key, cell);
-        table.columns.last_mut().into_iter().for_each(|column| column.is_number = true);
+    pub fn number<M: Render>(self, name: &'static str, cell: impl Fn(&'t R) -> M + 't) -> Self {
+        let mut table = self.column(name, cell);
+        if let Some(column) = table.grid.columns.last_mut() {
+            column.is_number = true;
+        }
         table
     }
 
-    pub fn text(self, name: &'static str, key: &'static str) -> Self {
-        self.column(name, key, move |row| match row.field(key) {
-            Value::String(text) => one_line(text).into_owned(),
-            Value::Array(_) => one_line(&row.texts(key).join(", ")).into_owned(),
-            Value::Null => DASH.to_owned(),
-            other => other.to_string(),
-        })
+    /// Lets readers sort and search by `value` in the last column.
+    pub fn by<V: Into<Key> + 't>(mut self, key: &'static str, value: fn(&'t R) -> V) -> Self {
+        let rows = self.rows.clone();
+        if let Some(column) = self.grid.columns.last_mut() {
+            (column.key, column.value) = (key, Box::new(move |at| value(rows[at]).into()));
+        }
+        self
+    }
+
+    pub fn text(self, name: &'static str, key: &'static str, text: fn(&'t R) -> &'t str) -> Self {
+        self.column(name, move |row| one_line(text(row))).by(key, text)
     }
 
     /// Adds a column of links to pages below `parent`.
-    pub fn link(self, name: &'static str, key: &'static str, parent: &'static str) -> Self {
-        self.column(name, key, move |row| link(parent, row.text(key)))
+    pub fn link(
+        self,
+        name: &'static str,
+        key: &'static str,
+        parent: &'static str,
+        to: fn(&'t R) -> &'t str,
+    ) -> Self {
+        self.column(name, move |row| link(parent, to(row))).by(key, to)
     }
 
-    pub fn count(self, name: &'static str, key: &'static str) -> Self {
-        self.number(name, key, move |row| row.field(key).as_i64().map_or(DASH.to_owned(), count))
+    pub fn count<N: Into<Option<i64>> + Into<Key> + 't>(
+        self,
+        name: &'static str,
+        key: &'static str,
+        number: fn(&'t R) -> N,
+    ) -> Self {
+        self.number(name, move |row| counted(number(row).into())).by(key, number)
     }
 
-    pub fn rate(self, name: &'static str, key: &'static str) -> Self {
-        let s = self.s;
-        self.number(name, key, move |row| rate(s, row.number(key)))
+    pub fn rate(
+        self,
+        name: &'static str,
+        key: &'static str,
+        number: fn(&'t R) -> Option<f64>,
+    ) -> Self {
+        let s = self.grid.s;
+        self.number(name, move |row| rate(s, number(row))).by(key, number)
     }
 
-    pub fn time(self, name: &'static str, key: &'static str) -> Self {
-        self.column(name, key, move |row| moment(row.int(key)))
+    pub fn time(
+        self,
+        name: &'static str,
+        key: &'static str,
+        time: fn(&'t R) -> Option<TimestampMs>,
+    ) -> Self {
+        self.column(name, move |row| moment(time(row).unwrap_or_default().0)).by(key, time)
+    }
+
+    /// The first `most` rows, without controls.
+    pub fn top(self, most: usize) -> Markup {
+        self.grid.top(most)
+    }
+
+    /// The table with a filter, sortable columns and pages. A page can have one such table.
+    pub fn list(self, tools: impl Render, nothing: Markup) -> Markup {
+        self.grid.list(&tools.render(), nothing)
+    }
+}
+
+impl<'t> Grid<'t> {
+    fn add(&mut self, name: &'static str, cell: Of<'t, Markup>) {
+        let value = Box::new(|_| Key::Missing);
+        self.columns.push(Column { name, key: "", is_number: false, cell, value });
     }
 
     fn sort(&mut self, order: &str) {
         let (key, is_falling) = order.strip_prefix('-').map_or((order, false), |key| (key, true));
-        if key.is_empty() {
-            return;
-        }
-        let mut keyed: Vec<_> = self.rows.iter().map(|row| (row.field(key), *row)).collect();
-        keyed.order_by(|a, b| if is_falling { compare(b.0, a.0) } else { compare(a.0, b.0) });
+        let Some(column) = self.columns.iter().find(|column| column.key == key) else { return };
+        let compare = |a: &Key, b: &Key| a.partial_cmp(b).unwrap_or(Ordering::Equal);
+        let mut keyed: Vec<_> = self.rows.iter().map(|row| ((column.value)(*row), *row)).collect();
+        keyed.order_by(|a, b| if is_falling { compare(&b.0, &a.0) } else { compare(&a.0, &b.0) });
         self.rows = keyed.into_iter().map(|(_, row)| row).collect();
     }
 
-    /// The first `most` rows, without controls.
-    pub fn top(mut self, most: usize) -> Markup {
+    fn top(mut self, most: usize) -> Markup {
         self.sort(self.order);
         self.rows.truncate(most);
         self.grid(None)
     }
 
-    /// The table with a filter, sortable columns and pages. A page can have one such table.
-    pub fn list(mut self, tools: impl Render, nothing: Markup) -> Markup {
+    fn list(mut self, tools: &Markup, nothing: Markup) -> Markup {
         let (s, all) = (self.s, self.rows.len());
         let find = s.get("find").to_lowercase();
         if !find.is_empty() {
-            let keys: Vec<_> = self.columns.iter().map(|column| column.key).collect();
-            self.rows
-                .retain(|row| keys.iter().any(|key| row.text(key).to_lowercase().contains(&find)));
+            let has =
+                |value| matches!(value, Key::Text(text) if text.to_lowercase().contains(&find));
+            self.rows.retain(|row| self.columns.iter().any(|column| has((column.value)(*row))));
         }
         let asked = s.get("sort");
         let is_known = |c: &Column| !c.key.is_empty() && c.key == asked.trim_start_matches('-');
@@ -156,7 +240,7 @@ impl<'t> Table<'t> {
                         tr {
                             @for column in &self.columns {
                                 td class=[column.is_number.then_some("number")] data-label=(s.say(column.name)) {
-                                    ((column.cell)(row))
+                                    ((column.cell)(*row))
                                 }
                             }
                         }
@@ -164,13 +248,6 @@ impl<'t> Table<'t> {
                 }
             }
         }
-    }
-}
-
-fn compare(a: &Value, b: &Value) -> Ordering {
-    match (a.as_f64(), b.as_f64()) {
-        (Some(a), Some(b)) => a.total_cmp(&b),
-        _ => (!a.is_null(), a.as_str(), a.as_bool()).cmp(&(!b.is_null(), b.as_str(), b.as_bool())),
     }
 }
 

@@ -1,14 +1,15 @@
 //! The pages of accounts, and the changes that were made in the console.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
-use crate::commands::console::data::fields::Fields;
+use crate::commands::administration::acl::show::{Resource, RightRow};
 use crate::commands::console::data::sources::{
     ACCOUNT_FILES, ACCOUNTS, CHANGES, CLUSTER_SETTINGS, RIGHTS, WHITE_LIST,
 };
+use crate::commands::console::journal::ConsoleChange;
 use crate::commands::console::scene::Scene;
 use crate::commands::console::ui::frame::{actions, head, missing, tabs};
+use crate::commands::console::ui::numbers::DASH;
 use crate::commands::console::ui::parts::{Tone, badge, empty, results};
 use crate::commands::console::ui::table::Table;
 use crate::engine::util::text::escaping::one_line;
@@ -28,8 +29,9 @@ pub fn page(s: &Scene) -> Markup {
 
 fn accounts(s: &Scene) -> Markup {
     let (settings, accounts) = (s.ask(CLUSTER_SETTINGS), s.ask(ACCOUNTS));
-    let is_on =
-        |key: &str| settings.rows().iter().any(|row| row["key"] == key && row["value"] == "true");
+    let is_on = |key: &str| {
+        settings.rows().iter().any(|row| row.key.as_str() == key && row.value.as_str() == "true")
+    };
     if settings.is_late() {
         return results(s, s.say("Accounts"), &settings, Markup::default);
     }
@@ -41,15 +43,18 @@ fn accounts(s: &Scene) -> Markup {
     let list = || {
         Table::new(s, accounts.rows())
             .sorted_by("account")
-            .link("Account", "account", "/access")
-            .text("Broker", "brokerName")
-            .column("Administrator", "admin", |row| {
-                s.say(if row["admin"] == true { "Yes" } else { "No" })
+            .link("Account", "account", "/access", |row| &row.account)
+            .text("Broker", "brokerName", |row| &row.broker_name)
+            .column("Administrator", |row| s.say(if row.admin { "Yes" } else { "No" }))
+            .by("admin", |row| i64::from(row.admin))
+            .text("Default for topics", "defaultTopicPerm", |row| {
+                row.default_topic_perm.as_deref().unwrap_or(DASH)
             })
-            .text("Default for topics", "defaultTopicPerm")
-            .text("Default for groups", "defaultGroupPerm")
-            .text("Topics", "topicPerms")
-            .text("Groups", "groupPerms")
+            .text("Default for groups", "defaultGroupPerm", |row| {
+                row.default_group_perm.as_deref().unwrap_or(DASH)
+            })
+            .column("Topics", |row| one_line(&row.topic_perms.join(", ")).into_owned())
+            .column("Groups", |row| one_line(&row.group_perms.join(", ")).into_owned())
             .list("", empty(s.say("No accounts"), ""))
     };
     html! {
@@ -63,29 +68,31 @@ fn files(s: &Scene) -> Markup {
     let (lists, files) = (s.ask(WHITE_LIST), s.ask(ACCOUNT_FILES));
     html! {
         (results(s, s.say("Addresses that need no account"), &lists, || {
-            Table::new(s, lists.rows()).text("Broker", "brokerName").text("Addresses", "unsignedFrom").top(MOST_ROWS)
+            Table::new(s, lists.rows()).text("Broker", "brokerName", |row| &row.broker_name).text("Addresses", "unsignedFrom", |row| &row.unsigned_from).top(MOST_ROWS)
         }))
         (results(s, s.say("Account files"), &files, || {
-            let table = Table::new(s, files.rows()).text("Broker", "brokerName").text("File", "file");
-            table.count("Version", "version").time("Changed", "changed").top(MOST_ROWS)
+            let table = Table::new(s, files.rows()).text("Broker", "brokerName", |row| &row.broker_name).text("File", "file", |row| &row.file);
+            table.count("Version", "version", |row| row.version).time("Changed", "changed", |row| Some(row.changed)).top(MOST_ROWS)
         }))
     }
 }
 
 fn changes(s: &Scene) -> Markup {
     let changes = s.ask(CHANGES);
-    let result = |row: &Value| match row["done"] == true {
+    let result = |row: &ConsoleChange| match row.done {
         true => badge(Tone::Good, s.say("Done")),
         false => badge(Tone::Bad, s.say("Failed")),
     };
-    let command = |row: &Value| html! { code { (one_line(&row.text("command").chars().take(300).collect::<String>())) } };
+    let command = |row: &ConsoleChange| html! { code { (one_line(&row.command.as_str().chars().take(300).collect::<String>())) } };
     results(s, s.say("Changes made in this console"), &changes, || {
         Table::new(s, changes.rows())
-            .time("Time", "time")
-            .text("User", "user")
-            .text("Address", "address")
-            .column("Command", "command", command)
-            .column("Result", "done", result)
+            .time("Time", "time", |row| Some(row.time))
+            .text("User", "user", |row| row.user.as_deref().unwrap_or(DASH))
+            .text("Address", "address", |row| &row.address)
+            .column("Command", command)
+            .by("command", |row| row.command.as_str())
+            .column("Result", result)
+            .by("done", |row| i64::from(row.done))
             .list("", empty(s.say("No changes yet"), ""))
     })
 }
@@ -95,14 +102,14 @@ pub fn account(s: &Scene) -> Markup {
     if rights.is_not_found() {
         return missing(s, s.say("This account does not exist"));
     }
-    let resource = |row: &Value| match row.text("resource") {
-        "topic" => s.say("Topic"),
-        "group" => s.say("Consumer group"),
-        "administration" => s.say("Administration"),
-        "address" => s.say("Address"),
-        "cluster" => s.say("Cluster"),
-        "namespace" => s.say("Namespace"),
-        _ => s.say("All"),
+    let resource = |row: &RightRow| match row.resource {
+        Resource::Topic => s.say("Topic"),
+        Resource::Group => s.say("Consumer group"),
+        Resource::Administration => s.say("Administration"),
+        Resource::Address => s.say("Address"),
+        Resource::Cluster => s.say("Cluster"),
+        Resource::Namespace => s.say("Namespace"),
+        Resource::Everything => s.say("All"),
     };
     let check = html! {
         form.bar action=(s.path()) {
@@ -116,10 +123,10 @@ pub fn account(s: &Scene) -> Markup {
         (head(s, "", actions(s, &[0], &[])))
         (results(s, s.say("Permissions"), &rights, || {
             Table::new(s, rights.rows())
-                .text("Broker", "brokerName")
-                .column("Resource", "resource", resource)
-                .text("Name", "name")
-                .text("Permission", "right")
+                .text("Broker", "brokerName", |row| &row.broker_name)
+                .column("Resource", resource).by("resource", |row| row.resource as i64)
+                .text("Name", "name", |row| row.name.as_deref().unwrap_or(DASH))
+                .text("Permission", "right", |row| &row.right)
                 .list(check, Markup::default())
         }))
     }

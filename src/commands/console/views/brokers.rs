@@ -1,17 +1,16 @@
 //! The picture of the brokers, their list, and the page of one broker.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
 use super::{findings, settings};
-use crate::commands::console::data::fields::{Fields, largest, sum};
-use crate::commands::console::data::nodes::{Broker, Node, brokers};
+use crate::commands::console::data::nodes::{Broker, Node, answers, brokers};
 use crate::commands::console::data::sources::{BROKER_STATE, BROKERS, FINDINGS};
 use crate::commands::console::scene::Scene;
 use crate::commands::console::ui::frame::{actions, head, missing, tabs};
 use crate::commands::console::ui::numbers::{DASH, percent, period, rate, relative, size};
 use crate::commands::console::ui::parts::{Tone, badge, card, dot, empty, figure, link, results};
 use crate::commands::console::ui::table::Table;
+use crate::engine::admin::view::{BrokerLoad, BrokerRow};
 use crate::engine::util::generics::SortIndirect;
 
 /// Most brokers in the picture on the overview.
@@ -26,8 +25,30 @@ pub fn disk_tone(share: Option<f64>) -> Tone {
     }
 }
 
+/// The loads of all nodes, or those of the masters. Slaves count what they copy from their masters.
+pub fn loads(rows: &[BrokerRow], only_masters: bool) -> impl Iterator<Item = &BrokerLoad> {
+    rows.iter().filter(move |row| !only_masters || row.broker_id == 0).flat_map(|row| &row.load)
+}
+
+/// The messages per second into and out of the nodes.
+pub fn rates(s: &Scene, rows: &[BrokerRow]) -> [String; 2] {
+    let stored = loads(rows, true).filter_map(|load| load.in_tps).reduce(|a, b| a + b);
+    let delivered = loads(rows, false).filter_map(|load| load.out_tps).reduce(|a, b| a + b);
+    [rate(s, stored), rate(s, delivered)]
+}
+
+fn disk_of(row: &BrokerRow) -> Option<f64> {
+    row.load.as_ref()?.disk_ratio
+}
+
+/// The used share of the fullest disk, and its broker.
+pub fn fullest(rows: &[BrokerRow]) -> (Option<f64>, Option<&str>) {
+    let disks = rows.iter().filter_map(|row| Some((disk_of(row)?, row.broker_name.as_str())));
+    disks.max_by(|a, b| a.0.total_cmp(&b.0)).unzip()
+}
+
 /// The brokers as rows of boxes, those with missing nodes first.
-pub fn picture(s: &Scene, rows: &[Value]) -> Markup {
+pub fn picture(s: &Scene, rows: &[BrokerRow]) -> Markup {
     let mut all = brokers(rows, &s.viewer.cluster.history);
     all.order_by_key(|broker| broker.down() == 0);
     let most = if s.page.path == "/" { MOST_PICTURED } else { all.len() };
@@ -62,17 +83,20 @@ fn role(s: &Scene, has_failover: bool, is_master: bool) -> &'static str {
 }
 
 fn node_box(s: &Scene, broker: &Broker, node: &Node) -> Markup {
-    let (row, role) =
-        (node.row.unwrap_or(&Value::Null), role(s, broker.has_failover, node.is_master()));
-    let (tone, state) = match (node.is_up, row.field("behindBytes").as_i64()) {
+    let (row, role) = (node.row, role(s, broker.has_failover, node.is_master()));
+    let (tone, state) = match (node.is_up, row.and_then(|row| row.behind_bytes)) {
         (false, _) => (
             Tone::Bad,
             node.last_seen.map_or(s.say("No answer").to_owned(), |time| {
-                s.fill("Seen {0}", &[&relative(s, time.0)])
+                s.fill("Seen {0}", &[&relative(s, Some(time))])
             }),
         ),
-        _ if row.has("error") => (Tone::Warning, s.say("Not permitted").to_owned()),
-        _ if node.is_master() => (Tone::Good, rate(s, row.number("load.inTps"))),
+        _ if row.is_some_and(|row| row.error.is_some()) => {
+            (Tone::Warning, s.say("Not permitted").to_owned())
+        }
+        _ if node.is_master() => {
+            (Tone::Good, rate(s, row.and_then(|row| row.load.as_ref()?.in_tps)))
+        }
         (_, Some(0)) => (Tone::Good, s.say("Up to date").to_owned()),
         (_, Some(bytes)) => (
             if bytes > 1 << 20 { Tone::Warning } else { Tone::Good },
@@ -90,29 +114,32 @@ fn node_box(s: &Scene, broker: &Broker, node: &Node) -> Markup {
     }
 }
 
-fn table<'t>(s: &'t Scene<'t>, rows: impl IntoIterator<Item = &'t Value>) -> Markup {
-    let node = |row: &Value| match row["error"]["unreachable"] == true {
-        true => badge(Tone::Bad, s.say("Down")),
-        false => {
-            html! { (row.text("group.member")) " " (role(s, row.has("group"), row["brokerId"] == 0)) }
+fn table<'t>(s: &'t Scene<'t>, rows: impl IntoIterator<Item = &'t BrokerRow>) -> Markup {
+    let node = |row: &BrokerRow| match answers(row) {
+        false => badge(Tone::Bad, s.say("Down")),
+        true => {
+            html! { @if let Some(group) = &row.group { (group.member) } " " (role(s, row.group.is_some(), row.broker_id == 0)) }
         }
     };
-    let disk = |row: &Value| {
-        let share = row.number("load.diskRatio");
+    let disk = |row: &BrokerRow| {
+        let share = disk_of(row);
         html! { span class=(disk_tone(share).class()) { (percent(share)) } }
     };
     Table::new(s, rows)
-        .link("Broker", "brokerName", "/brokers")
-        .column("Role", "brokerId", node)
-        .text("Address", "address")
-        .text("Cluster", "cluster")
-        .text("Version", "load.version")
-        .rate("Messages in", "load.inTps")
-        .rate("Messages out", "load.outTps")
-        .number("Replication lag", "behindBytes", |row| {
-            row["behindBytes"].as_i64().map_or(DASH.to_owned(), size)
+        .link("Broker", "brokerName", "/brokers", |row| &row.broker_name)
+        .column("Role", node)
+        .by("brokerId", |row| row.broker_id)
+        .text("Address", "address", |row| &row.address)
+        .text("Cluster", "cluster", |row| &row.cluster)
+        .text("Version", "load.version", |row| {
+            row.load.as_ref().and_then(|load| load.version.as_deref()).unwrap_or(DASH)
         })
-        .number("Disk", "load.diskRatio", disk)
+        .rate("Messages in", "load.inTps", |row| row.load.as_ref()?.in_tps)
+        .rate("Messages out", "load.outTps", |row| row.load.as_ref()?.out_tps)
+        .number("Replication lag", |row| row.behind_bytes.map_or(DASH.to_owned(), size))
+        .by("behindBytes", |row| row.behind_bytes)
+        .number("Disk", disk)
+        .by("load.diskRatio", disk_of)
         .list("", Markup::default())
 }
 
@@ -135,8 +162,9 @@ pub fn list(s: &Scene) -> Markup {
 
 pub fn page(s: &Scene) -> Markup {
     let (name, nodes) = (s.get("broker"), s.require(BROKERS));
-    let is_own = |row: &&Value| row["brokerName"] == name || row["address"] == name;
-    let rows: Vec<Value> = nodes.rows().iter().filter(is_own).cloned().collect();
+    let is_own =
+        |row: &&BrokerRow| row.broker_name.as_str() == name || row.address.as_str() == name;
+    let rows: Vec<BrokerRow> = nodes.rows().iter().filter(is_own).cloned().collect();
     if nodes.is_known() && rows.is_empty() {
         return missing(s, s.say("No broker with this name is registered"));
     }
@@ -150,16 +178,15 @@ pub fn page(s: &Scene) -> Markup {
             ("state", "Runtime figures", None),
         ],
     );
-    let master = rows.iter().find(|row| row["brokerId"] == 0).unwrap_or(&Value::Null);
-    let disk = largest(&rows, "load.diskRatio").and_then(|row| row.number("load.diskRatio"));
-    let kept = master
-        .number("load.retentionHours")
+    let ([stored, delivered], (disk, _)) = (rates(s, &rows), fullest(&rows));
+    let kept = loads(&rows, true)
+        .find_map(|load| load.retention_hours)
         .map_or(DASH.to_owned(), |hours| period(s, (hours * 3_600_000.0) as i64));
     html! {
         (head(s, state(s, &own), actions(s, if has_failover { &[0, 3] } else { &[0] }, &[1, 2, 4])))
         div.figures {
-            (figure(s.say("Messages in"), Tone::Plain, rate(s, master.number("load.inTps")), ""))
-            (figure(s.say("Messages out"), Tone::Plain, rate(s, sum(&rows, "load.outTps")), ""))
+            (figure(s.say("Messages in"), Tone::Plain, stored, ""))
+            (figure(s.say("Messages out"), Tone::Plain, delivered, ""))
             (figure(s.say("Disk"), disk_tone(disk), percent(disk), ""))
             (figure(s.say("Oldest message"), Tone::Plain, kept, ""))
         }
@@ -177,8 +204,8 @@ fn runtime(s: &Scene) -> Markup {
     let figures = s.ask(BROKER_STATE);
     results(s, s.say("Runtime figures"), &figures, || {
         Table::new(s, figures.rows())
-            .text("Name", "key")
-            .text("Value", "value")
+            .text("Name", "key", |row| &row.key)
+            .text("Value", "value", |row| &row.value)
             .list("", Markup::default())
     })
 }

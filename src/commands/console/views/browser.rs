@@ -1,16 +1,15 @@
 //! The message browser, for the messages of a topic, dead letters and delayed messages.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
-use crate::commands::console::data::fields::Fields;
-use crate::commands::console::data::sources::{DELAYED, LETTERS, MESSAGES, Source};
+use crate::commands::console::data::sources::{DELAYED, LETTERS, MESSAGES};
 use crate::commands::console::scene::{Data, Scene, address};
 use crate::commands::console::ui::frame::dialog;
 use crate::commands::console::ui::numbers::{count, moment, size};
 use crate::commands::console::ui::parts::{
     Tone, badge, command, empty, loaded, message_page, notes,
 };
+use crate::commands::messages::message::browse::{Browsed, MessagePage};
 use crate::engine::util::text::escaping::one_line;
 
 /// Characters of a body in its row.
@@ -45,7 +44,7 @@ pub struct Browser<'b> {
     s: &'b Scene<'b>,
     kind: Kind,
     is_live: bool,
-    data: Data,
+    data: Data<MessagePage>,
 }
 
 /// The names of the filters that the address sets.
@@ -63,12 +62,14 @@ impl<'b> Browser<'b> {
         let is_live = kind == Kind::Topic
             && is_newest
             && (filters(s).is_empty() || !s.get("follow").is_empty());
-        let source = match kind {
-            Kind::Topic if is_live => Source { period: LIVE_PERIOD, ..MESSAGES },
+        let mut source = match kind {
             Kind::Topic => MESSAGES,
             Kind::DeadLetters => LETTERS,
             Kind::Waiting => DELAYED,
         };
+        if is_live {
+            source.any.period = LIVE_PERIOD;
+        }
         Self { s, kind, is_live, data: s.ask(source) }
     }
 
@@ -78,7 +79,7 @@ impl<'b> Browser<'b> {
             section.card.browser {
                 (self.filter_bar())
                 div #messages data-still[!self.is_live && !data.is_late()] {
-                    (loaded(s, data, || html! { (self.messages()) (self.pages()) }))
+                    (loaded(s, data, || html! { @if let Some(page) = data.get() { (self.messages(&page.messages)) (self.pages(page)) } }))
                 }
                 (command(s, data))
             }
@@ -135,8 +136,8 @@ impl<'b> Browser<'b> {
         }
     }
 
-    fn messages(&self) -> Markup {
-        let (s, rows) = (self.s, self.data.value().list("messages"));
+    fn messages(&self, rows: &[Browsed]) -> Markup {
+        let s = self.s;
         let is_selectable = self.kind != Kind::Topic && s.viewer.user.may_change;
         if rows.is_empty() {
             return match self.kind {
@@ -190,47 +191,48 @@ impl<'b> Browser<'b> {
         }
     }
 
-    fn row(&self, row: &Value, is_selectable: bool) -> Markup {
-        let (s, id) = (self.s, row.text("offsetMsgId"));
-        let target = address(&message_page(row.text("topic"), id), [("type", s.get("type"))]);
-        let start: String = row.text("body").chars().take(BODY_START).collect();
+    fn row(&self, Browsed { message: row, due, level }: &Browsed, is_selectable: bool) -> Markup {
+        let (s, id) = (self.s, row.offset_msg_id.as_str());
+        let target = address(&message_page(row.topic.as_str(), id), [("type", s.get("type"))]);
+        let start: String =
+            row.body.as_deref().unwrap_or_default().chars().take(BODY_START).collect();
         let start = start.split_whitespace().collect::<Vec<_>>().join(" ");
-        let time = if row.has("due") { row.int("due") } else { row.int("storeTimestamp") };
+        let time = due.unwrap_or(row.store_timestamp).0;
         html! {
             tr id={ "m" (id) } {
                 @if is_selectable {
                     td.select {
-                        input type="checkbox" name="ids" disabled[row.has("level")] aria-label=(s.fill("Select {0}", &[&row.text("msgId")]))
-                            value=(if self.kind == Kind::Waiting { row.text("msgId") } else { id });
+                        input type="checkbox" name="ids" disabled[level.is_some()] aria-label=(s.fill("Select {0}", &[&row.msg_id.as_str()]))
+                            value=(if self.kind == Kind::Waiting { row.msg_id.as_str() } else { id });
                     }
                 }
                 td.time { a.opener href=(target) aria-expanded="false" { (moment(time)) } }
-                td.key data-label=(s.say("Key")) { (one_line(&row.texts("keys").join(" "))) }
-                td.tag data-label=(s.say("Tag")) { @if row.has("tag") { (badge(Tone::Plain, one_line(row.text("tag")))) } }
-                td.body { @if row.has("body") { code { (one_line(&start)) } } @else { span.dim { (s.say("Binary data")) } } }
-                @if self.kind == Kind::Waiting { td.queue data-label=(s.say("Topic")) { (row.text("topic")) } }
-                @else { td.queue data-label=(s.say("Queue")) { (row.text("brokerName")) " / " (row.int("queueId")) } }
-                td.number.size data-label=(s.say("Size")) { (size(row.int("bodySize"))) }
+                td.key data-label=(s.say("Key")) { (one_line(&row.keys.join(" "))) }
+                td.tag data-label=(s.say("Tag")) { @if let Some(tag) = &row.tag { (badge(Tone::Plain, one_line(tag))) } }
+                td.body { @if row.body.is_some() { code { (one_line(&start)) } } @else { span.dim { (s.say("Binary data")) } } }
+                @if self.kind == Kind::Waiting { td.queue data-label=(s.say("Topic")) { (row.topic.as_str()) } }
+                @else { td.queue data-label=(s.say("Queue")) { (row.broker_name.as_str()) " / " (row.queue_id.0) } }
+                td.number.size data-label=(s.say("Size")) { (size(row.body_size as i64)) }
             }
         }
     }
 
-    fn pages(&self) -> Markup {
-        let (s, page) = (self.s, self.data.value());
+    fn pages(&self, page: &MessagePage) -> Markup {
+        let s = self.s;
         let to = |before, after| s.with(&[("before", before), ("after", after), ("follow", "")]);
-        let searched = count(page.int("searched"));
+        let searched = count(page.searched as i64);
         let [older, newer] =
             if self.kind == Kind::Waiting { ["Earlier", "Later"] } else { ["Older", "Newer"] };
         html! {
             @if let Some(answer) = &self.data.answer { (notes(s, &answer.notes)) }
             div.pages {
-                @if page["timedOut"] == true {
+                @if page.timed_out {
                     span.warning { (s.fill("Searched {0} messages. The next page continues the search.", &[&searched])) }
                 } @else if !filters(s).is_empty() {
                     span.dim { (s.fill("Messages searched: {0}", &[&searched])) }
                 }
-                @if page.has("newer") { a.button href=(to("", page.text("newer"))) { (s.say(newer)) } }
-                @if page.has("older") { a.button href=(to(page.text("older"), "")) { (s.say(older)) } }
+                @if let Some(from) = &page.newer { a.button href=(to("", from)) { (s.say(newer)) } }
+                @if let Some(from) = &page.older { a.button href=(to(from, "")) { (s.say(older)) } }
             }
         }
     }

@@ -3,23 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
-use serde_json::Value;
 
+use super::outcome::outcome;
 use crate::commands::console::data::cache::Answer;
-use crate::commands::console::data::fields::Fields;
+use crate::commands::console::data::page::Change;
 use crate::commands::console::data::sources::{BROKERS, PROGRESS};
 use crate::commands::console::data::template::{Gap, ZONE, gaps, typed};
-use crate::commands::console::pages::Change;
 use crate::commands::console::scene::Scene;
 use crate::commands::console::ui::frame::{self, head};
-use crate::commands::console::ui::numbers::{DASH, count};
-use crate::commands::console::ui::parts::{Tone, badge, message_page, notes, problem};
-use crate::commands::console::ui::table::Table;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
 use crate::engine::util::text::escaping::{one_line, printable};
 
-/// Most rows of a preview or a result.
-const MOST_ROWS: usize = 12;
 /// Fields of a form that belong to one stage only.
 const OF_A_STAGE: [&str; 6] = ["edit", "preview", "confirmed", "token", "previewed-in", "wait"];
 
@@ -110,7 +104,7 @@ fn choices(s: &Scene, gap: Gap) -> BTreeSet<String> {
     match gap.name {
         "topic" if s.values.path.contains_key("group") => {
             let progress = s.require(PROGRESS);
-            let topics = progress.rows().iter().map(|row| row.text("topic"));
+            let topics = progress.rows().iter().map(|row| row.topic.as_str());
             topics
                 .filter(|topic| !topic.starts_with(RETRY_TOPIC_PREFIX))
                 .map(str::to_owned)
@@ -121,8 +115,8 @@ fn choices(s: &Scene, gap: Gap) -> BTreeSet<String> {
             let others = nodes
                 .rows()
                 .iter()
-                .filter(|row| row["brokerName"] == s.get("broker") && row["brokerId"] != 0);
-            others.filter_map(|row| row["group"]["member"].as_str()).map(str::to_owned).collect()
+                .filter(|row| row.broker_name.as_str() == s.get("broker") && row.broker_id != 0);
+            others.filter_map(|row| Some(row.group.as_ref()?.member.clone())).collect()
         }
         _ => BTreeSet::new(),
     }
@@ -206,70 +200,5 @@ fn done(s: &Scene, change: &Change, words: &[String], answer: &Answer) -> Markup
         (outcome(s, answer))
         pre.typed tabindex="0" { (printable(&typed(words))) }
         footer { a.button.primary data-close data-changed data-leave[parent.is_some()] href=(parent.map_or(s.path(), str::to_owned)) { (s.say("Close")) } }
-    }
-}
-
-/// The results of a change or of its preview.
-fn outcome(s: &Scene, answer: &Answer) -> Markup {
-    let rows = answer.result.as_array().map_or(&[][..], Vec::as_slice);
-    let [shown, total] = [MOST_ROWS, rows.len()].map(|number| count(number as i64));
-    html! {
-        @if let Some(error) = &answer.error { div role="alert" { (problem(s, error)) } }
-        (notes(s, &answer.notes))
-        @if let Some(first) = rows.first() {
-            @if first.has("msgId") { p { strong { (s.fill("Messages: {0}", &[&total])) } } }
-            @if first.has("by") { p { strong { (moved(s, rows)) } } }
-            (table(s, first, rows).top(MOST_ROWS))
-            @if rows.len() > MOST_ROWS { p.dim { (s.fill("The first {0} of {1} are shown.", &[&shown, &total])) } }
-        }
-    }
-}
-
-/// The sum of the moves of offsets.
-fn moved(s: &Scene, rows: &[Value]) -> String {
-    let total = |sign: i64| {
-        let moves = rows.iter().map(|row| row.int("by").saturating_mul(sign).max(0));
-        count(moves.fold(0, i64::saturating_add))
-    };
-    s.fill("Messages to consume again: {0}. Messages to skip: {1}.", &[&total(-1), &total(1)])
-}
-
-/// A table for the kind of rows that `first` is.
-fn table<'t>(s: &'t Scene<'t>, first: &Value, rows: &'t [Value]) -> Table<'t> {
-    let table = Table::new(s, rows);
-    let told = |key: &'static str| move |row: &Value| s.told(row[key].as_str().unwrap_or(DASH));
-    let queue = |row: &Value| format!("{} / {}", row.text("brokerName"), row.int("queueId"));
-    let result = |row: &Value| match row.text("result") {
-        "failed" => html! { (badge(Tone::Bad, s.say("Failed"))) " " (s.told(row.text("error"))) },
-        text => badge(Tone::Good.when(text.starts_with("done")), s.told(text)),
-    };
-    let id = |row: &Value| html! { a href=(message_page(row.text("topic"), row.text("msgId"))) { (row.text("msgId")) } };
-    let start = |row: &Value| html! { code { (one_line(&row.text("body").chars().take(60).collect::<String>())) } };
-    let reason = |row: &Value| match row.text("reason") {
-        "lag" => s.say("Lag"),
-        "delay" => s.say("Delayed messages"),
-        "transaction" => s.say("In open transactions"),
-        _ => s.say("Dead letters"),
-    };
-    match () {
-        () if first.has("sendStatus") => table
-            .column("Message id", "", id)
-            .column("Queue", "", queue)
-            .text("Result", "sendStatus"),
-        () if first.has("msgId") => {
-            table.text("Keys", "keys").text("Tag", "tag").column("Body", "", start)
-        }
-        () if first.has("reason") => {
-            let table = table.column("The broker still holds", "", reason).text("Group", "group");
-            table.text("Topic", "topic").count("Messages", "messages")
-        }
-        () if first.has("queueId") => {
-            let table = table.text("Topic", "topic").column("Queue", "", queue);
-            table.count("Before", "before").count("After", "after").column("Result", "", result)
-        }
-        () => {
-            let table = table.text("Server", "server").column("Before", "", told("before"));
-            table.column("After", "", told("after")).column("Result", "", result)
-        }
     }
 }

@@ -1,25 +1,25 @@
 //! The findings of `rmq doctor`, folded by kind, each with the way to its fix.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
-use crate::commands::console::data::fields::Fields;
 use crate::commands::console::scene::{Data, Scene, address};
 use crate::commands::console::ui::frame::dialog;
 use crate::commands::console::ui::numbers::count;
 use crate::commands::console::ui::parts::{
     Tone, badge, card, command, dot, empty, loaded, page_of,
 };
+use crate::engine::doctor::finding::Finding;
+use crate::engine::doctor::rule::Severity;
 use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 
 /// Most places that are shown for one kind.
 const MOST_PLACES: usize = 10;
 
 /// Groups findings by their rule. They keep their order, which is that of their severity.
-pub fn by_kind<'f>(findings: impl IntoIterator<Item = &'f Value>) -> Vec<Vec<&'f Value>> {
-    let mut kinds: Vec<Vec<&Value>> = Vec::new();
+pub fn by_kind<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> Vec<Vec<&'f Finding>> {
+    let mut kinds: Vec<Vec<&Finding>> = Vec::new();
     for finding in findings {
-        match kinds.iter_mut().find(|kind| kind[0]["code"] == finding["code"]) {
+        match kinds.iter_mut().find(|kind| kind[0].code == finding.code) {
             Some(kind) => kind.push(finding),
             None => kinds.push(vec![finding]),
         }
@@ -28,8 +28,7 @@ pub fn by_kind<'f>(findings: impl IntoIterator<Item = &'f Value>) -> Vec<Vec<&'f
 }
 
 /// The card with all findings.
-pub fn all(s: &Scene, found: &Data) -> Markup {
-    // The command fails if it finds an error, which is no failure of the page.
+pub fn all(s: &Scene, found: &Data<Vec<Finding>>) -> Markup {
     let content = match found.rows() {
         [] => loaded(s, found, || empty(s.say("No problems found"), "")),
         rows => list(s, rows),
@@ -38,38 +37,38 @@ pub fn all(s: &Scene, found: &Data) -> Markup {
 }
 
 /// A card with the findings about the broker or group `name`, if there are any.
-pub fn about(s: &Scene, found: &Data, parent: &str, name: &str) -> Markup {
-    let own: Vec<&Value> = found.rows().iter().filter(|f| subject(f) == (parent, name)).collect();
+pub fn about(s: &Scene, found: &Data<Vec<Finding>>, parent: &str, name: &str) -> Markup {
+    let own: Vec<&Finding> = found.rows().iter().filter(|f| subject(f) == (parent, name)).collect();
     html! { @if !own.is_empty() { (card(s.say("Findings"), "", list(s, own))) } }
 }
 
-fn list<'f>(s: &Scene, findings: impl IntoIterator<Item = &'f Value>) -> Markup {
+fn list<'f>(s: &Scene, findings: impl IntoIterator<Item = &'f Finding>) -> Markup {
     html! { @for kind in by_kind(findings) { (folded(s, &kind)) } }
 }
 
-fn folded(s: &Scene, kind: &[&Value]) -> Markup {
+fn folded(s: &Scene, kind: &[&Finding]) -> Markup {
     let first = kind[0];
-    let (tone, severity) = match first.text("severity") {
-        "error" => (Tone::Bad, "Error"),
-        "warning" => (Tone::Warning, "Warning"),
-        _ => (Tone::Plain, "Note"),
+    let (tone, severity) = match first.severity {
+        Severity::Error => (Tone::Bad, "Error"),
+        Severity::Warning => (Tone::Warning, "Warning"),
+        Severity::Note => (Tone::Plain, "Note"),
     };
     let more = count(kind.len().saturating_sub(MOST_PLACES) as i64);
     html! {
-        div.finding id={ "finding-" (first.text("code")) } {
+        div.finding id={ "finding-" (first.code) } {
             details {
                 summary {
                     (dot(tone)) span.hidden { (s.say(severity)) }
-                    strong { (s.told(first.text("title"))) }
+                    strong { (s.told(first.title)) }
                     @if kind.len() > 1 { " " (badge(Tone::Plain, count(kind.len() as i64))) }
-                    span.dim { (first.text("where")) " · " (s.told(first.text("found"))) }
+                    span.dim { (first.place.as_str()) " · " (s.told(first.found.as_str())) }
                 }
-                p { strong { (s.say("Cause")) } " " (s.told(first.text("cause"))) }
+                p { strong { (s.say("Cause")) } " " (s.told(first.cause)) }
                 @for finding in kind.iter().take(MOST_PLACES) {
                     @if kind.len() > 1 {
-                        p.place { strong { (finding.text("where")) } " " (s.told(finding.text("found"))) " " (remedy(s, finding)) }
+                        p.place { strong { (finding.place.as_str()) } " " (s.told(finding.found.as_str())) " " (remedy(s, finding)) }
                     }
-                    p { strong { (s.say("Fix")) } " " (s.told(finding.text("fix"))) }
+                    p { strong { (s.say("Fix")) } " " (s.told(finding.fix.as_str())) }
                 }
                 @if kind.len() > MOST_PLACES { p.dim { (s.fill("{0} more are in the download.", &[&more])) } }
             }
@@ -79,9 +78,9 @@ fn folded(s: &Scene, kind: &[&Value]) -> Markup {
 }
 
 /// The list that has the subject of a finding, and its name there.
-fn subject(finding: &Value) -> (&'static str, &str) {
-    let place = finding.text("where");
-    match finding.text("code") {
+fn subject(finding: &Finding) -> (&'static str, &str) {
+    let place = finding.place.as_str();
+    match finding.code {
         "dead-letters" => ("/groups", place.trim_start_matches(DEAD_LETTER_TOPIC_PREFIX)),
         "topic-queues-differ" => ("/topics", place),
         "no-broker" => ("", place),
@@ -98,12 +97,12 @@ fn subject(finding: &Value) -> (&'static str, &str) {
 }
 
 /// A button that opens the change that fixes a finding, or the page on which it is fixed.
-fn remedy(s: &Scene, finding: &Value) -> Markup {
-    let (code, (parent, name)) = (finding.text("code"), subject(finding));
+fn remedy(s: &Scene, finding: &Finding) -> Markup {
+    let (code, (parent, name)) = (finding.code, subject(finding));
     let (page, may_change) = (page_of(parent, name), s.viewer.user.may_change);
     let (target, text) = match code {
         "broker-not-writable" if may_change => {
-            match finding.text("found").starts_with("brokerPermission") {
+            match finding.found.as_str().starts_with("brokerPermission") {
                 true => (dialog(&page, 0, &[("setting", "brokerPermission=6")]), "Allow sends"),
                 false => (dialog(&page, 2, &[]), "Allow sends"),
             }

@@ -3,21 +3,22 @@
 use std::collections::HashMap;
 
 use maud::{Markup, html};
-use serde_json::Value;
 
 use super::{findings, lists};
-use crate::commands::console::data::fields::{Fields, largest, sum};
+use crate::commands::administration::group::clients::MemberRow;
 use crate::commands::console::data::sources::{
     ASSIGNMENT, DEAD_LETTERS, FINDINGS, GROUP, GROUPS, MEMBERS, PROGRESS, STACKS,
 };
 use crate::commands::console::scene::{Data, Scene, address};
 use crate::commands::console::ui::chart::{bar, chart};
 use crate::commands::console::ui::frame::{actions, head, missing, tabs};
-use crate::commands::console::ui::numbers::{DASH, count, rate, relative};
+use crate::commands::console::ui::numbers::{DASH, count, counted, rate, relative, sum};
 use crate::commands::console::ui::parts::{
     Tone, badge, card, empty, figure, link, page_of, results,
 };
 use crate::commands::console::ui::table::Table;
+use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
+use crate::engine::admin::view::{GroupConfigRow, ProgressRow};
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
 use crate::engine::util::text::escaping::{one_line, printable};
 
@@ -28,7 +29,7 @@ pub fn page(s: &Scene) -> Markup {
         return missing(s, s.say("This consumer group does not exist"));
     }
     let (progress, members, groups) = (s.ask(PROGRESS), s.ask(MEMBERS), s.ask(GROUPS));
-    let own = groups.rows().iter().find(|row| row["group"] == name).unwrap_or(&Value::Null);
+    let own = groups.rows().iter().find(|own| own.row.group.as_str() == name);
     let (links, tab) = tabs(
         s,
         &[
@@ -37,7 +38,7 @@ pub fn page(s: &Scene) -> Markup {
             ("settings", "Settings", None),
         ],
     );
-    let state = match own.field("members").as_i64() {
+    let state = match own.map(|own| own.row.members) {
         Some(0) => badge(Tone::Warning, s.say("Offline")),
         Some(_) => badge(Tone::Good, s.say("Online")),
         None => Markup::default(),
@@ -45,7 +46,7 @@ pub fn page(s: &Scene) -> Markup {
     html! {
         (head(s, state, actions(s, &[0], &[1, 2, 5])))
         (figures(s, own, &progress))
-        (reason(s, own, &progress))
+        @if let Some(own) = own { (reason(s, own, &progress)) }
         (findings::about(s, &s.peek(FINDINGS), "/groups", name))
         (links)
         @match tab {
@@ -60,19 +61,22 @@ pub fn page(s: &Scene) -> Markup {
     }
 }
 
-fn figures(s: &Scene, own: &Value, progress: &Data) -> Markup {
-    let (tone, pace) = lists::pace(s, own);
-    let lag = sum(progress.rows(), "diff").map_or(DASH.to_owned(), |lag| count(lag as i64));
-    let arriving = own.number("inTps").map(|tps| s.fill("{0} arrive", &[&rate(s, Some(tps))]));
+fn figures(s: &Scene, own: Option<&GroupOutlook>, progress: &Data<Vec<ProgressRow>>) -> Markup {
+    let (tone, pace) = own.map_or((Tone::Plain, DASH.to_owned()), |own| lists::pace(s, own));
+    let lag = counted(sum(progress.rows().iter().map(|row| row.diff)));
+    let arriving =
+        own.and_then(|own| own.in_tps).map(|tps| s.fill("{0} arrive", &[&rate(s, Some(tps))]));
     let letters = s.peek(DEAD_LETTERS);
-    let row = letters.rows().iter().find(|row| row["group"] == s.get("group"));
-    let pending = row.map_or(0, |row| row.int("messages"));
+    let row = letters.rows().iter().find(|row| row.group.as_str() == s.get("group"));
+    let pending = row.map_or(0, |row| row.messages);
     let review = html! { @if row.is_some() { a href=(page_of("/dead-letters", s.get("group"))) { (s.say("Review")) } } };
-    let behind = own.has("behindMs").then(|| s.fill("{0} behind", &[&lists::behind(s, own)]));
+    let behind = own
+        .filter(|own| own.row.behind_ms.is_some())
+        .map(|own| s.fill("{0} behind", &[&lists::behind(s, own)]));
     html! {
         div.figures {
             (figure(s.say("Lag"), Tone::Warning.when(tone == Tone::Warning), lag, behind.unwrap_or_default()))
-            (figure(s.say("Consumed"), Tone::Plain, rate(s, own.number("consumeTps")), arriving.unwrap_or_default()))
+            (figure(s.say("Consumed"), Tone::Plain, rate(s, own.map(|own| own.row.consume_tps)), arriving.unwrap_or_default()))
             (figure(s.say("Catches up"), tone, pace, ""))
             (figure(s.say("Dead letters"), Tone::Warning.when(pending > 0), if letters.is_known() { count(pending) } else { DASH.to_owned() }, review))
         }
@@ -80,28 +84,29 @@ fn figures(s: &Scene, own: &Value, progress: &Data) -> Markup {
 }
 
 /// Says why the group is behind.
-fn reason(s: &Scene, own: &Value, progress: &Data) -> Markup {
-    let [arriving, consumed] = ["inTps", "consumeTps"].map(|key| rate(s, own.number(key)));
-    let text = match own.text("pace") {
-        "offline" => s.say("The group is behind because no member is online.").to_owned(),
-        "fallingBehind" => s.fill(
+fn reason(s: &Scene, own: &GroupOutlook, progress: &Data<Vec<ProgressRow>>) -> Markup {
+    let [arriving, consumed] = [own.in_tps, Some(own.row.consume_tps)].map(|tps| rate(s, tps));
+    let text = match own.pace {
+        Pace::Offline => s.say("The group is behind because no member is online.").to_owned(),
+        Pace::FallingBehind => s.fill(
             "The group falls behind: messages arrive at {0}, and its members consume {1}.",
             &[&arriving, &consumed],
         ),
         _ => return Markup::default(),
     };
-    let total = sum(progress.rows(), "diff").unwrap_or_default();
-    let worst = largest(progress.rows(), "diff").filter(|_| progress.rows().len() > 2);
-    let worst = worst.filter(|queue| queue.int("diff") as f64 > total * 0.8).map(|queue| {
+    let total = sum(progress.rows().iter().map(|row| row.diff)).unwrap_or_default() as f64;
+    let worst =
+        progress.rows().iter().max_by_key(|row| row.diff).filter(|_| progress.rows().len() > 2);
+    let worst = worst.filter(|queue| queue.diff as f64 > total * 0.8).map(|queue| {
         s.fill(
             "Most of the lag is in queue {0} of {1} on {2}.",
-            &[&queue.int("queueId"), &queue.text("topic"), &queue.text("brokerName")],
+            &[&queue.queue_id.0, &queue.topic.as_str(), &queue.broker_name.as_str()],
         )
     });
     html! { p.notice.warning { (text) " " (worst.unwrap_or_default()) } }
 }
 
-fn queues(s: &Scene, progress: &Data, is_online: bool) -> Markup {
+fn queues(s: &Scene, progress: &Data<Vec<ProgressRow>>, is_online: bool) -> Markup {
     if progress.is_not_found() {
         return card(
             s.say("Lag of each queue"),
@@ -109,69 +114,66 @@ fn queues(s: &Scene, progress: &Data, is_online: bool) -> Markup {
             empty(s.say("This group has not consumed anything yet"), ""),
         );
     }
-    let place = |row: &Value| {
-        (row.text("topic").to_owned(), row.text("brokerName").to_owned(), row.int("queueId"))
-    };
+
     let assigned = is_online.then(|| s.ask(ASSIGNMENT));
-    let assigned = assigned.iter().flat_map(Data::rows).filter(|row| row["droped"] != true);
-    let owners: HashMap<_, _> = assigned.map(|row| (place(row), row.text("clientId"))).collect();
-    let most = largest(progress.rows(), "diff").map_or(0, |row| row.int("diff"));
+    let assigned = assigned.iter().flat_map(Data::rows).filter(|row| !row.state.dropped);
+    let owners: HashMap<_, _> = assigned.map(|row| (&row.queue, row.client_id.as_str())).collect();
+    let most = progress.rows().iter().max_by_key(|row| row.diff).map_or(0, |row| row.diff);
     // Retry queues are of interest only while they hold something.
     let rows = progress
         .rows()
         .iter()
-        .filter(|row| row.int("diff") > 0 || !row.text("topic").starts_with(RETRY_TOPIC_PREFIX));
-    let next = |row: &Value| {
-        let [queue, offset] = ["queueId", "consumerOffset"].map(|key| row.int(key).to_string());
-        let query = [("broker", row.text("brokerName")), ("queue", &queue), ("offset", &offset)];
-        html! { a href=(address(&page_of("/topics", row.text("topic")), query)) { (count(row.int("consumerOffset"))) } }
+        .filter(|row| row.diff > 0 || !row.topic.as_str().starts_with(RETRY_TOPIC_PREFIX));
+    let next = |row: &ProgressRow| {
+        let [queue, offset] = [row.queue_id.to_string(), row.consumer_offset.to_string()];
+        let query = [("broker", row.broker_name.as_str()), ("queue", &queue), ("offset", &offset)];
+        html! { a href=(address(&page_of("/topics", row.topic.as_str()), query)) { (count(row.consumer_offset.0)) } }
     };
     results(s, s.say("Lag of each queue"), progress, || {
         Table::new(s, rows)
             .sorted_by("-diff")
-            .link("Topic", "topic", "/topics")
-            .column("Queue", "brokerName", |row| {
-                format!("{} / {}", row.text("brokerName"), row.int("queueId"))
+            .link("Topic", "topic", "/topics", |row| &row.topic)
+            .column("Queue", |row| format!("{} / {}", row.broker_name.as_str(), row.queue_id.0))
+            .by("brokerName", |row| row.broker_name.as_str())
+            .count("Lag", "diff", |row| row.diff)
+            .column("Share", |row| bar(row.diff, most, Tone::Plain))
+            .column("Member", |row| {
+                one_line(owners.get(&row.queue()).unwrap_or(&DASH)).into_owned()
             })
-            .count("Lag", "diff")
-            .column("Share", "", |row| bar(row.int("diff"), most, Tone::Plain))
-            .column("Member", "", |row| {
-                one_line(owners.get(&place(row)).unwrap_or(&DASH)).into_owned()
-            })
-            .number("Next offset", "consumerOffset", next)
-            .number("Last consumed message", "lastConsumed", |row| {
-                relative(s, row.int("lastConsumed"))
-            })
+            .number("Next offset", next)
+            .by("consumerOffset", |row| row.consumer_offset.0)
+            .number("Last consumed message", |row| relative(s, row.last_consumed))
+            .by("lastConsumed", |row| row.last_consumed)
             .list("", empty(s.say("This group has not consumed anything yet"), ""))
     })
 }
 
-fn member_list(s: &Scene, members: &Data) -> Markup {
+fn member_list(s: &Scene, members: &Data<Vec<MemberRow>>) -> Markup {
     let nobody = empty(s.say("No member is online"), "");
     if members.is_not_found() {
         return card(s.say("Members"), "", nobody);
     }
-    let subscriptions = |row: &Value| {
-        let all = row["subscriptions"].as_object().into_iter().flatten();
+    let subscriptions = |row: &MemberRow| {
+        let all = row.subscriptions.iter();
         html! {
             @for (topic, filter) in all.filter(|(topic, _)| !topic.starts_with(RETRY_TOPIC_PREFIX)) {
-                div { (link("/topics", topic)) " " code { (one_line(filter.as_str().unwrap_or_default())) } }
+                div { (link("/topics", topic)) " " code { (one_line(filter)) } }
             }
         }
     };
-    let stacks = |row: &Value| {
+    let stacks = |row: &MemberRow| {
         html! {
-            a href=(address(&s.path(), [("tab", "members"), ("client", row.text("clientId"))])) { (s.say("Stack traces")) }
+            a href=(address(&s.path(), [("tab", "members"), ("client", row.client_id.as_str())])) { (s.say("Stack traces")) }
         }
     };
     results(s, s.say("Members"), members, || {
         Table::new(s, members.rows())
-            .text("Client", "clientId")
-            .text("Address", "clientAddr")
-            .text("Language", "language")
-            .text("Version", "version")
-            .column("Subscriptions", "", subscriptions)
-            .column("Threads", "", stacks)
+            .text("Client", "clientId", |row| &row.client_id)
+            .text("Address", "clientAddr", |row| &row.client_addr)
+            .text("Language", "language", |row| row.language)
+            .text("Version", "version", |row| &row.version)
+            .column("Subscriptions", subscriptions)
+            .column("Threads", stacks)
             .list("", nobody)
     })
 }
@@ -182,7 +184,7 @@ fn stacks(s: &Scene) -> Markup {
         match stacks
             .rows()
             .first()
-            .map(|row| row.text("stacks"))
+            .and_then(|row| row.stacks.as_deref())
             .filter(|text| !text.trim().is_empty())
         {
             Some(text) => html! { pre tabindex="0" { (printable(text)) } },
@@ -191,18 +193,24 @@ fn stacks(s: &Scene) -> Markup {
     })
 }
 
-fn setting_list(s: &Scene, rows: &[Value]) -> Markup {
-    let switch = |key: &'static str| {
-        move |row: &Value| {
-            row.field(key).as_bool().map_or(DASH, |is_on| s.say(if is_on { "Yes" } else { "No" }))
-        }
-    };
+fn setting_list(s: &Scene, rows: &[GroupConfigRow]) -> Markup {
+    let switch = |is_on| s.say(if is_on { "Yes" } else { "No" });
     Table::new(s, rows)
-        .link("Broker", "brokerName", "/brokers")
-        .column("May consume", "", switch("config.consumeEnable"))
-        .column("May broadcast", "", switch("config.consumeBroadcastEnable"))
-        .count("Retries", "config.retryMaxTimes")
-        .count("Retry queues", "config.retryQueueNums")
-        .count("Reads from broker id", "config.brokerId")
+        .link("Broker", "brokerName", "/brokers", |row| &row.broker_name)
+        .column("May consume", |row| {
+            row.config.as_ref().map_or(DASH, |own| switch(own.consume_enable))
+        })
+        .column("May broadcast", |row| {
+            row.config.as_ref().map_or(DASH, |own| switch(own.consume_broadcast_enable))
+        })
+        .count("Retries", "config.retryMaxTimes", |row| {
+            Some(i64::from(row.config.as_ref()?.retry_max_times))
+        })
+        .count("Retry queues", "config.retryQueueNums", |row| {
+            Some(i64::from(row.config.as_ref()?.retry_queue_nums))
+        })
+        .count("Reads from broker id", "config.brokerId", |row| {
+            Some(row.config.as_ref()?.broker_id)
+        })
         .list("", Markup::default())
 }

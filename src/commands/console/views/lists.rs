@@ -1,9 +1,7 @@
 //! The lists of topics, consumer groups and clients.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
-use crate::commands::console::data::fields::Fields;
 use crate::commands::console::data::sources::{CLIENTS, GROUPS, TOPICS};
 use crate::commands::console::scene::{Data, Scene};
 use crate::commands::console::ui::chart::sparkline;
@@ -13,9 +11,16 @@ use crate::commands::console::ui::parts::{
     Tone, badge, command, empty, internal_switch, link, loaded,
 };
 use crate::commands::console::ui::table::Table;
+use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
+use crate::engine::admin::view::ClientRow;
 
 /// A page that consists of one list.
-fn list_page(s: &Scene, data: &Data, buttons: &[usize], list: impl FnOnce() -> Markup) -> Markup {
+fn list_page<T: 'static>(
+    s: &Scene,
+    data: &Data<Vec<T>>,
+    buttons: &[usize],
+    list: impl FnOnce() -> Markup,
+) -> Markup {
     let total =
         html! { @if data.is_known() { (badge(Tone::Plain, count(data.rows().len() as i64))) } };
     html! {
@@ -25,10 +30,10 @@ fn list_page(s: &Scene, data: &Data, buttons: &[usize], list: impl FnOnce() -> M
 }
 
 /// A link to the page of a topic or group, with a badge if it is internal.
-fn name(s: &Scene, parent: &str, row: &Value, key: &str) -> Markup {
+fn name(s: &Scene, parent: &str, name: &str, is_internal: bool) -> Markup {
     html! {
-        (link(parent, row.text(key)))
-        @if row["internal"] == true { " " (badge(Tone::Plain, s.say("Internal"))) }
+        (link(parent, name))
+        @if is_internal { " " (badge(Tone::Plain, s.say("Internal"))) }
     }
 }
 
@@ -39,54 +44,62 @@ pub fn topics(s: &Scene) -> Markup {
     list_page(s, &topics, &[0], || {
         Table::new(s, topics.rows())
             .sorted_by("topic")
-            .column("Topic", "topic", |row| name(s, "/topics", row, "topic"))
-            .column("Last 15 min", "", |row| {
-                sparkline(s, &format!("in of {}", row.text("topic")), 1.0, Tone::Plain)
+            .column("Topic", |row| name(s, "/topics", &row.topic, row.internal))
+            .by("topic", |row| row.topic.as_str())
+            .column("Last 15 min", |row| {
+                sparkline(s, &format!("in of {}", row.topic.as_str()), 1.0, Tone::Plain)
             })
-            .rate("Messages in", "inTps")
-            .count("Stored messages", "messages")
-            .count("Queues", "queues")
-            .count("Groups", "groups")
-            .count("Largest lag", "largestLag")
-            .link("Slowest group", "slowestGroup", "/groups")
+            .rate("Messages in", "inTps", |row| Some(row.in_tps))
+            .count("Stored messages", "messages", |row| row.messages)
+            .count("Queues", "queues", |row| row.queues as i64)
+            .count("Groups", "groups", |row| row.groups as i64)
+            .count("Largest lag", "largestLag", |row| row.largest_lag)
+            .link("Slowest group", "slowestGroup", "/groups", |row| {
+                row.slowest_group.as_deref().unwrap_or_default()
+            })
             .list(internal_switch(s), nothing)
     })
 }
 
 /// Whether a row of `rmq group lag` keeps up, and when it catches up.
-pub fn pace(s: &Scene, group: &Value) -> (Tone, String) {
-    match group.text("pace") {
-        "upToDate" => (Tone::Good, s.say("Up to date").to_owned()),
-        "catchingUp" => (Tone::Plain, s.fill("In {0}", &[&period(s, group.int("catchUpMs"))])),
-        "fallingBehind" => (Tone::Warning, s.say("Not at this rate").to_owned()),
-        "offline" => (Tone::Warning, s.say("No members").to_owned()),
-        _ => (Tone::Plain, DASH.to_owned()),
+pub fn pace(s: &Scene, group: &GroupOutlook) -> (Tone, String) {
+    match group.pace {
+        Pace::UpToDate => (Tone::Good, s.say("Up to date").to_owned()),
+        Pace::CatchingUp => {
+            (Tone::Plain, s.fill("In {0}", &[&period(s, group.catch_up_ms.unwrap_or_default())]))
+        }
+        Pace::FallingBehind => (Tone::Warning, s.say("Not at this rate").to_owned()),
+        Pace::Offline => (Tone::Warning, s.say("No members").to_owned()),
+        Pace::Unknown => (Tone::Plain, DASH.to_owned()),
     }
 }
 
 /// How old the last message is that a group has consumed.
-pub fn behind(s: &Scene, group: &Value) -> String {
-    group.field("behindMs").as_i64().map_or(DASH.to_owned(), |ms| period(s, ms))
+pub fn behind(s: &Scene, group: &GroupOutlook) -> String {
+    group.row.behind_ms.map_or(DASH.to_owned(), |ms| period(s, ms))
 }
 
 /// The groups with their lag, the largest one first.
-pub fn lag_table<'t>(s: &'t Scene<'t>, groups: &'t [Value]) -> Table<'t> {
-    let trend = |row: &Value| {
+pub fn lag_table<'t>(s: &'t Scene<'t>, groups: &'t [GroupOutlook]) -> Table<'t, GroupOutlook> {
+    let trend = |row: &GroupOutlook| {
         let tone = Tone::Warning.when(pace(s, row).0 == Tone::Warning);
         // The lag of a few seconds is noise.
-        let minute = row.number("consumeTps").unwrap_or_default() * 60.0;
-        sparkline(s, &format!("lag of {}", row.text("group")), minute, tone)
+        let minute = row.row.consume_tps * 60.0;
+        sparkline(s, &format!("lag of {}", row.row.group), minute, tone)
     };
     Table::new(s, groups)
         .sorted_by("-diffTotal")
-        .column("Group", "group", |row| name(s, "/groups", row, "group"))
-        .column("Trend", "", trend)
-        .count("Lag", "diffTotal")
-        .number("Behind", "behindMs", |row| behind(s, row))
-        .number("Catches up", "catchUpMs", |row| {
+        .column("Group", |own| name(s, "/groups", &own.row.group, own.internal))
+        .by("group", |own| own.row.group.as_str())
+        .column("Trend", trend)
+        .count("Lag", "diffTotal", |row| row.row.diff_total)
+        .number("Behind", |row| behind(s, row))
+        .by("behindMs", |row| row.row.behind_ms)
+        .number("Catches up", |row| {
             let (tone, text) = pace(s, row);
             badge(tone, text)
         })
+        .by("catchUpMs", |row| row.catch_up_ms)
 }
 
 pub fn groups(s: &Scene) -> Markup {
@@ -97,29 +110,31 @@ pub fn groups(s: &Scene) -> Markup {
     );
     list_page(s, &groups, &[0], || {
         lag_table(s, groups.rows())
-            .rate("Consumed", "consumeTps")
-            .count("Members", "members")
+            .rate("Consumed", "consumeTps", |row| Some(row.row.consume_tps))
+            .count("Members", "members", |row| row.row.members as i64)
             .list(internal_switch(s), nothing)
     })
 }
 
 pub fn clients(s: &Scene) -> Markup {
     let clients = s.ask(CLIENTS);
-    let is_consumer = |row: &Value| row["kind"] == "consumer";
+    let is_consumer = |row: &ClientRow| row.kind == "consumer";
     let nothing = empty(s.say("No clients"), s.say("No producer or consumer is connected."));
     list_page(s, &clients, &[], || {
         Table::new(s, clients.rows())
-            .text("Client", "clientId")
-            .column("Kind", "kind", |row| {
+            .text("Client", "clientId", |row| &row.client_id)
+            .column("Kind", |row| {
                 badge(Tone::Plain, s.say(if is_consumer(row) { "Consumer" } else { "Producer" }))
             })
-            .column("Group", "group", |row| match is_consumer(row) {
-                true => link("/groups", row.text("group")),
-                false => html! { (row.text("group")) },
+            .by("kind", |row| row.kind)
+            .column("Group", |row| match is_consumer(row) {
+                true => link("/groups", row.group.as_str()),
+                false => html! { (row.group.as_str()) },
             })
-            .text("Address", "address")
-            .text("Language", "language")
-            .text("Version", "version")
+            .by("group", |row| row.group.as_str())
+            .text("Address", "address", |row| &row.address)
+            .text("Language", "language", |row| row.language)
+            .text("Version", "version", |row| &row.version)
             .list("", nothing)
     })
 }

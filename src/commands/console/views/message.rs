@@ -1,9 +1,7 @@
 //! The page of a message. The message browser shows its element `#detail` within a row.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
-use crate::commands::console::data::fields::Fields;
 use crate::commands::console::data::sources::{DECODED, MESSAGE, TIMELINE, TRACE};
 use crate::commands::console::data::template::typed;
 use crate::commands::console::scene::{Scene, address};
@@ -12,6 +10,10 @@ use crate::commands::console::ui::frame::{actions, dialog, head, missing};
 use crate::commands::console::ui::numbers::{count, moment, size};
 use crate::commands::console::ui::parts::{Tone, badge, card, facts, link, loaded, results};
 use crate::commands::console::ui::table::Table;
+use crate::commands::messages::message::trace::StepRow;
+use crate::commands::messages::message_view::MessageView;
+use crate::engine::admin::messages::timeline::{Step, StepKind};
+use crate::engine::admin::view::{TraceKind, TraceStatus};
 use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 use crate::engine::util::text::escaping::{one_line, printable};
 
@@ -21,9 +23,11 @@ const LONGEST_DUMP: usize = 4096;
 /// Most steps in the timeline.
 const MOST_STEPS: usize = 100;
 
-/// The bytes of the body of a message in the JSON of a command.
-pub fn body_of(message: &Value) -> Vec<u8> {
-    let Some(digits) = message["bodyHex"].as_str() else { return message.text("body").into() };
+/// The bytes of the body of a message.
+pub fn body_of(message: &MessageView) -> Vec<u8> {
+    let Some(digits) = &message.body_hex else {
+        return message.body.clone().unwrap_or_default().into();
+    };
     let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
     (0..digits.len()).step_by(2).filter_map(byte).collect()
 }
@@ -33,8 +37,8 @@ pub fn page(s: &Scene) -> Markup {
     if found.is_not_found() {
         return missing(s, s.say("This message does not exist, or has expired"));
     }
-    let (message, steps) = (found.value(), s.ask(TIMELINE));
-    let keys = message.texts("keys").into_iter().take(3);
+    let (message, steps) = (found.get(), s.ask(TIMELINE));
+    let keys = message.into_iter().flat_map(|message| &message.keys).take(3);
     let history = html! {
         (loaded(s, &steps, || timeline(s, steps.rows())))
         footer.command { code { (typed(&steps.words)) } }
@@ -43,19 +47,19 @@ pub fn page(s: &Scene) -> Markup {
         (head(s, html! { @for key in keys { (badge(Tone::Plain, one_line(key))) } }, actions(s, &[1, 0], &[])))
         div #detail .columns {
             section.card {
-                (loaded(s, &found, || content(s, message)))
+                (loaded(s, &found, || message.map(|message| content(s, message)).unwrap_or_default()))
                 footer.command { code { (typed(&found.words)) } }
             }
             (card(s.say("What happened to it"), "", history))
         }
-        @if found.is_known() { (trace(s, message.text("msgId"))) }
+        @if let Some(message) = message { (trace(s, message.msg_id.as_str())) }
     }
 }
 
 /// The body in each form, and the properties. Radio buttons choose one of them.
-fn content(s: &Scene, message: &Value) -> Markup {
+fn content(s: &Scene, message: &MessageView) -> Markup {
     let bytes = body_of(message);
-    let text = message["body"].as_str().map(|text| {
+    let text = message.body.as_deref().map(|text| {
         let end = (0..=LONGEST_TEXT.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
         &text[..end.unwrap_or_default()]
     });
@@ -73,7 +77,7 @@ fn content(s: &Scene, message: &Value) -> Markup {
         Some((s.say("Hex"), dump)),
         Some((s.say("Properties"), properties(s, message))),
     ];
-    let (group, file) = (message.text("offsetMsgId"), address(&s.path(), [("as", "body")]));
+    let (group, file) = (message.offset_msg_id.as_str(), address(&s.path(), [("as", "body")]));
     html! {
         div.forms {
             @for (at, (name, content)) in forms.into_iter().flatten().enumerate() {
@@ -81,9 +85,9 @@ fn content(s: &Scene, message: &Value) -> Markup {
                 div.form { (content) }
             }
             div.tools {
-                @if message.has("body") { button type="button" data-copy=(file) data-done=(s.say("Copied")) { (s.say("Copy")) } }
+                @if message.body.is_some() { button type="button" data-copy=(file) data-done=(s.say("Copied")) { (s.say("Copy")) } }
                 a href=(file) { (s.say("Download")) }
-                @if s.viewer.user.may_change && !message.text("topic").starts_with(DEAD_LETTER_TOPIC_PREFIX) { a.inline data-dialog href=(dialog(&s.path(), 1, &[])) { (s.say("Edit and send again")) } }
+                @if s.viewer.user.may_change && !message.topic.as_str().starts_with(DEAD_LETTER_TOPIC_PREFIX) { a.inline data-dialog href=(dialog(&s.path(), 1, &[])) { (s.say("Edit and send again")) } }
                 a.inline href=(s.with(&[])) { (s.say("Open")) }
             }
         }
@@ -91,58 +95,60 @@ fn content(s: &Scene, message: &Value) -> Markup {
 }
 
 /// The protobuf body as JSON, if the address names its type.
-fn decoded(s: &Scene, message: &Value) -> Option<Markup> {
+fn decoded(s: &Scene, message: &MessageView) -> Option<Markup> {
     s.values.proto.as_ref().filter(|_| !s.get("type").is_empty())?;
-    let [queue, offset] = ["queueId", "queueOffset"].map(|key| message.int(key).to_string());
+    let [queue, offset] = [message.queue_id.to_string(), message.queue_offset.to_string()];
     let page = s.ask_with(
         DECODED,
-        &[("broker", message.text("brokerName")), ("queue", &queue), ("offset", &offset)],
+        &[("broker", message.broker_name.as_str()), ("queue", &queue), ("offset", &offset)],
     );
-    let same = page.value().list("messages").iter().find(|own| own["msgId"] == message["msgId"])?;
-    body::json(Some(same.text("body")).filter(|text| text.len() <= LONGEST_TEXT)?)
+    let same = page.get()?.messages.iter().find(|own| own.message.msg_id == message.msg_id)?;
+    body::json(same.message.body.as_deref().filter(|text| text.len() <= LONGEST_TEXT)?)
 }
 
-fn properties(s: &Scene, message: &Value) -> Markup {
-    let text = |key| html! { (one_line(message.text(key))) };
-    let own = message["properties"].as_object().into_iter().flatten();
-    let own = own.map(|(name, value)| {
-        (name.as_str(), html! { (one_line(value.as_str().unwrap_or_default())) })
-    });
+fn properties(s: &Scene, message: &MessageView) -> Markup {
+    let text = |text: &str| html! { (one_line(text)) };
+    let own = message.properties.iter().map(|(name, value)| (name.as_str(), text(value)));
     let fixed = [
-        (s.say("Message id"), text("msgId")),
-        (s.say("Offset id"), text("offsetMsgId")),
-        (s.say("Topic"), link("/topics", message.text("topic"))),
+        (s.say("Message id"), text(&message.msg_id)),
+        (s.say("Offset id"), text(&message.offset_msg_id)),
+        (s.say("Topic"), link("/topics", message.topic.as_str())),
         (
             s.say("Queue"),
-            html! { (link("/brokers", message.text("brokerName"))) " / " (message.int("queueId")) },
+            html! { (link("/brokers", message.broker_name.as_str())) " / " (message.queue_id.0) },
         ),
-        (s.say("Offset"), html! { (count(message.int("queueOffset"))) }),
-        (s.say("Tag"), text("tag")),
-        (s.say("Keys"), html! { (one_line(&message.texts("keys").join(" "))) }),
-        (s.say("Stored"), moment(message.int("storeTimestamp"))),
-        (s.say("Size"), html! { (size(message.int("bodySize"))) }),
-        (s.say("Retries"), html! { (message.int("reconsumeTimes")) }),
+        (s.say("Offset"), html! { (count(message.queue_offset.0)) }),
+        (s.say("Tag"), text(message.tag.as_deref().unwrap_or_default())),
+        (s.say("Keys"), text(&message.keys.join(" "))),
+        (s.say("Stored"), moment(message.store_timestamp.0)),
+        (s.say("Size"), html! { (size(message.body_size as i64)) }),
+        (s.say("Retries"), html! { (message.reconsume_times) }),
     ];
     facts(fixed.into_iter().chain(own))
 }
 
-fn timeline(s: &Scene, steps: &[Value]) -> Markup {
-    let describe = |step: &Value| {
-        let (host, attempts) = (step.text("host"), step.int("attempts"));
-        match step.text("step") {
-            "sent" => (Tone::Good, s.fill("Sent from {0}", &[&host])),
-            "delayed" => (Tone::Plain, s.say("Held back until its delivery time").to_owned()),
-            "prepared" => {
+fn timeline(s: &Scene, steps: &[Step]) -> Markup {
+    let describe = |step: &Step| {
+        let (host, attempts) =
+            (step.host.as_deref().unwrap_or_default(), step.attempts.unwrap_or_default());
+        match step.step {
+            StepKind::Sent => (Tone::Good, s.fill("Sent from {0}", &[&host])),
+            StepKind::Delayed => {
+                (Tone::Plain, s.say("Held back until its delivery time").to_owned())
+            }
+            StepKind::Prepared => {
                 (Tone::Plain, s.say("Held back until the end of its transaction").to_owned())
             }
-            "stored" => (Tone::Good, s.fill("Stored on {0}", &[&host])),
-            "failed" => (Tone::Warning, s.fill("Failed; retry {0} was scheduled", &[&attempts])),
-            "retried" => (Tone::Warning, s.say("Offered again").to_owned()),
-            "deadLetter" => (Tone::Bad, s.say("Became a dead letter").to_owned()),
-            "consumed" => (Tone::Good, s.say("Consumed it").to_owned()),
-            "filtered" => (Tone::Plain, s.say("Skipped it because of its tag").to_owned()),
-            "pending" => (Tone::Plain, s.say("Has not reached it").to_owned()),
-            _ => (Tone::Plain, s.say("State unknown").to_owned()),
+            StepKind::Stored => (Tone::Good, s.fill("Stored on {0}", &[&host])),
+            StepKind::Failed => {
+                (Tone::Warning, s.fill("Failed; retry {0} was scheduled", &[&attempts]))
+            }
+            StepKind::Retried => (Tone::Warning, s.say("Offered again").to_owned()),
+            StepKind::DeadLetter => (Tone::Bad, s.say("Became a dead letter").to_owned()),
+            StepKind::Consumed => (Tone::Good, s.say("Consumed it").to_owned()),
+            StepKind::Filtered => (Tone::Plain, s.say("Skipped it because of its tag").to_owned()),
+            StepKind::Pending => (Tone::Plain, s.say("Has not reached it").to_owned()),
+            StepKind::Unknown => (Tone::Plain, s.say("State unknown").to_owned()),
         }
     };
     html! {
@@ -150,9 +156,9 @@ fn timeline(s: &Scene, steps: &[Value]) -> Markup {
             @for step in steps.iter().take(MOST_STEPS) {
                 @let (tone, text) = describe(step);
                 li class=(tone.class()) {
-                    @if step.has("group") { (link("/groups", step.text("group"))) " · " }
+                    @if let Some(group) = &step.group { (link("/groups", group)) " · " }
                     span { (text) }
-                    @if step.has("time") { small { (moment(step.int("time"))) } }
+                    @if let Some(time) = step.time { small { (moment(time.0)) } }
                 }
             }
         }
@@ -169,26 +175,26 @@ fn trace(s: &Scene, id: &str) -> Markup {
             html! { p.dim { (s.say("The clients of this message have recorded no trace.")) } },
         );
     }
-    let kind = |row: &Value| match row.text("kind") {
-        "produced" => s.say("Sent"),
-        "ended" => s.say("Transaction ended"),
-        _ => s.say("Consumed"),
+    let kind = |row: &StepRow| match row.step.kind {
+        TraceKind::Produced => s.say("Sent"),
+        TraceKind::Ended => s.say("Transaction ended"),
+        TraceKind::Began | TraceKind::Consumed => s.say("Consumed"),
     };
-    let status = |row: &Value| match row.text("status") {
-        "success" => badge(Tone::Good, s.say("Done")),
-        "committed" => badge(Tone::Good, s.say("Committed")),
-        "failed" => badge(Tone::Bad, s.say("Failed")),
-        "rolledBack" => badge(Tone::Warning, s.say("Rolled back")),
-        _ => badge(Tone::Plain, s.say("Not finished")),
+    let status = |row: &StepRow| match row.step.status {
+        TraceStatus::Success => badge(Tone::Good, s.say("Done")),
+        TraceStatus::Committed => badge(Tone::Good, s.say("Committed")),
+        TraceStatus::Failed => badge(Tone::Bad, s.say("Failed")),
+        TraceStatus::RolledBack => badge(Tone::Warning, s.say("Rolled back")),
+        TraceStatus::Open | TraceStatus::Undecided => badge(Tone::Plain, s.say("Not finished")),
     };
     results(s, s.say("Trace"), &steps, || {
         Table::new(s, steps.rows())
-            .time("Time", "time")
-            .column("Step", "kind", kind)
-            .text("Group", "group")
-            .text("Client", "clientHost")
-            .count("Duration (ms)", "costMs")
-            .column("Result", "status", status)
+            .time("Time", "time", |row| Some(row.step.time))
+            .column("Step", kind)
+            .text("Group", "group", |row| &row.step.group)
+            .text("Client", "clientHost", |row| &row.step.client_host)
+            .count("Duration (ms)", "costMs", |row| row.step.cost_ms)
+            .column("Result", status)
             .top(MOST_STEPS)
     })
 }

@@ -1,18 +1,20 @@
 //! The overview, which shows on one screen whether the cluster is well.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
 use super::{brokers, findings, lists};
-use crate::commands::console::data::fields::{Fields, largest, sum};
 use crate::commands::console::data::sources::{BROKERS, DEAD_LETTERS, FINDINGS, GROUPS};
 use crate::commands::console::scene::{Data, Scene};
 use crate::commands::console::ui::chart::chart;
 use crate::commands::console::ui::frame::head;
-use crate::commands::console::ui::numbers::{DASH, count, percent, period, rate, relative};
+use crate::commands::console::ui::numbers::{DASH, count, percent, period, relative, sum};
 use crate::commands::console::ui::parts::{
     Tone, badge, card, command, empty, figure, link, loaded, results,
 };
+use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
+use crate::engine::admin::view::BrokerRow;
+use crate::engine::doctor::finding::Finding;
+use crate::engine::doctor::rule::Severity;
 
 /// Groups in the table of the largest lags.
 const MOST_GROUPS: usize = 5;
@@ -45,14 +47,14 @@ pub fn page(s: &Scene) -> Markup {
     }
 }
 
-fn state(s: &Scene, found: &Data, groups: &Data) -> Markup {
-    let is_slow =
-        |row: &Value| row["pace"] == "fallingBehind" && row.int("behindMs") > NOTABLE_DELAY_MS;
-    let slow = usize::from(groups.rows().iter().any(is_slow));
-    let kinds = |severity| {
-        findings::by_kind(found.rows().iter().filter(|f| f["severity"] == severity)).len()
+fn state(s: &Scene, found: &Data<Vec<Finding>>, groups: &Data<Vec<GroupOutlook>>) -> Markup {
+    let is_slow = |own: &GroupOutlook| {
+        own.pace == Pace::FallingBehind && own.row.behind_ms > Some(NOTABLE_DELAY_MS)
     };
-    match (kinds("error"), kinds("warning") + slow) {
+    let slow = usize::from(groups.rows().iter().any(is_slow));
+    let kinds =
+        |severity| findings::by_kind(found.rows().iter().filter(|f| f.severity == severity)).len();
+    match (kinds(Severity::Error), kinds(Severity::Warning) + slow) {
         _ if found.is_late() => badge(Tone::Plain, s.say("Checking…")),
         _ if !found.is_known() => badge(Tone::Bad, s.say("No answer")),
         (0, 0) => badge(Tone::Good, s.say("All is well")),
@@ -63,31 +65,36 @@ fn state(s: &Scene, found: &Data, groups: &Data) -> Markup {
     }
 }
 
-fn rates(s: &Scene, nodes: &Data) -> Markup {
-    // Slaves count what they copy from their masters.
-    let masters = || nodes.rows().iter().filter(|row| row["brokerId"] == 0);
-    let today = |total: Option<f64>| {
-        total.map(|n| s.fill("{0} today", &[&count(n as i64)])).unwrap_or_default()
-    };
+fn rates(s: &Scene, nodes: &Data<Vec<BrokerRow>>) -> Markup {
+    let ([stored, delivered], loads) = (brokers::rates(s, nodes.rows()), |only_masters| {
+        brokers::loads(nodes.rows(), only_masters)
+    });
+    let today =
+        |total: Option<i64>| total.map(|n| s.fill("{0} today", &[&count(n)])).unwrap_or_default();
     html! {
-        (figure(s.say("Messages in"), Tone::Plain, rate(s, sum(masters(), "load.inTps")), today(sum(masters(), "load.inTotalToday"))))
-        (figure(s.say("Messages out"), Tone::Plain, rate(s, sum(nodes.rows(), "load.outTps")), today(sum(nodes.rows(), "load.outTotalToday"))))
+        (figure(s.say("Messages in"), Tone::Plain, stored, today(sum(loads(true).filter_map(|load| load.in_total_today)))))
+        (figure(s.say("Messages out"), Tone::Plain, delivered, today(sum(loads(false).filter_map(|load| load.out_total_today)))))
     }
 }
 
-fn largest_lag(s: &Scene, groups: &Data) -> Markup {
+fn largest_lag(s: &Scene, groups: &Data<Vec<GroupOutlook>>) -> Markup {
     let label = s.say("Largest lag");
-    match largest(groups.rows(), "diffTotal").filter(|group| group.int("diffTotal") > 0) {
+    match groups
+        .rows()
+        .iter()
+        .max_by_key(|group| group.row.diff_total)
+        .filter(|group| group.row.diff_total > 0)
+    {
         Some(group) => {
             let (tone, _) = lists::pace(s, group);
             let remark = html! {
-                (link("/groups", group.text("group")))
-                @if group.has("behindMs") { " · " (s.fill("{0} behind", &[&period(s, group.int("behindMs"))])) }
+                (link("/groups", &group.row.group))
+                @if let Some(ms) = group.row.behind_ms { " · " (s.fill("{0} behind", &[&period(s, ms)])) }
             };
             figure(
                 label,
                 Tone::Warning.when(tone >= Tone::Warning),
-                count(group.int("diffTotal")),
+                count(group.row.diff_total),
                 remark,
             )
         }
@@ -97,18 +104,21 @@ fn largest_lag(s: &Scene, groups: &Data) -> Markup {
 
 fn letters(s: &Scene) -> Markup {
     let letters = s.ask(DEAD_LETTERS);
-    let total = sum(letters.rows(), "messages").unwrap_or_default() as i64;
-    let last = largest(letters.rows(), "last")
+    let total = sum(letters.rows().iter().map(|row| row.messages)).unwrap_or_default();
+    let last = letters
+        .rows()
+        .iter()
+        .filter_map(|row| row.last)
+        .max()
         .filter(|_| total > 0)
-        .map(|row| relative(s, row.int("last")));
+        .map(|last| relative(s, Some(last)));
     let remark = html! { @if let Some(last) = last { a href="/dead-letters" { (s.fill("Last one {0}", &[&last])) } } };
     let value = if letters.is_known() { count(total) } else { DASH.to_owned() };
     figure(s.say("Dead letters"), Tone::Warning.when(total > 0), value, remark)
 }
 
-fn disk(s: &Scene, nodes: &Data) -> Markup {
-    let fullest = largest(nodes.rows(), "load.diskRatio");
-    let share = fullest.and_then(|row| row.number("load.diskRatio"));
-    let name = fullest.map_or("", |row| row.text("brokerName"));
+fn disk(s: &Scene, nodes: &Data<Vec<BrokerRow>>) -> Markup {
+    let (share, name) = brokers::fullest(nodes.rows());
+    let name = name.unwrap_or_default();
     figure(s.say("Fullest disk"), brokers::disk_tone(share), percent(share), link("/brokers", name))
 }

@@ -1,16 +1,17 @@
 //! The results of the search field, and the explanations of errors.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
-use crate::commands::console::data::fields::Fields;
 use crate::commands::console::data::sources::{EXPLANATIONS, FOUND};
 use crate::commands::console::scene::{Scene, address};
 use crate::commands::console::ui::frame::head;
+use crate::commands::console::ui::numbers::DASH;
 use crate::commands::console::ui::parts::{
     Tone, badge, card, command, empty, facts, link, loaded, message_page,
 };
 use crate::commands::console::ui::table::Table;
+use crate::commands::diagnosis::explain::Explanation;
+use crate::engine::admin::view::{Found, FoundKind};
 
 /// Most explanations that are shown in full.
 const MOST_EXPLAINED: usize = 10;
@@ -21,33 +22,35 @@ pub fn found(s: &Scene) -> Markup {
         return html! { (head(s, "", "")) section.card { (empty(s.say("Type into the search field"), hint)) } };
     }
     let found = s.ask(FOUND);
-    let kind = |row: &Value| match row.text("kind") {
-        "topic" => "Topic",
-        "group" => "Consumer group",
-        "client" => "Client",
-        _ => "Message",
+    let kind = |row: &Found| match row.kind {
+        FoundKind::Topic => "Topic",
+        FoundKind::Group => "Consumer group",
+        FoundKind::Client => "Client",
+        FoundKind::Message => "Message",
     };
-    let name = |row: &Value| match row.text("kind") {
-        "topic" => link("/topics", row.text("topic")),
-        "group" => link("/groups", row.text("group")),
-        "client" => {
-            html! { a href=(address("/clients", [("find", row.text("client"))])) { (row.text("client")) } }
+    let name = |row: &Found| match row {
+        Found { id: Some(id), topic: Some(topic), .. } => {
+            html! { a href=(message_page(topic, id)) { (id) } }
         }
-        _ => {
-            html! { a href=(message_page(row.text("topic"), row.text("id"))) { (row.text("id")) } }
+        Found { client: Some(client), .. } => {
+            html! { a href=(address("/clients", [("find", client.as_str())])) { (client) } }
         }
+        Found { group: Some(group), .. } => link("/groups", group),
+        Found { topic, .. } => link("/topics", topic.as_deref().unwrap_or_default()),
     };
-    let place = |row: &Value| match row.text("kind") {
-        "message" => link("/topics", row.text("topic")),
-        "client" => html! { (row.text("group")) },
+    let place = |row: &Found| match (row.kind, &row.topic, &row.group) {
+        (FoundKind::Message, Some(topic), _) => link("/topics", topic),
+        (FoundKind::Client, _, Some(group)) => html! { (group) },
         _ => Markup::default(),
     };
     let nothing = || empty(s.say("Nothing found"), hint);
     let list = || {
-        let table = Table::new(s, found.rows()).column("Name", "", name);
+        let table = Table::new(s, found.rows()).column("Name", name);
         table
-            .column("Kind", "kind", |row| badge(Tone::Plain, s.say(kind(row))))
-            .column("Topic or group", "topic", place)
+            .column("Kind", |row| badge(Tone::Plain, s.say(kind(row))))
+            .by("kind", |row| row.kind as i64)
+            .column("Topic or group", place)
+            .by("topic", |row| row.topic.as_deref())
             .list("", nothing())
     };
     html! {
@@ -59,14 +62,19 @@ pub fn found(s: &Scene) -> Markup {
 pub fn explanations(s: &Scene) -> Markup {
     let (found, label) = (s.ask(EXPLANATIONS), s.say("Response code or error message"));
     let is_list = found.rows().len() > MOST_EXPLAINED;
-    let name = |row: &Value| html! { a href=(address(&s.path(), [("text", row.text("what"))])) { code { (row.text("what")) } } };
+    let name = |row: &Explanation| html! { a href=(address(&s.path(), [("text", row.what)])) { code { (row.what) } } };
     let list = || {
-        html! {
-            @if is_list {
-                (Table::new(s, found.rows()).column("Name", "what", name).text("Code", "code")
-                    .column("Meaning", "meaning", |row| s.told(row.text("meaning"))).list("", Markup::default()))
-            }
+        if !is_list {
+            return Markup::default();
         }
+        Table::new(s, found.rows())
+            .column("Name", name)
+            .by("what", |row| row.what)
+            .column("Code", |row| row.code.map_or(DASH.to_owned(), |code| code.to_string()))
+            .by("code", |row| row.code.map(i64::from))
+            .column("Meaning", |row| s.told(row.meaning))
+            .by("meaning", |row| row.meaning)
+            .list("", Markup::default())
     };
     html! {
         (head(s, "", ""))
@@ -79,9 +87,9 @@ pub fn explanations(s: &Scene) -> Markup {
             (command(s, &found))
         }
         @for row in found.rows().iter().filter(|_| !is_list) {
-            @let parts = [("Meaning", "meaning"), ("Cause", "cause"), ("Fix", "fix")];
-            (card(row.text("what"), html! { @if row.has("code") { (badge(Tone::Plain, row.int("code"))) } },
-                facts(parts.map(|(name, key)| (s.say(name), s.told(row.text(key)))))))
+            @let parts = [("Meaning", row.meaning), ("Cause", row.cause), ("Fix", row.fix)];
+            (card(row.what, html! { @if let Some(code) = row.code { (badge(Tone::Plain, code)) } },
+                facts(parts.map(|(name, text)| (s.say(name), s.told(text))))))
         }
     }
 }

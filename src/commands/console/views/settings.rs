@@ -1,13 +1,12 @@
 //! The settings of a broker with their meanings, the changed ones first.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
 
 use maud::{Markup, html};
-use serde_json::{Value, json};
 
-use crate::commands::console::chinese::translated;
-use crate::commands::console::data::fields::Fields;
+use crate::commands::administration::broker::entries::EntryRow;
 use crate::commands::console::data::sources::{CHANGED_SETTINGS, SETTINGS};
 use crate::commands::console::scene::Scene;
 use crate::commands::console::ui::frame::dialog;
@@ -22,34 +21,43 @@ use crate::engine::util::text::escaping::one_line;
 
 static DEFAULTS: LazyLock<HashMap<&str, String>> = LazyLock::new(broker_defaults);
 
+struct Setting {
+    key: String,
+    value: String,
+    changed: bool,
+    meaning: Option<Cow<'static, str>>,
+}
+
 pub fn card(s: &Scene) -> Markup {
     let (all, changed) = (s.ask(SETTINGS), s.ask(CHANGED_SETTINGS));
-    let changed: HashSet<&str> = changed.rows().iter().map(|row| row.text("key")).collect();
-    let described = |row: &Value| {
-        let name = row.text("key");
+    let changed: HashSet<&str> = changed.rows().iter().map(|row| row.key.as_str()).collect();
+    let described = |row: &EntryRow| {
+        let name = row.key.as_str();
         // rmq knows neither the meaning nor the default of the keys that only Apache uses.
         let meaning = broker_key(name).filter(|key| key.when != When::Never).map(|key| key.doc);
         let is_changed =
-            meaning.is_some() && changed.contains(name) && !row.text("value").is_empty();
-        let meaning = meaning.map(|meaning| translated(s.viewer.language, meaning));
-        json!({ "key": name, "value": row["value"], "changed": is_changed, "meaning": meaning })
+            meaning.is_some() && changed.contains(name) && !row.value.as_str().is_empty();
+        let meaning = meaning.map(|meaning| s.viewer.language.translate(meaning));
+        Setting { key: row.key.clone(), value: row.value.clone(), changed: is_changed, meaning }
     };
-    let mut rows: Vec<Value> = all.rows().iter().map(described).collect();
-    rows.order_by_key(|row| (row["changed"] != true, !row.has("meaning")));
-    let edit = |row: &Value| {
-        let setting = format!("{}={}", row.text("key"), row.text("value"));
+    let mut rows: Vec<Setting> = all.rows().iter().map(described).collect();
+    rows.order_by_key(|row| (!row.changed, row.meaning.is_none()));
+    let edit = |row: &Setting| {
+        let setting = format!("{}={}", row.key.as_str(), row.value.as_str());
         html! { a data-dialog href=(dialog(&s.path(), 0, &[("setting", &setting)])) { (s.say("Change")) } }
     };
     results(s, s.say("Settings"), &all, || {
         let table = Table::new(s, &rows)
-            .column("Name", "key", |row| html! { code.name { (row.text("key")) } })
-            .column("Value", "value", |row| value(s, row))
+            .column("Name", |row| html! { code.name { (row.key.as_str()) } })
+            .by("key", |row| row.key.as_str())
+            .column("Value", |row| value(s, row))
+            .by("value", |row| row.value.as_str())
             .column(
                 "Meaning",
-                "meaning",
-                |row| html! { span.dim { (with_code(row["meaning"].as_str().unwrap_or(DASH))) } },
-            );
-        if s.viewer.user.may_change { table.number("Action", "", edit) } else { table }
+                |row| html! { span.dim { (with_code(row.meaning.as_deref().unwrap_or(DASH))) } },
+            )
+            .by("meaning", |row| row.meaning.as_deref());
+        if s.viewer.user.may_change { table.number("Action", edit) } else { table }
             .list("", Markup::default())
     })
 }
@@ -60,8 +68,8 @@ fn is_of_machine(key: &str) -> bool {
     starts.iter().any(|start| key.starts_with(start))
 }
 
-fn value(s: &Scene, row: &Value) -> Markup {
-    let name = row.text("key");
+fn value(s: &Scene, row: &Setting) -> Markup {
+    let name = row.key.as_str();
     let with_unit = |value: &str| match broker_key(name).map(|key| key.unit) {
         Some(Unit::Milliseconds) => s.fill("{0} ms", &[&value]),
         Some(Unit::Seconds) => s.fill("{0} s", &[&value]),
@@ -71,8 +79,8 @@ fn value(s: &Scene, row: &Value) -> Markup {
         _ => value.to_owned(),
     };
     html! {
-        (one_line(&with_unit(row.text("value"))))
-        @if row["changed"] == true {
+        (one_line(&with_unit(row.value.as_str())))
+        @if row.changed {
             " " (badge(Tone::Warning, s.say("Changed")))
             @if let Some(default) = DEFAULTS.get(name).filter(|default| !default.is_empty() && !is_of_machine(name)) {
                 small.below { (s.fill("Default: {0}", &[&with_unit(default)])) }

@@ -1,17 +1,19 @@
 //! The page of a topic.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
 use super::browser::{Browser, Kind};
-use crate::commands::console::data::fields::{Fields, largest, sum};
+use crate::commands::administration::stats::FlowRow;
+use crate::commands::administration::topic::describe::HoldRow;
+use crate::commands::administration::topic::route::RouteRow;
 use crate::commands::console::data::sources::{QUEUES, RATES, ROUTE, TOPIC};
-use crate::commands::console::scene::{Data, Scene, address};
+use crate::commands::console::scene::{Scene, address};
 use crate::commands::console::ui::chart::{bar, chart};
 use crate::commands::console::ui::frame::{actions, dialog, head, missing, tabs};
-use crate::commands::console::ui::numbers::{DASH, count, rate, relative};
+use crate::commands::console::ui::numbers::{count, counted, rate, relative, sum};
 use crate::commands::console::ui::parts::{Tone, badge, empty, figure, link, page_of, results};
 use crate::commands::console::ui::table::Table;
+use crate::engine::admin::view::QueueRow;
 
 pub fn page(s: &Scene) -> Markup {
     let (name, route) = (s.get("topic"), s.require(ROUTE));
@@ -19,8 +21,8 @@ pub fn page(s: &Scene) -> Markup {
         return missing(s, s.say("This topic does not exist"));
     }
     let (topic, rates) = (s.ask(TOPIC), s.ask(RATES));
-    let groups: Vec<&Value> = rates.rows().iter().filter(|row| row.has("group")).collect();
-    let queues = sum(route.rows(), "readQueueNums").map(|queues| queues as usize);
+    let groups: Vec<&FlowRow> = rates.rows().iter().filter(|row| row.group.is_some()).collect();
+    let queues = queues_in(route.rows()).map(|queues| queues as usize);
     let (links, tab) = tabs(
         s,
         &[
@@ -31,53 +33,62 @@ pub fn page(s: &Scene) -> Markup {
             ("settings", "Settings", None),
         ],
     );
-    let kind = topic.value().list("brokers").iter().find_map(|row| row["messageType"].as_str());
+    let brokers = topic.get().map_or(&[][..], |topic| &topic.brokers);
+    let kind = brokers.iter().find_map(|row| row.message_type);
     html! {
         (head(s, html! { @if let Some(kind) = kind { (badge(Tone::Plain, kind)) } }, actions(s, &[0], &[1, 2])))
-        (figures(s, &topic, &rates, &route))
+        (figures(s, brokers, rates.rows(), route.rows()))
         (links)
         @match tab {
             "groups" => (results(s, s.say("Consumer groups"), &rates, || consumers(s, groups))),
             "queues" => (queue_list(s)),
             "rates" => (chart(s, s.say("Traffic"), s.say("Messages per second"), &[(s.say("In"), &format!("in of {name}"))])),
-            "settings" => (results(s, s.say("Settings"), &topic, || settings(s, topic.value()))),
+            "settings" => (results(s, s.say("Settings"), &topic, || settings(s, brokers))),
             _ => (Browser::new(s, Kind::Topic).card()),
         }
     }
 }
 
-fn figures(s: &Scene, topic: &Data, rates: &Data, route: &Data) -> Markup {
-    let (first, brokers) =
-        (rates.rows().first().unwrap_or(&Value::Null), topic.value().list("brokers"));
-    let whole = |number: Option<f64>| number.map_or(DASH.to_owned(), |number| count(number as i64));
-    let day = first.number("inDay").map(|n| s.fill("{0} in 24 hours", &[&count(n as i64)]));
-    let last = largest(brokers, "lastUpdated")
-        .map(|row| s.fill("Last one {0}", &[&relative(s, row.int("lastUpdated"))]));
-    let slowest = largest(rates.rows(), "behind").unwrap_or(&Value::Null);
-    let names: Vec<&str> = route.rows().iter().map(|row| row.text("brokerName")).collect();
+fn queues_in(route: &[RouteRow]) -> Option<i64> {
+    sum(route.iter().map(|row| row.read_queue_nums.into()))
+}
+
+fn figures(s: &Scene, brokers: &[HoldRow], rates: &[FlowRow], route: &[RouteRow]) -> Markup {
+    let day = rates.first().map(|row| s.fill("{0} in 24 hours", &[&count(row.in_day)]));
+    let last = brokers
+        .iter()
+        .filter_map(|row| row.last_updated)
+        .max()
+        .map(|last| s.fill("Last one {0}", &[&relative(s, Some(last))]));
+    let (lag, slowest) =
+        rates.iter().filter_map(|row| row.behind.zip(row.group.as_deref())).max().unzip();
+    let names: Vec<&str> = route.iter().map(|row| row.broker_name.as_str()).collect();
     html! {
         div.figures {
-            (figure(s.say("Messages in"), Tone::Plain, rate(s, first.number("inTps")), day.unwrap_or_default()))
-            (figure(s.say("Stored messages"), Tone::Plain, whole(sum(brokers, "messages")), last.unwrap_or_default()))
-            (figure(s.say("Queues"), Tone::Plain, whole(sum(route.rows(), "readQueueNums")), names.join(", ")))
-            (figure(s.say("Largest lag"), Tone::Plain, whole(slowest.number("behind")), link("/groups", slowest.text("group"))))
+            (figure(s.say("Messages in"), Tone::Plain, rate(s, rates.first().map(|row| row.in_tps)), day.unwrap_or_default()))
+            (figure(s.say("Stored messages"), Tone::Plain, counted(sum(brokers.iter().filter_map(|row| row.messages))), last.unwrap_or_default()))
+            (figure(s.say("Queues"), Tone::Plain, counted(queues_in(route)), names.join(", ")))
+            (figure(s.say("Largest lag"), Tone::Plain, counted(lag), link("/groups", slowest.unwrap_or_default())))
         }
     }
 }
 
-fn consumers(s: &Scene, groups: Vec<&Value>) -> Markup {
-    let reset = |row: &Value| {
-        let target =
-            dialog(&page_of("/groups", row.text("group")), 0, &[("topic", s.get("topic"))]);
+fn consumers(s: &Scene, groups: Vec<&FlowRow>) -> Markup {
+    let reset = |row: &FlowRow| {
+        let target = dialog(
+            &page_of("/groups", row.group.as_deref().unwrap_or_default()),
+            0,
+            &[("topic", s.get("topic"))],
+        );
         html! { a.button.small data-dialog href=(target) { (s.say("Reset offsets")) } }
     };
     let table = Table::new(s, groups)
         .sorted_by("-behind")
-        .link("Group", "group", "/groups")
-        .count("Lag", "behind")
-        .rate("Consumed", "outTps")
-        .count("Consumed in 24 hours", "outDay");
-    let table = if s.viewer.user.may_change { table.number("Action", "", reset) } else { table };
+        .link("Group", "group", "/groups", |row| row.group.as_deref().unwrap_or_default())
+        .count("Lag", "behind", |row| row.behind)
+        .rate("Consumed", "outTps", |row| row.out_tps)
+        .count("Consumed in 24 hours", "outDay", |row| row.out_day);
+    let table = if s.viewer.user.may_change { table.number("Action", reset) } else { table };
     table.list(
         "",
         empty(
@@ -89,41 +100,40 @@ fn consumers(s: &Scene, groups: Vec<&Value>) -> Markup {
 
 fn queue_list(s: &Scene) -> Markup {
     let queues = s.ask(QUEUES);
-    let size = |row: &Value| row.int("maxOffset").saturating_sub(row.int("minOffset"));
+    let size = |row: &QueueRow| row.max_offset.since(row.min_offset);
     let most = queues.rows().iter().map(size).max().unwrap_or_default();
-    let messages = |row: &Value| {
-        let id = row.int("queueId").to_string();
-        let target = address(&s.path(), [("broker", row.text("brokerName")), ("queue", &id)]);
+    let messages = |row: &QueueRow| {
+        let id = row.queue_id.0.to_string();
+        let target = address(&s.path(), [("broker", row.broker_name.as_str()), ("queue", &id)]);
         html! { a href=(target) { (count(size(row))) } }
     };
     results(s, s.say("Queues"), &queues, || {
         Table::new(s, queues.rows())
-            .link("Broker", "brokerName", "/brokers")
-            .count("Queue", "queueId")
-            .number("Messages", "", messages)
-            .column("Share", "", |row| bar(size(row), most, Tone::Plain))
-            .count("First offset", "minOffset")
-            .count("Next offset", "maxOffset")
-            .time("Last message", "lastUpdated")
+            .link("Broker", "brokerName", "/brokers", |row| &row.broker_name)
+            .count("Queue", "queueId", |row| i64::from(row.queue_id.0))
+            .number("Messages", messages)
+            .column("Share", |row| bar(size(row), most, Tone::Plain))
+            .count("First offset", "minOffset", |row| row.min_offset.0)
+            .count("Next offset", "maxOffset", |row| row.max_offset.0)
+            .time("Last message", "lastUpdated", |row| row.last_updated)
             .list("", Markup::default())
     })
 }
 
-fn settings(s: &Scene, topic: &Value) -> Markup {
-    let permission = |row: &Value| match row.int("perm") & 6 {
+fn settings(s: &Scene, brokers: &[HoldRow]) -> Markup {
+    let permission = |row: &HoldRow| match row.perm & 6 {
         6 => badge(Tone::Good, s.say("Read and write")),
         4 => badge(Tone::Warning, s.say("Read only")),
         2 => badge(Tone::Warning, s.say("Write only")),
         _ => badge(Tone::Bad, s.say("None")),
     };
-    Table::new(s, topic.list("brokers"))
-        .link("Broker", "brokerName", "/brokers")
-        .text("Cluster", "cluster")
-        .count("Queues for reading", "readQueueNums")
-        .count("Queues for writing", "writeQueueNums")
-        .column("Permission", "perm", permission)
-        .column("Message type", "", |row| {
-            row["messageType"].as_str().unwrap_or(s.say("All")).to_owned()
-        })
+    Table::new(s, brokers)
+        .link("Broker", "brokerName", "/brokers", |row| &row.broker_name)
+        .text("Cluster", "cluster", |row| &row.cluster)
+        .count("Queues for reading", "readQueueNums", |row| i64::from(row.read_queue_nums))
+        .count("Queues for writing", "writeQueueNums", |row| i64::from(row.write_queue_nums))
+        .column("Permission", permission)
+        .by("perm", |row| i64::from(row.perm))
+        .column("Message type", |row| row.message_type.unwrap_or(s.say("All")))
         .list("", Markup::default())
 }

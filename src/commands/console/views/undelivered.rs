@@ -1,22 +1,21 @@
 //! The pages of dead letters and of waiting messages.
 
 use maud::{Markup, html};
-use serde_json::Value;
 
 use super::browser::{Browser, Kind};
-use crate::commands::console::data::fields::{Fields, sum};
 use crate::commands::console::data::sources::{DEAD_LETTERS, GROUP, ROUTE, WAITING};
 use crate::commands::console::scene::{Data, Scene};
 use crate::commands::console::ui::chart::chart;
 use crate::commands::console::ui::frame::{head, missing, tabs};
-use crate::commands::console::ui::numbers::{DASH, count, period, relative};
+use crate::commands::console::ui::numbers::{DASH, count, counted, period, relative, sum};
 use crate::commands::console::ui::parts::{Tone, badge, empty, figure, page_of, results};
 use crate::commands::console::ui::table::Table;
+use crate::commands::messages::message::waiting::{Cause, WaitingRow};
 use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 
-fn pending(s: &Scene, messages: Option<f64>) -> Markup {
-    let text = |number: f64| s.fill("{0} pending", &[&count(number as i64)]);
-    html! { @if let Some(number) = messages { (badge(Tone::Warning.when(number > 0.0), text(number))) } }
+fn pending(s: &Scene, messages: Option<i64>) -> Markup {
+    let text = |number| s.fill("{0} pending", &[&count(number)]);
+    html! { @if let Some(number) = messages { (badge(Tone::Warning.when(number > 0), text(number))) } }
 }
 
 fn no_letters(s: &Scene) -> Markup {
@@ -31,13 +30,14 @@ pub fn groups(s: &Scene) -> Markup {
     let list = || {
         Table::new(s, letters.rows())
             .sorted_by("-messages")
-            .link("Group", "group", "/dead-letters")
-            .count("Pending", "messages")
-            .number("Last dead letter", "last", |row| relative(s, row.int("last")))
+            .link("Group", "group", "/dead-letters", |row| &row.group)
+            .count("Pending", "messages", |row| row.messages)
+            .number("Last dead letter", |row| relative(s, row.last))
+            .by("last", |row| row.last)
             .list("", no_letters(s))
     };
     html! {
-        (head(s, pending(s, sum(letters.rows(), "messages")), ""))
+        (head(s, pending(s, sum(letters.rows().iter().map(|row| row.messages))), ""))
         (results(s, s.say("Groups with dead letters"), &letters, list))
         (chart(s, s.say("Dead letters over time"), s.say("Messages"), &[(s.say("Pending"), "dead letters")]))
     }
@@ -50,7 +50,8 @@ pub fn letters(s: &Scene) -> Markup {
         return missing(s, s.say("This consumer group does not exist"));
     }
     let all = s.ask(DEAD_LETTERS);
-    let messages = sum(all.rows().iter().filter(|row| row["group"] == group), "messages");
+    let messages =
+        sum(all.rows().iter().filter(|row| row.group.as_str() == group).map(|row| row.messages));
     html! {
         (head(s, pending(s, messages), html! { a.button href=(page_of("/groups", group)) { (s.say("Open group")) } }))
         @if route.is_not_found() { section.card { (no_letters(s)) } } @else { (Browser::new(s, Kind::DeadLetters).card()) }
@@ -59,46 +60,44 @@ pub fn letters(s: &Scene) -> Markup {
 
 pub fn waiting(s: &Scene) -> Markup {
     let waiting = s.ask(WAITING);
-    let total = |cause: &str| {
-        let messages = sum(waiting.rows().iter().filter(|row| row["cause"] == cause), "messages");
-        if waiting.is_known() {
-            count(messages.unwrap_or_default() as i64)
-        } else {
-            DASH.to_owned()
-        }
+    let total = |cause| {
+        let messages =
+            sum(waiting.rows().iter().filter(|row| row.cause == cause).map(|row| row.messages));
+        counted(messages.or(waiting.is_known().then_some(0)))
     };
     let (links, tab) =
         tabs(s, &[("messages", "Delayed messages", None), ("brokers", "By broker", None)]);
     html! {
         (head(s, "", ""))
         div.figures {
-            (figure(s.say("With a delivery time"), Tone::Plain, total("timer"), ""))
-            (figure(s.say("With a delay level"), Tone::Plain, total("delay"), ""))
-            (figure(s.say("In open transactions"), Tone::Plain, total("transaction"), ""))
+            (figure(s.say("With a delivery time"), Tone::Plain, total(Cause::Timer), ""))
+            (figure(s.say("With a delay level"), Tone::Plain, total(Cause::Delay), ""))
+            (figure(s.say("In open transactions"), Tone::Plain, total(Cause::Transaction), ""))
         }
         (links)
         @if tab == "brokers" { (by_broker(s, &waiting)) } @else { (Browser::new(s, Kind::Waiting).card()) }
     }
 }
 
-fn by_broker(s: &Scene, waiting: &Data) -> Markup {
-    let cause = |row: &Value| match row.text("cause") {
-        "timer" => s.say("With a delivery time").to_owned(),
-        "transaction" => s.say("In open transactions").to_owned(),
-        _ => s.fill(
+fn by_broker(s: &Scene, waiting: &Data<Vec<WaitingRow>>) -> Markup {
+    let cause = |row: &WaitingRow| match row.cause {
+        Cause::Timer => s.say("With a delivery time").to_owned(),
+        Cause::Transaction => s.say("In open transactions").to_owned(),
+        Cause::Delay => s.fill(
             "Delay level {0} ({1})",
             &[
-                &row.int("level"),
-                &row["delayMs"].as_i64().map_or(DASH.to_owned(), |ms| period(s, ms)),
+                &row.level.unwrap_or_default(),
+                &row.delay_ms.map_or(DASH.to_owned(), |ms| period(s, ms as i64)),
             ],
         ),
     };
     results(s, s.say("By broker"), waiting, || {
         Table::new(s, waiting.rows())
-            .link("Broker", "brokerName", "/brokers")
-            .column("Kind", "cause", cause)
-            .count("Messages", "messages")
-            .time("Next delivery, or oldest transaction", "next")
+            .link("Broker", "brokerName", "/brokers", |row| &row.broker_name)
+            .column("Kind", cause)
+            .by("cause", |row| row.cause as i64)
+            .count("Messages", "messages", |row| row.messages)
+            .time("Next delivery, or oldest transaction", "next", |row| row.next)
             .list("", empty(s.say("No messages are waiting"), ""))
     })
 }

@@ -10,11 +10,10 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::counted;
 use crate::commands::output::view::{Column, View};
-use crate::engine::doctor::examine;
 use crate::engine::doctor::finding::Finding;
-use crate::engine::doctor::rule::Rule;
-use crate::engine::doctor::rule::Severity;
+use crate::engine::doctor::rule::{Rule, Severity};
 use crate::engine::doctor::rules::{self, RULES};
+use crate::engine::doctor::{Examination, examine};
 
 /// Diagnose a running cluster and suggest fixes
 ///
@@ -47,7 +46,7 @@ impl Command for Doctor {
             return cli.out.list(&chosen.into_iter().map(RuleRow::new).collect::<Vec<_>>());
         }
         let wanted = |rule: &Rule| chosen.iter().any(|chosen| chosen.code == rule.code);
-        let found = cli.with_admin(async |admin| Ok(examine(&admin, wanted).await?))?;
+        let found = fetch(cli, &wanted)?;
         cli.out.list(&found.findings)?;
         if !self.rules.is_empty() && cli.out.is_table() {
             chosen.iter().for_each(|rule| cli.out.note(&explanation(rule)));
@@ -73,6 +72,10 @@ impl Command for Doctor {
         ))
         .hint("see the column FIX; -o wide also shows the causes"))
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, wanted: &dyn Fn(&Rule) -> bool) -> CommandResult<Examination> {
+    cli.with_admin(async |admin| Ok(examine(&admin, wanted).await?))
 }
 
 impl Doctor {

@@ -36,14 +36,8 @@ impl Command for Explain {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let asked = self.words.join(" ");
-        if asked.trim().is_empty() {
-            return cli.out.list(&every().collect::<Vec<_>>());
-        }
-        let found = find(asked.trim());
-        if found.is_empty() {
-            return Err(unknown(asked.trim()));
-        }
-        if !cli.out.is_table() {
+        let found = fetch(&asked)?;
+        if asked.trim().is_empty() || !cli.out.is_table() {
             return cli.out.list(&found);
         }
         let texts: Vec<String> = found.iter().map(Explanation::text).collect();
@@ -55,15 +49,15 @@ impl Command for Explain {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 pub struct Explanation {
     /// The response code; null for error messages without one.
-    code: Option<i32>,
+    pub(crate) code: Option<i32>,
     /// Name of the code, or the characteristic part of the message.
-    what: &'static str,
+    pub(crate) what: &'static str,
     /// What happened.
-    meaning: &'static str,
+    pub(crate) meaning: &'static str,
     /// The most frequent cause.
-    cause: &'static str,
+    pub(crate) cause: &'static str,
     /// What to do.
-    fix: &'static str,
+    pub(crate) fix: &'static str,
 }
 
 impl Explanation {
@@ -88,6 +82,14 @@ impl View for Explanation {
 
     fn name(&self) -> String {
         self.what.to_owned()
+    }
+}
+
+/// The explanations for `asked`; all if it is empty.
+pub(crate) fn fetch(asked: &str) -> CommandResult<Vec<Explanation>> {
+    match asked.trim() {
+        "" => Ok(every().collect()),
+        asked => Some(find(asked)).filter(|found| !found.is_empty()).ok_or_else(|| unknown(asked)),
     }
 }
 

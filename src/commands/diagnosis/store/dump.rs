@@ -59,7 +59,7 @@ enum Part {
 
 impl Command for StoreDump {
     const EXAMPLES: &'static [&'static str] = &[
-        "rmq store dump ~/store --topic TopicTest --limit 20",
+        "rmq store dump ~/store --topic TopicTest --count 20",
         "rmq store dump ~/store --body -o jsonl",
         "rmq store dump ~/store --part units --topic TopicTest --queue 0",
     ];

@@ -11,6 +11,7 @@ use crate::commands::content::{ContentArgs, JQ_HELP};
 use crate::commands::messages::message::scan::Scan;
 use crate::commands::messages::message_view::MessageView;
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::protocol::names::{
@@ -51,7 +52,7 @@ impl Command for DlqList {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let Some(group) = self.group.as_deref().map(GroupName::from) else {
-            return groups(cli, self.handled);
+            return cli.out.report(groups(cli, self.handled)?);
         };
         let content = self.content.compile(cli)?;
         let found = cli.with_admin(async |admin| {
@@ -75,7 +76,7 @@ impl Command for DlqList {
     }
 }
 
-fn groups(cli: &Cli, with_handled: bool) -> CommandResult {
+pub(crate) fn groups(cli: &Cli, with_handled: bool) -> Rows<DeadRow> {
     let rows = cli.with_admin(async |admin| {
         let mut rows = Vec::new();
         for topic in admin.topic_names().await? {
@@ -111,28 +112,28 @@ fn groups(cli: &Cli, with_handled: bool) -> CommandResult {
     if rows.is_empty() {
         cli.out.note("No dead-letter messages");
     }
-    cli.out.list(&rows)?;
-    conclude(
+    let ending = conclude(
         "consumer groups have incomplete data",
         rows.iter().map(|row| (row.group.as_str(), row.failure.as_ref())),
-    )
+    );
+    Ok(Report { found: rows, ending })
 }
 
 /// Dead-letter messages of a consumer group.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct DeadRow {
+pub(crate) struct DeadRow {
     /// The consumer group.
-    group: GroupName,
+    pub(crate) group: GroupName,
     /// The dead-letter topic.
-    topic: TopicName,
+    pub(crate) topic: TopicName,
     /// Number of pending dead-letter messages; with --handled, of all.
-    messages: i64,
+    pub(crate) messages: i64,
     /// Store time of the newest one.
-    last: Option<TimestampMs>,
+    pub(crate) last: Option<TimestampMs>,
     /// Why the numbers are missing.
     #[serde(rename = "error")]
-    failure: Option<Failure>,
+    pub(crate) failure: Option<Failure>,
 }
 
 impl View for DeadRow {

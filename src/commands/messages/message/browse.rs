@@ -17,6 +17,7 @@ use crate::commands::content::{Content, FilterArgs, JQ_HELP};
 use crate::commands::messages::dlq::pending::Marks;
 use crate::commands::messages::message_view::MessageView;
 use crate::commands::output::Format;
+use crate::commands::output::report::Report;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::messages::cursor::{Cursor, Origin, Position};
@@ -37,6 +38,9 @@ const LONGEST_SEARCH: Duration = Duration::from_secs(5);
 const LARGEST_PAGE: usize = 8 << 20;
 /// Messages with a key that a broker returns (`maxMsgsNumBatch`).
 const MOST_WITH_KEY: i32 = 64;
+/// Usual and largest number of messages on a page.
+pub(crate) const USUAL_COUNT: u16 = 25;
+pub(crate) const MOST_COUNT: u16 = 1000;
 
 /// Like `list`, but page by page, as the console does
 ///
@@ -48,52 +52,52 @@ const MOST_WITH_KEY: i32 = 64;
 pub(crate) struct MessageBrowse {
     /// Name of the topic; %DLQ%GROUP for the dead letters of a consumer group
     #[arg(required_unless_present = "waiting")]
-    topic: Option<String>,
+    pub(crate) topic: Option<String>,
     /// Show delayed messages that are not delivered yet, by their delivery times
     #[arg(long, conflicts_with_all = ["pending", "offset"])]
-    waiting: bool,
+    pub(crate) waiting: bool,
     /// Hide dead letters that were resent or discarded
     #[arg(long)]
-    pending: bool,
+    pub(crate) pending: bool,
     /// Earliest store time: 10m (ago), yesterday, a date and time, or epoch ms
     #[arg(long, value_name = "TIME", value_parser = time)]
-    from: Option<TimestampMs>,
+    pub(crate) from: Option<TimestampMs>,
     /// Show only messages stored before this time
     #[arg(long, value_name = "TIME", value_parser = time)]
-    until: Option<TimestampMs>,
+    pub(crate) until: Option<TimestampMs>,
     /// Show only the queues of the broker with this name
     #[arg(long, value_name = "NAME")]
-    broker: Option<String>,
+    pub(crate) broker: Option<String>,
     /// Show only queues with this id
     #[arg(long, value_name = "ID")]
-    queue: Option<i32>,
+    pub(crate) queue: Option<i32>,
     /// Lowest offset in each queue
     #[arg(long, value_name = "N")]
-    offset: Option<i64>,
+    pub(crate) offset: Option<i64>,
     /// Show only messages with one of these tags: 'TagA || TagB'
     #[arg(long, value_name = "TAGS")]
-    tag: Option<String>,
+    pub(crate) tag: Option<String>,
     /// Show only messages with this key
     #[arg(long)]
-    key: Option<String>,
+    pub(crate) key: Option<String>,
     /// Show only messages whose properties match this SQL92 expression: "a > 5 AND b = 'x'"
     #[arg(long, value_name = "EXPR")]
-    sql: Option<String>,
+    pub(crate) sql: Option<String>,
     /// Show only messages whose body contains this text
     #[arg(long, value_name = "TEXT")]
-    body: Option<String>,
+    pub(crate) body: Option<String>,
     #[command(flatten)]
-    filter: FilterArgs,
+    pub(crate) filter: FilterArgs,
     /// Show the page of older messages that ends at this position
     #[arg(long, value_name = "POSITION", conflicts_with = "after")]
-    before: Option<Position>,
+    pub(crate) before: Option<Position>,
     /// Show the page of newer messages that begins at this position
     #[arg(long, value_name = "POSITION")]
-    after: Option<Position>,
+    pub(crate) after: Option<Position>,
     /// Maximum number of messages, up to 1000
-    #[arg(long, value_name = "N", default_value_t = 25)]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=1000))]
-    count: u16,
+    #[arg(long, value_name = "N", default_value_t = USUAL_COUNT)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(MOST_COUNT)))]
+    pub(crate) count: u16,
 }
 
 impl Command for MessageBrowse {
@@ -108,30 +112,35 @@ impl Command for MessageBrowse {
     const MORE_HELP: &'static str = JQ_HELP;
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let sql = self.sql.as_deref().map(SqlExpression::compile).transpose().map_err(|error| {
-            CommandError::usage("--sql is no valid SQL92 expression").because(error)
-        })?;
-        let mut search = Search::new(&self, self.filter.compile()?, sql);
-        let topic = TopicName::from(self.topic.as_deref().unwrap_or_default());
-        cli.with_admin(async |admin| {
-            let group = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX).filter(|_| self.pending);
-            if let Some(group) = group {
-                search.marks = Some(Marks::load(&admin, &group.into()).await?);
-            }
-            match &self.key {
-                _ if self.waiting => search.among_waiting(&admin).await,
-                Some(key) => search.in_index(&admin, &topic, key).await,
-                None => search.in_queues(cli, &topic).await,
-            }
-        })?;
-        search.content.report(cli);
-        let failure = search.failure.take();
-        search.page().print(cli)?;
-        failure.map_or(Ok(()), |error| {
-            Err(CommandError::new(Kind::Partial, "the messages of some queues are missing")
-                .because(error.headline))
-        })
+        let Report { found, ending } = fetch(cli, &self)?;
+        found.print(cli).and(ending)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, options: &MessageBrowse) -> CommandResult<Report<MessagePage>> {
+    let sql = options.sql.as_deref().map(SqlExpression::compile).transpose().map_err(|error| {
+        CommandError::usage("--sql is no valid SQL92 expression").because(error)
+    })?;
+    let mut search = Search::new(options, options.filter.compile()?, sql);
+    let topic = TopicName::from(options.topic.as_deref().unwrap_or_default());
+    cli.with_admin(async |admin| {
+        let group = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX).filter(|_| options.pending);
+        if let Some(group) = group {
+            search.marks = Some(Marks::load(&admin, &group.into()).await?);
+        }
+        match &options.key {
+            _ if options.waiting => search.among_waiting(&admin).await,
+            Some(key) => search.in_index(&admin, &topic, key).await,
+            None => search.in_queues(cli, &topic).await,
+        }
+    })?;
+    search.content.report(cli);
+    let failure = search.failure.take();
+    let ending = failure.map_or(Ok(()), |error| {
+        Err(CommandError::new(Kind::Partial, "the messages of some queues are missing")
+            .because(error.headline))
+    });
+    Ok(Report { found: search.page(), ending })
 }
 
 /// Collects the matching messages that are nearest to the start of the page.
@@ -315,17 +324,17 @@ impl<'o> Search<'o> {
 /// A page of messages.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct MessagePage {
+pub(crate) struct MessagePage {
     /// The messages.
-    messages: Vec<Browsed>,
+    pub(crate) messages: Vec<Browsed>,
     /// Value of --before for the page of older messages; null if there is none.
-    older: Option<String>,
+    pub(crate) older: Option<String>,
     /// Value of --after for the page of newer messages; null if there is none.
-    newer: Option<String>,
+    pub(crate) newer: Option<String>,
     /// Number of messages that were read.
-    searched: u64,
+    pub(crate) searched: u64,
     /// Whether the search ran out of time before the page was full.
-    timed_out: bool,
+    pub(crate) timed_out: bool,
 }
 
 impl MessagePage {
@@ -357,13 +366,13 @@ impl View for MessagePage {
 
 /// A message of a page.
 #[derive(Serialize, schemars::JsonSchema)]
-struct Browsed {
+pub(crate) struct Browsed {
     #[serde(flatten)]
-    message: MessageView,
+    pub(crate) message: MessageView,
     /// Time of the delivery; null without --waiting.
-    due: Option<TimestampMs>,
+    pub(crate) due: Option<TimestampMs>,
     /// The delay level of a waiting message; null if it has its own delivery time.
-    level: Option<i32>,
+    pub(crate) level: Option<i32>,
 }
 
 impl View for Browsed {

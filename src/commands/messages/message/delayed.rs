@@ -8,7 +8,7 @@ use crate::commands::cli::error::CommandResult;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::messages::message_view::MessageView;
-use crate::commands::output::view::{Column, View};
+use crate::commands::output::view::{AnyRow, Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::admin::toolkit::transfer::waiting::Waiting;
@@ -57,6 +57,10 @@ impl View for DelayedRow {
 
     fn name(&self) -> String {
         self.message.name()
+    }
+
+    fn for_console(&self) -> Option<AnyRow> {
+        Some(Box::new(self.message.clone()))
     }
 }
 

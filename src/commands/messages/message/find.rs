@@ -13,10 +13,10 @@ use crate::engine::util::text::escaping::quoted;
 #[derive(Debug, clap::Args)]
 pub struct Named {
     /// Id of the message: the id that its producer assigned, or its offset id
-    id: String,
+    pub(crate) id: String,
     /// Topic of the message [default: search all topics]
     #[arg(short, long, value_name = "TOPIC")]
-    topic: Option<String>,
+    pub(crate) topic: Option<String>,
 }
 
 /// Finds messages, and the queues that contain them.

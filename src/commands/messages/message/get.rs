@@ -44,16 +44,7 @@ impl Command for MessageGet {
     const JSON: &'static [JsonForm] = &[JsonForm::one::<Told>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let (message, queue, tracks) = cli.with_admin(async |admin| {
-            let finder = Finder::new(&admin).await?;
-            let message = finder.find(&self.message).await?;
-            let tracks = match self.no_track || waits_for(&message).is_some() {
-                true => Vec::new(),
-                false => admin.message_states(&message).await?,
-            };
-            let queue = finder.queue_of(&message);
-            Ok((message, queue, tracks))
-        })?;
+        let (message, queue, tracks) = fetch(cli, &self.message, !self.no_track)?;
         if !cli.out.is_table() {
             let view = MessageView::new(&message, &queue);
             return cli.out.item(&Told { message: view, tracks }, String::new);
@@ -71,6 +62,23 @@ impl Command for MessageGet {
         }
         Ok(())
     }
+}
+
+pub(crate) fn fetch(
+    cli: &Cli,
+    named: &Named,
+    with_tracks: bool,
+) -> CommandResult<(ReceivedMessage, MessageQueue, Vec<MessageTrack>)> {
+    cli.with_admin(async |admin| {
+        let finder = Finder::new(&admin).await?;
+        let message = finder.find(named).await?;
+        let tracks = match !with_tracks || waits_for(&message).is_some() {
+            true => Vec::new(),
+            false => admin.message_states(&message).await?,
+        };
+        let queue = finder.queue_of(&message);
+        Ok((message, queue, tracks))
+    })
 }
 
 /// A message and its state in each consumer group.

@@ -13,5 +13,5 @@ pub mod trace;
 pub mod waiting;
 
 mod delayed;
-mod find;
+pub(crate) mod find;
 pub mod scan;

@@ -5,6 +5,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{local_time, or_dash};
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::messages::timeline::{Step, StepKind};
 
@@ -28,12 +29,16 @@ impl Command for MessageTimeline {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<Step>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let steps = cli.with_admin(async |admin| {
-            let message = Finder::new(&admin).await?.find(&self.message).await?;
-            Ok(admin.message_timeline(&message).await?)
-        })?;
-        cli.out.list(&steps)
+        cli.out.report(fetch(cli, &self.message)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, message: &Named) -> Rows<Step> {
+    let steps = cli.with_admin(async |admin| {
+        let message = Finder::new(&admin).await?.find(message).await?;
+        Ok(admin.message_timeline(&message).await?)
+    })?;
+    Ok(Report::whole(steps))
 }
 
 impl View for Step {

@@ -6,6 +6,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{local_time, or_dash};
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::messages::trace::as_way;
 use crate::engine::admin::view::{TraceKind, TraceRow, TraceStatus};
@@ -38,31 +39,34 @@ impl Command for MessageTrace {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<StepRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let topic = TopicName::from(self.topic.as_str());
-        let wanted = &self.message;
-        let steps =
-            cli.with_admin(async |admin| Ok(admin.message_trace(&topic, wanted).await?))?;
-        if steps.is_empty() {
-            return Err(CommandError::not_found(format!(
-                "topic `{topic}` has no trace of message `{wanted}`"
-            ))
-            .hint("enable message traces in the clients, for example with `rmq produce --trace`"));
-        }
-        cli.out.list(&rows(as_way(steps)))
+        cli.out.report(fetch(cli, &self.topic, &self.message)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, topic: &str, wanted: &str) -> Rows<StepRow> {
+    let topic = TopicName::from(topic);
+
+    let steps = cli.with_admin(async |admin| Ok(admin.message_trace(&topic, wanted).await?))?;
+    if steps.is_empty() {
+        return Err(CommandError::not_found(format!(
+            "topic `{topic}` has no trace of message `{wanted}`"
+        ))
+        .hint("enable message traces in the clients, for example with `rmq produce --trace`"));
+    }
+    Ok(Report::whole(rows(as_way(steps))))
 }
 
 /// One step of a message.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct StepRow {
+pub(crate) struct StepRow {
     #[serde(flatten)]
-    step: TraceRow,
+    pub(crate) step: TraceRow,
     /// Milliseconds since the first step of the message.
-    after_ms: i64,
+    pub(crate) after_ms: i64,
     /// Shows in the table that the step belongs to the first step above it.
     #[serde(skip)]
-    branch: &'static str,
+    pub(crate) branch: &'static str,
 }
 
 fn rows(way: Vec<TraceRow>) -> Vec<StepRow> {

@@ -12,6 +12,7 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::changes::conclude;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::BrokerAt;
@@ -58,22 +59,27 @@ impl Command for MessageWaiting {
         if self.list {
             return self.list(cli);
         }
-        let (rows, asked) = cli.with_admin(async |admin| {
-            let (mut rows, mut asked) = (Vec::new(), Vec::new());
-            for broker in self.target.masters(&admin).await? {
-                let waiting = waiting_on(&admin, &broker).await;
-                asked.push((broker.address, waiting.as_ref().err().map(Failure::from)));
-                rows.extend(waiting.unwrap_or_default());
-            }
-            Ok((rows, asked))
-        })?;
-        if rows.is_empty() {
-            cli.out.note("No messages are waiting");
-        }
-        cli.out.list(&rows)?;
-        let asked = asked.iter().map(|(address, failure)| (address.as_str(), failure.as_ref()));
-        conclude("brokers did not answer", asked)
+        cli.out.report(fetch(cli, &self.target)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<WaitingRow> {
+    let (rows, asked) = cli.with_admin(async |admin| {
+        let (mut rows, mut asked) = (Vec::new(), Vec::new());
+        for broker in target.masters(&admin).await? {
+            let waiting = waiting_on(&admin, &broker).await;
+            asked.push((broker.address, waiting.as_ref().err().map(Failure::from)));
+            rows.extend(waiting.unwrap_or_default());
+        }
+        Ok((rows, asked))
+    })?;
+    if rows.is_empty() {
+        cli.out.note("No messages are waiting");
+    }
+
+    let asked = asked.iter().map(|(address, failure)| (address.as_str(), failure.as_ref()));
+    let ending = conclude("brokers did not answer", asked);
+    Ok(Report { found: rows, ending })
 }
 
 impl MessageWaiting {
@@ -105,9 +111,9 @@ impl MessageWaiting {
 }
 
 /// What messages wait for.
-#[derive(Clone, Copy, Serialize, schemars::JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-enum Cause {
+pub(crate) enum Cause {
     /// The end of their delay level.
     Delay,
     /// The time that their producer has set.
@@ -119,19 +125,19 @@ enum Cause {
 /// Messages of one broker that wait for the same.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct WaitingRow {
+pub(crate) struct WaitingRow {
     /// Name of the broker.
-    broker_name: BrokerName,
+    pub(crate) broker_name: BrokerName,
     /// What the messages wait for.
-    cause: Cause,
+    pub(crate) cause: Cause,
     /// The delay level; null if they wait for something else.
-    level: Option<i32>,
+    pub(crate) level: Option<i32>,
     /// The delay in ms; null if it is unknown.
-    delay_ms: Option<u64>,
+    pub(crate) delay_ms: Option<u64>,
     /// Number of messages.
-    messages: i64,
+    pub(crate) messages: i64,
     /// Delivery time of the next message, or send time of the oldest transaction; null if unknown.
-    next: Option<TimestampMs>,
+    pub(crate) next: Option<TimestampMs>,
 }
 
 async fn waiting_on(admin: &Admin, broker: &BrokerAt) -> Result<Vec<WaitingRow>> {

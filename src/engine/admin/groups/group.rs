@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use super::lag::MissingQueues;
 use super::members::RunningReport;
+use crate::engine::admin::Admin;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::topics::reports::{Part, total};
-use crate::engine::admin::topics::topic::failed;
 use crate::engine::admin::view::{GroupProgress, ProgressRow};
-use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result, none_on, unreadable_body};
 use crate::engine::protocol::bodies::five::reports::GroupStats;
 use crate::engine::protocol::bodies::groups::connections::{
@@ -16,11 +15,9 @@ use crate::engine::protocol::bodies::groups::connections::{
 };
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
 use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
-use crate::engine::protocol::bodies::stats::ConsumeStats;
 use crate::engine::protocol::headers::clients::{
     ConsumerGroupHeader, ConsumerRunningInfoHeader, ProducerGroupHeader,
 };
-use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
 use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, TopicName, retry_topic};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;

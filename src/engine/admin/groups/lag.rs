@@ -10,13 +10,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::engine::admin::Admin;
-use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::topics::reports::Part;
-use crate::engine::admin::topics::topic::failed;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::route::BrokerData;
-use crate::engine::protocol::bodies::stats::ConsumeStats;
-use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
 use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
 use crate::engine::util::generics::CollectSorted;
 

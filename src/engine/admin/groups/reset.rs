@@ -13,14 +13,10 @@ use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::five::reports::TopicStats;
 use crate::engine::protocol::bodies::groups::offsets::ResetOffsetBody;
 use crate::engine::protocol::bodies::route::BrokerData;
-use crate::engine::protocol::bodies::stats::{ConsumeStats, OffsetWrapper, TopicStatsTable};
-use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
-use crate::engine::protocol::headers::topics::TopicHeader;
+use crate::engine::protocol::bodies::stats::OffsetWrapper;
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::Language;
-use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 
 /// A reset of a group's offsets.

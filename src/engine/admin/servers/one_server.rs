@@ -8,9 +8,6 @@ use crate::engine::protocol::bodies::five::reports::{FullRoute, GroupStats, Topi
 use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::route::{ClusterInfo, TopicRouteData};
 use crate::engine::protocol::bodies::stats::{ConsumeStats, TopicStatsTable};
-use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
-use crate::engine::protocol::headers::route::GetRouteInfoHeader;
-use crate::engine::protocol::headers::topics::TopicHeader;
 use crate::engine::protocol::names::{GroupName, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;

@@ -15,7 +15,6 @@ use crate::engine::protocol::bodies::five::reports::{
 };
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
-use crate::engine::protocol::headers::route::GetRouteInfoHeader;
 use crate::engine::protocol::headers::topics::TopicHeader;
 use crate::engine::protocol::name_rules::hides_messages;
 use crate::engine::protocol::names::{GroupName, TopicName};

@@ -11,7 +11,6 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
 use crate::engine::protocol::bodies::lists::{GroupList, TopicList};
 use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
-use crate::engine::protocol::bodies::stats::TopicStatsTable;
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
 use crate::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
 use crate::engine::protocol::headers::topics::TopicHeader;

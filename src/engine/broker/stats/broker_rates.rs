@@ -44,11 +44,13 @@ impl Rates {
     }
 
     /// Growth of `total` per second, over 10, 60 and 600 seconds; `None` while there are not enough
-    /// samples.
+    /// samples. Unlike in Apache, the first rate of a new broker is that of the seconds so far.
     pub fn of(&self, total: impl Fn(&Sample) -> u64) -> [Option<f64>; 3] {
         let samples = self.0.lock();
         WINDOWS.map(|window| {
             let last = samples.back()?;
+            let window =
+                if window == WINDOWS[0] { (samples.len() - 1).clamp(1, window) } else { window };
             let first = samples.get(samples.len().checked_sub(window + 1)?)?;
             let millis = last.at.saturating_duration_since(first.at).as_millis().max(1);
             Some(total(last).saturating_sub(total(first)) as f64 / millis as f64 * 1000.0)
@@ -88,8 +90,11 @@ mod tests {
             let at = start + Duration::from_secs(second);
             rates.push(Sample { at, puts, found: 0, missed: 0, got: 0 });
         };
-        (0..10).for_each(|second| push(second, 0));
+        push(0, 0);
         assert_eq!(rates.text(|s| s.puts), "  ");
+        push(1, 3);
+        assert_eq!(rates.text(|s| s.puts), "3.0  ");
+        (2..10).for_each(|second| push(second, 3));
         push(10, 15);
         assert_eq!(rates.text(|s| s.puts), "1.5  ");
         assert_eq!(rates.full_text(|s| s.puts), "1.5 0.0 0.0");

@@ -15,12 +15,9 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::reports::FullRoute;
 use crate::engine::protocol::bodies::route::{BrokerData, MASTER_ID, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, PERM_READ, PERM_WRITE};
-use crate::engine::protocol::headers::route::GetRouteInfoHeader;
 use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
 use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
-use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::passing::routes::route_request;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 

@@ -11,8 +11,6 @@ use crate::engine::client::session::config::NamesrvAddrs;
 use crate::engine::client::session::namesrv::NameServers;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::route::{BrokerData, ClusterInfo, TopicRouteData};
-use crate::engine::protocol::headers::route::GetRouteInfoHeader;
-use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;

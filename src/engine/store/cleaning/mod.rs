@@ -206,7 +206,7 @@ impl Cleaning {
             }
             tracing::info!(
                 path = %path.display(), is_expired, used,
-                last_written = modified.and_then(|at| jiff::Timestamp::try_from(at).ok()).map(display),
+                last_written = modified.map(|at| display(at.local_text("%FT%T%:z"))),
                 "a commit log file is removed"
             );
             removed += 1;

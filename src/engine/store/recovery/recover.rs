@@ -15,8 +15,7 @@ use crate::engine::store::layout::CheckpointTimes;
 use crate::engine::store::log::CommitLog;
 use crate::engine::store::log::checksums::Sum;
 use crate::engine::store::log::read_ahead::reading_ahead;
-use crate::engine::store::log::scan::ScanItem;
-use crate::engine::store::log::scan::{AtDamage, EndCause, Scan, ScannedRecord};
+use crate::engine::store::log::scan::{AtDamage, EndCause, Scan, ScanItem, ScannedRecord};
 use crate::engine::store::mending::units::Rebuild;
 use crate::engine::store::queues::ends::QueueEnds;
 use crate::engine::store::queues::last_units::UnitCheck;
@@ -323,7 +322,8 @@ impl Recovery<'_> {
         let mut from = None;
         for LastUnit { queue, unit } in wrong {
             tracing::error!(
-                topic = %queue.topic(), queue = %queue.id(), max = %queue.max(), record = unit.map(|unit| unit.physical_offset.0),
+                topic = %queue.topic(), queue = %queue.id(), max = %queue.max(),
+                record = %unit.physical_offset, size = unit.size,
                 "the queue does not end as it should; it is made again from the commit log"
             );
             let own = self.unit_check().cut_back(&queue)?;

@@ -8,6 +8,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
+use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::protocol::names::BrokerName;
 
@@ -28,38 +29,42 @@ impl Command for WhiteListGet {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<WhiteRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let brokers = cli.with_admin(async |admin| {
-            Ok(admin.acl_configs_of(self.target.brokers(&admin).await?).await)
-        })?;
-        let mut rows = Vec::new();
-        for row in &brokers {
-            rows.extend(addresses(row).map(|unsigned_from| WhiteRow {
-                broker_name: row.broker.name.clone(),
-                broker_id: row.broker.id,
-                address: row.broker.address.clone(),
-                unsigned_from: unsigned_from.to_owned(),
-            }));
-        }
-        if rows.is_empty() {
-            cli.out.note("No addresses bypass access control");
-        }
-        cli.out.list(&rows)?;
-        conclude_asked(&brokers)
+        cli.out.report(fetch(cli, &self.target)?)
     }
+}
+
+pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<WhiteRow> {
+    let brokers = cli
+        .with_admin(async |admin| Ok(admin.acl_configs_of(target.brokers(&admin).await?).await))?;
+    let mut rows = Vec::new();
+    for row in &brokers {
+        rows.extend(addresses(row).map(|unsigned_from| WhiteRow {
+            broker_name: row.broker.name.clone(),
+            broker_id: row.broker.id,
+            address: row.broker.address.clone(),
+            unsigned_from: unsigned_from.to_owned(),
+        }));
+    }
+    if rows.is_empty() {
+        cli.out.note("No addresses bypass access control");
+    }
+
+    let ending = conclude_asked(&brokers);
+    Ok(Report { found: rows, ending })
 }
 
 /// An entry of a broker's white list.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct WhiteRow {
+pub(crate) struct WhiteRow {
     /// Name of the broker.
-    broker_name: BrokerName,
+    pub(crate) broker_name: BrokerName,
     /// Id of the broker; 0 is the master.
-    broker_id: i64,
+    pub(crate) broker_id: i64,
     /// Address of the broker, `ip:port`.
-    address: String,
+    pub(crate) address: String,
     /// Addresses from which requests bypass access control.
-    unsigned_from: String,
+    pub(crate) unsigned_from: String,
 }
 
 impl View for WhiteRow {

@@ -9,7 +9,6 @@ use crate::engine::admin::groups::offset::END_OF_QUEUES;
 use crate::engine::admin::groups::reset::{Mover, Reset};
 use crate::engine::admin::view::{OffsetReset, RollbackRow, TargetRow};
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::util::clock::TimestampMs;
 
 /// `cloneGroupOffset`: copies the offsets of one consumer group to another.

@@ -10,7 +10,7 @@ use crate::engine::admin::Admin;
 use crate::engine::admin::servers::Target;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::topics::reports::total;
-use crate::engine::protocol::bodies::five::reports::{GroupStats, QueueProgress};
+use crate::engine::protocol::bodies::five::reports::GroupStats;
 use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
 use crate::engine::protocol::version::version_name;
 use crate::engine::util::generics::CollectSorted;

@@ -13,7 +13,6 @@ use crate::engine::broker::operations::caller::Caller;
 use crate::engine::broker::operations::presence;
 use crate::engine::broker::operations::presence::SILENCE_LIMIT;
 use crate::engine::broker::parts::online::members::Member;
-use crate::engine::broker::parts::online::{consumers, members, producers};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::connections::ProducerTable;
 use crate::engine::protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData};

@@ -8,7 +8,6 @@ use std::time::Instant;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::operations::blocking::run_blocking;
-use crate::engine::broker::parts::online::order_locks::OrderLocks;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
 use crate::engine::protocol::request::responses::ResponseCode;

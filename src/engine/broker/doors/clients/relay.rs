@@ -14,12 +14,10 @@ use crate::engine::protocol::headers::clients::{
 };
 use crate::engine::protocol::message::record::parse_offset_message_id;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::Language;
 use crate::engine::remoting::connection::{CallError, Connection};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::remoting::passing::upstream::{answer_with, request_in, verbatim};
-use crate::engine::util::generics::spawn;
+use crate::engine::remoting::passing::upstream::{answer_with, request_in};
 
 /// Timeout for the consumer's answer.
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::parts::failover::{GroupPlace, HeldRequests};
+use crate::engine::broker::parts::failover::GroupPlace;
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::consensus::transport::{CLIENT_ADDRESS, CLIENT_REQUEST};
 use crate::engine::protocol::headers::members::ChangeMembersHeader;
@@ -25,7 +25,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::remoting::limits::room::Taken;
-use crate::engine::remoting::passing::upstream::{answer_with, verbatim};
+use crate::engine::remoting::passing::upstream::answer_with;
 use crate::engine::util::generics::{boxed, spawn};
 
 /// Timeout for the answer of the leader, as the send timeout of clients.

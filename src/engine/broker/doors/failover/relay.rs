@@ -30,7 +30,7 @@ use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::remoting::limits::room::{Room, Taken};
 use crate::engine::remoting::passing::upstream::{LastHeartbeat, Upstream, is_poll, refuse};
-use crate::engine::util::generics::{SortIndirect, spawn};
+use crate::engine::util::generics::SortIndirect;
 
 /// A connection that reaches no leader for this long is reset, so that the client tries another member.
 const NO_LEADER: Duration = Duration::from_secs(5);

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::headers::offsets::{

@@ -17,7 +17,7 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::assignment::{
     AssignmentReply, QueueAssignment, ReceiveMode, ReceiveModeBody,
 };
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
+use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, PERM_READ};
 use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
 use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, QueueId, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -60,9 +60,11 @@ async fn assign(broker: &Arc<Broker>, request: &Frame) -> Result<Reply, Reply> {
             format!("no route of the topic {topic} is known"),
         )
     };
-    let route = route.ok().flatten().or_else(own).ok_or_else(unknown)?;
+    // With its own queues alone, this broker would take those of the others from the client.
+    let silent = |_| Reply::refuse(ResponseCode::ServiceNotAvailable, "no name server answers");
+    let route = route.map_err(silent)?.or_else(own).ok_or_else(unknown)?;
     for data in route.queue_datas.iter().filter(|data| data.perm & PERM_READ != 0) {
-        let ids = if pops { ALL_QUEUES.0..0 } else { 0..data.read_queue_nums };
+        let ids = if pops { ALL_QUEUES.0..0 } else { 0..data.read_queue_nums.min(MAX_QUEUES) };
         queues.extend(ids.map(|id| MessageQueue {
             broker_name: data.broker_name.clone(),
             queue_id: QueueId(id),

@@ -20,7 +20,6 @@ use crate::engine::broker::doors::peers::repair;
 use crate::engine::broker::doors::pull::query;
 use crate::engine::broker::doors::send::{SendGroup, reply_message, send_back};
 use crate::engine::broker::doors::timers::{delay, recall};
-use crate::engine::broker::doors::transactions::check;
 use crate::engine::broker::doors::{
     admin, clients, offsets, pop, pull, send, timers, transactions,
 };

@@ -10,7 +10,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::retry::{bury, put_again};
+use crate::engine::broker::operations::retry::put_again;
 use crate::engine::broker::operations::send::checks::{
     DEAD_LETTER_QUEUE, group_not_exist, most_retries,
 };

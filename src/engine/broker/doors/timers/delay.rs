@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::timers::apache;
-use crate::engine::broker::parts::timers::levels::{Delay, queue_of};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::timers::apache;
 use crate::engine::broker::parts::appends::Appender;
-use crate::engine::broker::parts::appends::copies::{Undeliverable, add_copy, store_each};
+use crate::engine::broker::parts::appends::copies::{add_copy, store_each};
 use crate::engine::broker::parts::timers::levels::{Delay, queue_of};
 use crate::engine::broker::parts::timers::state::{NotDelivered, SAVE_PERIOD};
 use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;

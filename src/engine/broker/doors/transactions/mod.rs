@@ -9,9 +9,6 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::broker::operations::transactions::decide;
-use crate::engine::broker::operations::transactions::half_messages::{
-    DONE_TAG, HALF_QUEUE, detour, real_place,
-};
 use crate::engine::broker::parts::transactions::Decision;
 use crate::engine::protocol::headers::messages::transaction::EndTransactionHeader;
 use crate::engine::protocol::message::sys_flag;

@@ -6,8 +6,7 @@ pub mod tables;
 
 use std::time::Duration;
 
-use super::pop::apache_deliveries;
-use super::pop::save_progress;
+use super::pop::{apache_deliveries, save_progress};
 use crate::engine::broker::Broker;
 use crate::engine::protocol::names::{GroupName, QueueId, TopicName, pop_retry_topics};
 use crate::engine::protocol::request::responses::ResponseCode;

@@ -15,7 +15,6 @@ mod others;
 pub(in crate::engine::broker) mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -30,7 +29,6 @@ use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::register_broker::RegisterBrokerBody;
-use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicConfigTable};
 use crate::engine::protocol::headers::register::{
     BrokerIdentityHeader, IS_GROUP_ADDRESS, QueryDataVersionReply, RegisterBrokerHeader,

@@ -3,21 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use clap::FromArgMatches;
-
-use super::{
-    COMMANDS, Language, OF_COMMANDS, OF_PAGES, PAGES, Piece, fixed, lines, pieces, translated,
+use crate::commands::console::data::page::NOT_FOUND;
+use crate::commands::diagnosis::explain;
+use crate::commands::output::language::Language;
+use crate::commands::output::language::chinese::{
+    COMMANDS, PAGES, Piece, TEXTS, fixed, lines, pieces,
 };
-use crate::commands::cli::command::Command;
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::invocation::Cli;
-use crate::commands::console::data::fields::Fields;
-use crate::commands::console::data::panel;
-use crate::commands::console::pages;
-use crate::commands::diagnosis::explain::Explain;
-use crate::commands::output::html::Asked;
-use crate::commands::output::{Format, Printer};
-use crate::commands::table;
 use crate::engine::node::settings::{broker_key, broker_keys};
 use crate::engine::util::config_keys::When;
 
@@ -43,28 +34,22 @@ fn every_text_of_a_page_is_translated_and_every_translation_is_used() {
     texts.retain(|text| {
         matches!(text.as_bytes(), [b'A'..=b'Z', b'a'..=b'z' | b' ', ..]) || text.contains("{0}")
     });
-    for page in pages::PAGES.iter().chain([&pages::NOT_FOUND]) {
+    for page in super::PAGES.iter().map(|(_, page)| page).chain([&NOT_FOUND]) {
         texts.extend(page.changes.iter().map(|c| c.heading).chain([page.title]).map(str::to_owned));
     }
-    let known: BTreeSet<String> = OF_PAGES.keys().map(|text| (*text).to_owned()).collect();
+    let known: BTreeSet<String> = lines(PAGES).map(|(text, _)| text.to_owned()).collect();
     assert_eq!(texts.difference(&known).collect::<Vec<_>>(), [""; 0], "without a translation");
     assert_eq!(known.difference(&texts).collect::<Vec<_>>(), [""; 0], "not used");
 }
 
 #[test]
 fn every_rule_explanation_and_setting_is_translated() {
-    // In unit tests, the table of commands runs none of them.
-    let (_, matches) = panel::parsed(&table::COMMANDS, &["explain".to_owned()]).unwrap();
-    let out = Printer::for_browser(Format::Json, Asked::default());
-    let cli = Cli { global: GlobalArgs::without_options(), out };
-    Explain::from_arg_matches(&matches).unwrap().run(&cli).unwrap();
-    let all = panel::Outcome::of(cli.out.collected()).json();
-    assert!(all.list("result").iter().any(|row| row["what"] == "clock-skew"), "{all}");
-    let fields = ["meaning", "cause", "fix"];
-    let texts = all.list("result").iter().flat_map(|row| fields.map(|field| row.text(field)));
+    let all = explain::fetch("").unwrap();
+    assert!(all.iter().any(|row| row.what == "clock-skew"));
+    let texts = all.iter().flat_map(|row| [row.meaning, row.cause, row.fix]);
     let keys = broker_keys().into_iter().filter_map(broker_key);
     let meanings = keys.filter(|key| key.when != When::Never).map(|key| key.doc);
-    let missing: Vec<_> = texts.chain(meanings).filter(|t| !OF_COMMANDS.contains_key(t)).collect();
+    let missing: Vec<_> = texts.chain(meanings).filter(|t| !TEXTS.contains_key(t)).collect();
     assert_eq!(missing, [""; 0]);
 }
 
@@ -77,7 +62,7 @@ fn every_detail_of_a_finding_is_translated() {
         let is_prose = text.contains(' ') && parts.iter().any(|part| part.split(' ').any(is_word));
         // A part of a sentence is translated with the sentence.
         let is_in = |known: &&str| parts.iter().all(|part| known.contains(part));
-        is_prose && !OF_COMMANDS.keys().any(is_in)
+        is_prose && !TEXTS.keys().any(is_in)
     });
     assert_eq!(missing, BTreeSet::new());
 }
@@ -95,11 +80,12 @@ fn translations_keep_their_holes() {
 
 #[test]
 fn finished_texts_keep_their_names_and_figures() {
-    let chinese = |text| translated(Language::Chinese, text);
+    let chinese = |text| Language::Chinese.translate(text);
     assert_eq!(chinese("30 messages on broker-a"), "broker-a 上有 30 条消息");
     assert_eq!(
         chinese("`rmq doctor route done` finds the cause"),
         "运行 `rmq doctor route done` 查找原因"
     );
+    assert_eq!([chinese("Topics"), Language::Chinese.say("Topics").into()], ["Topics", "主题"]);
     assert_eq!(chinese("an unknown text"), "an unknown text");
 }

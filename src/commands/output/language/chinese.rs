@@ -7,13 +7,14 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use crate::commands::output::language::Language;
 use crate::engine::util::generics::SortIndirect;
 
 /// Texts of the views.
-const PAGES: &str = include_str!("pages.txt");
+pub const PAGES: &str = include_str!("pages.txt");
+/// Headings in the tables of commands.
+const COLUMNS: &str = include_str!("columns.txt");
 /// Texts of commands: findings, errors, explanations and the meanings of settings.
-const COMMANDS: [&str; 4] = [
+pub const COMMANDS: [&str; 4] = [
     include_str!("findings.txt"),
     include_str!("errors.txt"),
     include_str!("explanations.txt"),
@@ -24,15 +25,12 @@ const DEEPEST: usize = 4;
 /// Longer texts are not matched with patterns.
 const LONGEST: usize = 2000;
 
-type Texts = HashMap<&'static str, &'static str>;
-
-fn lines(file: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
+pub fn lines(file: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
     file.lines().filter_map(|line| line.split_once(" => "))
 }
 
-static OF_PAGES: LazyLock<Texts> = LazyLock::new(|| lines(PAGES).collect());
-static OF_COMMANDS: LazyLock<Texts> =
-    LazyLock::new(|| COMMANDS.into_iter().flat_map(lines).collect());
+pub static TEXTS: LazyLock<HashMap<&str, &str>> =
+    LazyLock::new(|| COMMANDS.into_iter().chain([COLUMNS, PAGES]).flat_map(lines).collect());
 /// The texts of commands that have holes, the most specific one first.
 static PATTERNS: LazyLock<Vec<(Vec<Piece>, &str)>> = LazyLock::new(|| {
     let all = COMMANDS.into_iter().flat_map(lines).map(|(english, own)| (pieces(english), own));
@@ -64,7 +62,7 @@ pub fn pieces(text: &str) -> Vec<Piece<'_>> {
     pieces
 }
 
-fn fixed<'t>(pieces: &[Piece<'t>]) -> Vec<&'t str> {
+pub fn fixed<'t>(pieces: &[Piece<'t>]) -> Vec<&'t str> {
     pieces
         .iter()
         .filter_map(|piece| if let Piece::Text(text) = piece { Some(*text) } else { None })
@@ -86,22 +84,14 @@ fn captures<'p, 't>(pattern: &[Piece<'p>], text: &'t str) -> Option<Vec<(&'p str
     Some(found)
 }
 
-/// Returns a text of a view in `language`.
-pub fn say(language: Language, english: &'static str) -> &'static str {
-    OF_PAGES.get(english).filter(|_| language == Language::Chinese).unwrap_or(&english)
-}
-
-/// Returns a text of a command in `language`; unchanged if it has no translation.
-pub fn translated(language: Language, english: &str) -> Cow<'_, str> {
-    if language == Language::Chinese { chinese(english, DEEPEST) } else { english.into() }
-}
-
-fn chinese(english: &str, depth: usize) -> Cow<'_, str> {
-    // A single word within a text is a name.
-    if depth == 0 || english.len() > LONGEST || (depth < DEEPEST && !english.contains(' ')) {
+/// Translates a text that is within `depth` other texts.
+pub(super) fn translated(english: &str, depth: usize) -> Cow<'_, str> {
+    // A single word is a name, unless it is a whole result such as `done`.
+    let is_name = !english.contains(' ') && (depth > 0 || english.starts_with(char::is_uppercase));
+    if depth == DEEPEST || english.len() > LONGEST || is_name {
         return english.into();
     }
-    if let Some(known) = OF_COMMANDS.get(english) {
+    if let Some(known) = TEXTS.get(english) {
         return (*known).into();
     }
     let mut matches =
@@ -111,11 +101,8 @@ fn chinese(english: &str, depth: usize) -> Cow<'_, str> {
         Piece::Text(text) => Cow::Borrowed(text),
         Piece::Hole(name) => {
             let content = found.iter().find(|(hole, _)| *hole == name);
-            content.map_or_else(Cow::default, |(_, content)| chinese(content, depth - 1))
+            content.map_or_else(Cow::default, |(_, content)| translated(content, depth + 1))
         }
     };
     pieces(own).into_iter().map(part).collect::<String>().into()
 }
-
-#[cfg(test)]
-mod tests;

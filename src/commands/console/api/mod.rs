@@ -1,0 +1,210 @@
+//! Answers programs and downloads with exactly what a command prints. Pages do not use this module.
+
+mod outcome;
+pub mod panels;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::sse::Event;
+use axum::response::{IntoResponse, Response};
+use futures_util::stream::{self, BoxStream, StreamExt, select_all};
+use maud::Markup;
+use serde_json::{Map, Value, json};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinHandle;
+
+use self::outcome::Outcome;
+use self::panels::of_page;
+use super::data::command;
+use super::data::page::Page;
+use super::data::template::{Values, filled};
+use super::journal;
+use super::live::{signed_out_event, until_signed_out};
+use super::site::{Site, Viewer, html};
+use crate::commands::cli::error::{CommandError, Kind};
+use crate::commands::output::Format;
+use crate::commands::output::html::{Asked, encoded, text};
+use crate::engine::util::generics::{spawn, spawn_blocking};
+
+/// Pause after a panel whose command has panicked.
+const AFTER_PANIC: Duration = Duration::from_secs(60);
+
+impl Site {
+    /// Answers with the results of all panels of `page`, or with those of one.
+    pub async fn panels(
+        &self,
+        page: &'static Page,
+        only: Option<usize>,
+        values: &Values,
+        viewer: &Viewer,
+    ) -> Response {
+        let numbers = (0..of_page(page).len()).filter(|at| only.is_none_or(|only| only == *at));
+        let started = |at: usize| Some((&of_page(page)[at], self.start(page, at, values, viewer)?));
+        let running: Vec<_> = numbers.filter_map(started).collect();
+        let (mut results, mut markup) = (Map::new(), Markup::default());
+        for (panel, task) in running {
+            let Ok(outcome) = task.await else { continue };
+            match viewer.format {
+                Format::Json => drop(results.insert(panel.heading.to_owned(), outcome.json())),
+                _ => markup = outcome.html(viewer.language),
+            }
+        }
+        if viewer.format == Format::Json { json_response(&results.into()) } else { html(markup) }
+    }
+
+    /// Answers with the results of `command` as a file.
+    pub async fn export(
+        &self,
+        command: &'static str,
+        values: &Values,
+        viewer: &Viewer,
+        format: &str,
+    ) -> Response {
+        // Without a byte order mark, Excel reads CSV in the encoding of the system.
+        let (format, kind, ending, mark) = match format {
+            "csv" => (Format::Csv, "text/csv; charset=utf-8", "csv", "\u{feff}"),
+            _ => (Format::Json, "application/json", "json", ""),
+        };
+        let Some(words) = filled(command, &values.all()) else {
+            return StatusCode::NOT_FOUND.into_response();
+        };
+        let name = words.iter().take_while(|word| !word.starts_with('-')).take(2);
+        let name = name.map(|word| encoded(word)).collect::<Vec<_>>().join("-");
+        let name = format!("attachment; filename=\"{name}.{ending}\"");
+        let Ok(outcome) = spawn_blocking(self.job(words, viewer, format, Asked::default())).await
+        else {
+            return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+        };
+        match outcome.into_file() {
+            Ok(text) => {
+                ([(CONTENT_TYPE, kind), (CONTENT_DISPOSITION, &name)], format!("{mark}{text}"))
+                    .into_response()
+            }
+            Err(error) => failure(&error),
+        }
+    }
+
+    /// Starts to collect the results of a panel; `None` if `values` lacks words of its command.
+    fn start(
+        &self,
+        page: &'static Page,
+        number: usize,
+        values: &Values,
+        viewer: &Viewer,
+    ) -> Option<JoinHandle<Outcome>> {
+        let panel = of_page(page).get(number)?;
+        let words = filled(panel.command, &values.all())?;
+        if panel.is_chart {
+            let (cluster, user) = (viewer.cluster.clone(), viewer.user.clone());
+            let format = viewer.format;
+            return Some(spawn(async move {
+                // Brokers show their figures to every account, but the history may have been recorded
+                // with an account while this user has none.
+                if user.is_refused_by_brokers().await {
+                    let reason = "the brokers refuse this user; sign in with an account";
+                    return Outcome::failed(CommandError::usage(reason));
+                }
+                let line = |name: &str| (name.to_owned(), json!(cluster.history.line(name)));
+                let json = words.join(" ").split(" + ").map(line).collect::<Value>().to_string();
+                Outcome::of(if format == Format::Json { json } else { text(&json).0 })
+            }));
+        }
+        let (most_rows, is_wide, language) = (panel.most_rows, panel.is_wide, viewer.language);
+        let query = values.query.clone();
+        let asked = Asked { query, table: number, most_rows, is_wide, language };
+        Some(spawn_blocking(self.job(words, viewer, viewer.format, asked)))
+    }
+
+    /// Returns a function that runs a command for `viewer`, and blocks meanwhile.
+    fn job(
+        &self,
+        words: Vec<String>,
+        viewer: &Viewer,
+        format: Format,
+        asked: Asked,
+    ) -> impl FnOnce() -> Outcome + Send + use<> {
+        let (table, user, cluster) = (self.table, viewer.user.clone(), viewer.cluster.clone());
+        move || {
+            let (row, matches) = match command::parsed(table, &words) {
+                Ok(parsed) => parsed,
+                Err(error) => return Outcome::failed(error),
+            };
+            let mut view = row.view_args(&matches);
+            view.sort_by =
+                Some(asked.get("sort").to_owned()).filter(|sort| !sort.is_empty()).or(view.sort_by);
+            let mut cli = command::cli_of(&user, format, asked);
+            cli.out = cli.out.with_view(view);
+            let ended = match words == journal::COMMAND {
+                // No broker checks who reads this file.
+                true => journal::visible_to(&user, &cluster.name_servers, &cli)
+                    .and_then(|own| cli.out.report(own)),
+                false => row.run(&matches, &cli),
+            };
+            Outcome { text: cli.out.collected(), error: ended.err() }
+        }
+    }
+}
+
+/// Streams the results of all panels until the login of the viewer ends. The browser has no results yet
+/// for the panels in `late`.
+pub fn results(
+    site: Arc<Site>,
+    page: &'static Page,
+    values: Arc<Values>,
+    viewer: Arc<Viewer>,
+    late: &str,
+    permit: OwnedSemaphorePermit,
+) -> Response {
+    let late: Vec<usize> = late.split('.').filter_map(|number| number.parse().ok()).collect();
+    let panels = (0..of_page(page).len()).map(|number| {
+        let (site, values, viewer) = (site.clone(), values.clone(), viewer.clone());
+        let pause = Duration::from_secs(of_page(page)[number].period);
+        let first = if late.contains(&number) { Duration::ZERO } else { pause };
+        let state = (first, String::new());
+        let results = stream::unfold(state, move |(mut wait, mut last)| {
+            let (site, values, viewer) = (site.clone(), values.clone(), viewer.clone());
+            async move {
+                loop {
+                    tokio::time::sleep(wait).await;
+                    // A panel whose form is not filled has no results.
+                    let running = site.start(page, number, &values, &viewer)?;
+                    let Ok(outcome) = running.await else {
+                        wait = AFTER_PANIC;
+                        continue;
+                    };
+                    wait = pause;
+                    if !viewer.user.is_admitted().await {
+                        return Some((signed_out_event(), (wait, last)));
+                    }
+                    let html = outcome.html(viewer.language).0;
+                    if html != last {
+                        last = html;
+                        let data = json!({ "panel": number, "html": last }).to_string();
+                        return Some((Ok(Event::default().data(data)), (wait, last)));
+                    }
+                }
+            }
+        });
+        results.boxed()
+    });
+    let panels: Vec<BoxStream<'static, Result<Event, Infallible>>> = panels.collect();
+    until_signed_out(select_all(panels).boxed(), &viewer, permit)
+}
+
+pub fn failure(error: &CommandError) -> Response {
+    let status = match error.kind {
+        Kind::Usage => StatusCode::BAD_REQUEST,
+        Kind::NotFound => StatusCode::NOT_FOUND,
+        Kind::Refused => StatusCode::FORBIDDEN,
+        _ => StatusCode::BAD_GATEWAY,
+    };
+    (status, format!("{error}\n")).into_response()
+}
+
+pub fn json_response(value: &Value) -> Response {
+    ([(CONTENT_TYPE, "application/json")], value.to_string()).into_response()
+}

@@ -1,0 +1,41 @@
+//! Prepares commands that run in this process: confirmed changes, and downloads.
+
+use clap::ArgMatches;
+
+use super::expression;
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::console::access::User;
+use crate::commands::output::html::Asked;
+use crate::commands::output::{Format, Printer};
+use crate::commands::parser::{Help, Row, Table};
+
+/// The options and the output for work on behalf of `user`.
+pub fn cli_of(user: &User, format: Format, asked: Asked) -> Cli {
+    let mut out = Printer::for_browser(format, asked);
+    out.browser = user.browser;
+    Cli { global: user.global.clone(), out }
+}
+
+/// Finds the command that `words` begin with, and parses its arguments.
+pub fn parsed(table: &Table, words: &[String]) -> CommandResult<(&'static Row, ArgMatches)> {
+    let is_called = |row: &&'static Row| {
+        let mut words = words.iter();
+        row.path.split(' ').all(|expected| words.next().is_some_and(|word| word == expected))
+    };
+    let row = table.rows().filter(is_called).max_by_key(|row| row.path.len());
+    let row = row.ok_or_else(|| CommandError::usage("there is no such command"))?;
+    let options = words.iter().take_while(|word| *word != "--");
+    options.filter_map(|word| word.strip_prefix("--where=")).try_for_each(expression::check)?;
+    let arguments = words.iter().skip(row.path.split(' ').count());
+    let parser = row.parser(row.path, Help::Short).no_binary_name(true);
+    let matches = parser.try_get_matches_from(arguments);
+    let matches = matches.map_err(|error| {
+        // The paragraphs after the first one are about the command line.
+        let text = error.to_string();
+        CommandError::usage(
+            text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: "),
+        )
+    });
+    Ok((row, matches?))
+}

@@ -1,0 +1,79 @@
+//! The address of a page, and the changes that it offers.
+
+use super::source::AnySource;
+use super::template::Values;
+
+/// A page.
+pub struct Page {
+    /// Its address. Words in braces stand for any text.
+    pub path: &'static str,
+    /// Its title.
+    pub title: &'static str,
+
+    /// What it can change.
+    pub changes: &'static [Change],
+}
+
+/// A command that changes something.
+pub struct Change {
+    pub heading: &'static str,
+    /// The command, without `rmq`.
+    pub command: &'static str,
+    /// Whether `--dry-run` shows the effect before.
+    pub has_preview: bool,
+    /// Whether the name of what the page shows must be typed, because the change cannot be undone.
+    pub is_final: bool,
+    /// The page to return to, if the change removes what this page shows.
+    pub parent: Option<&'static str>,
+    /// What the change applies to; a message fills the form. Without `--dry-run`, its error is that of the preview.
+    pub filled_by: Option<AnySource>,
+}
+
+pub const fn page(path: &'static str, title: &'static str, changes: &'static [Change]) -> Page {
+    Page { path, title, changes }
+}
+
+pub const fn change(heading: &'static str, command: &'static str) -> Change {
+    Change { heading, command, has_preview: true, is_final: false, parent: None, filled_by: None }
+}
+
+/// Path of the page to which the search field of all pages leads.
+pub const FIND: &str = "/find";
+
+/// The page for all other addresses.
+pub const NOT_FOUND: Page = page("", "Not found", &[]);
+
+impl Page {
+    /// What the page is about: the last word of its path. `None` for pages in the menu.
+    pub fn subject<'v>(&self, values: &'v Values) -> Option<&'v str> {
+        let word = self.path.rsplit('{').next()?;
+        values.path.get(word.trim_end_matches('}')).map(String::as_str)
+    }
+
+    /// The text that confirms a final change: the subject, or else the verb of the command.
+    pub fn confirmation<'v>(&self, change: &Change, values: &'v Values) -> &'v str {
+        self.subject(values).or(change.command.split(' ').nth(1)).unwrap_or_default()
+    }
+}
+
+impl Change {
+    /// For a change without `--dry-run`.
+    pub const fn at_once(self) -> Self {
+        Self { has_preview: false, ..self }
+    }
+
+    /// For a change that cannot be undone.
+    pub const fn named(self) -> Self {
+        Self { is_final: true, ..self }
+    }
+
+    /// For a change that removes what the page shows. The page `parent` follows.
+    pub const fn leading_to(self, parent: &'static str) -> Self {
+        Self { parent: Some(parent), ..self }
+    }
+
+    /// For a change whose form `source` fills.
+    pub const fn filled_by(self, source: AnySource) -> Self {
+        Self { filled_by: Some(source), ..self }
+    }
+}

@@ -1,0 +1,121 @@
+//! A function that a page shares with a command, and the arguments that an address has for it.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::marker::PhantomData;
+use std::str::FromStr;
+
+use tokio::time::Instant;
+
+use super::cache::Answer;
+use super::command::cli_of;
+use super::template::{ZONE, gaps};
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::times::in_zone;
+use crate::commands::cli::values::time;
+use crate::commands::console::access::User;
+use crate::commands::output::Format;
+use crate::commands::output::html::Asked;
+use crate::commands::output::report::Report;
+use crate::commands::parser::show_time;
+use crate::engine::util::clock::TimestampMs;
+
+/// Period of sources that are fetched once for each page.
+pub const ON_DEMAND: u64 = 3600;
+
+/// A source whose result is a `T`.
+pub struct Source<T> {
+    pub any: AnySource,
+    pub result: PhantomData<T>,
+}
+
+/// The result of any source.
+pub trait Found: Any + Send + Sync + erased_serde::Serialize {}
+
+impl<T: Any + Send + Sync + serde::Serialize> Found for T {}
+
+#[derive(Clone, Copy)]
+pub struct AnySource {
+    /// Name in the addresses of downloads.
+    pub name: &'static str,
+    /// The command that prints the same, without `rmq`.
+    pub command: &'static str,
+    /// Seconds between two fetches while a page is open.
+    pub period: u64,
+    pub fetch: fn(&Cli, &Given) -> CommandResult<Report<Box<dyn Found>>>,
+}
+
+impl AnySource {
+    /// Fetches the result. Blocks.
+    pub fn answer(
+        self,
+        user: User,
+        name_servers: String,
+        mut values: BTreeMap<String, String>,
+    ) -> Answer {
+        // Results are cached by their command, so they must depend on nothing else.
+        values.retain(|name, value| {
+            !value.is_empty() && (name == ZONE || gaps(self.command).any(|gap| gap.name == name))
+        });
+        let (began, cli) = (Instant::now(), cli_of(&user, Format::Json, Asked::default()));
+        let fetched = (self.fetch)(&cli, &Given { user, name_servers, values });
+        let answer = Answer { notes: cli.out.collected_notes(), ..Answer::since(began) };
+        match fetched {
+            Ok(Report { found, ending }) => {
+                let json = serde_json::to_vec(&*found as &dyn erased_serde::Serialize);
+                Answer {
+                    bytes: json.map_or(0, |json| json.len()),
+                    result: Some(found),
+                    error: ending.err(),
+                    ..answer
+                }
+            }
+            Err(error) => Answer { error: Some(error), ..answer },
+        }
+    }
+}
+
+/// Who asks, and the values for the gaps of the command.
+pub struct Given {
+    pub user: User,
+    pub name_servers: String,
+    values: BTreeMap<String, String>,
+}
+
+impl Given {
+    pub fn optional(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(String::as_str)
+    }
+
+    pub fn text(&self, name: &str) -> CommandResult<&str> {
+        self.optional(name).ok_or_else(|| CommandError::usage("the address is incomplete"))
+    }
+
+    pub fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> CommandResult<Option<T>> {
+        self.optional(name).map(str::parse).transpose().map_err(|error| self.invalid(name, &error))
+    }
+
+    /// A time in the zone of the page. A note says how it was understood.
+    pub fn time(&self, cli: &Cli, name: &str) -> CommandResult<Option<TimestampMs>> {
+        let Some(text) = self.optional(name) else { return Ok(None) };
+        let text = self.optional(ZONE).map_or(text.to_owned(), |zone| in_zone(text, zone));
+        let time = time(&text).map_err(|problem| self.invalid(name, &problem))?;
+        show_time(cli, name, time);
+        Ok(Some(time))
+    }
+
+    /// Fails if both values are given.
+    pub fn either(&self, one: &str, other: &str) -> CommandResult {
+        match self.optional(one).and(self.optional(other)) {
+            Some(_) => Err(self.invalid(one, &format!("it cannot be used with --{other}"))),
+            None => Ok(()),
+        }
+    }
+
+    pub fn invalid(&self, name: &str, problem: &dyn Display) -> CommandError {
+        let value = self.optional(name).unwrap_or_default();
+        CommandError::usage(format!("invalid value '{value}' for '--{name}': {problem}"))
+    }
+}

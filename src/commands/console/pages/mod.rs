@@ -1,0 +1,120 @@
+//! The pages of the web console: their views, their addresses, and the changes that they offer.
+//!
+//! Addresses name changes by their numbers, so new ones are added at the end of a list. `data/template.rs`
+//! explains the words in braces. They are parts of the address, or a form asks for them.
+
+use super::data::page::{FIND, Page, change, page};
+use super::data::sources;
+use super::views::{
+    Content, access, brokers, group, lists, message, overview, search, topic, undelivered,
+};
+
+#[rustfmt::skip]
+pub const PAGES: &[(Content, Page)] = &[
+    (overview::page, page("/", "Overview", &[])),
+    (brokers::list, page("/brokers", "Brokers", &[])),
+    (brokers::page, page("/brokers/{broker}", "Broker", &[
+        change("Change a setting",       "broker config set --broker={broker} -- {setting}"),
+        change("Stop sends",             "broker wipe-write -- {broker}"),
+        change("Allow sends",            "broker add-write -- {broker}"),
+        change("Transfer the leader",    "cluster transfer-leader --to={member?} -- {broker}"),
+        change("Drain the broker",       "broker drain -- {broker}"),
+    ])),
+    (lists::topics, page("/topics", "Topics", &[
+        change("Create a topic",         "topic create --queues={queues=8} -- {topic}"),
+    ])),
+    (topic::page, page("/topics/{topic}", "Topic", &[
+        change("Send a message",         "produce --tag={tag?} --key={keys?} -- {topic} {body}").at_once()
+            .filled_by(sources::ROUTE.any),
+        change("Change the queues",      "topic update --queues={queues} -- {topic}"),
+        change("Delete the topic",       "topic delete -- {topic}").named().leading_to("/topics"),
+    ])),
+    (message::page, page("/topics/{topic}/messages/{id}", "Message", &[
+        change("Send it again",          "message resend --topic={topic} --to={to?} -- {id}"),
+        change("Edit and send again",    "message resend --topic={topic} --tag={tag*} --key={keys*} --body={body?} --to={to?} -- {id}").at_once()
+            .filled_by(sources::MESSAGE.any),
+    ])),
+    (lists::groups, page("/groups", "Consumer groups", &[
+        change("Create a group",         "group create --retries={retries=16} -- {group}"),
+    ])),
+    (group::page, page("/groups/{group}", "Consumer group", &[
+        change("Reset offsets",          "offset reset --to={time=1h} --all-topics{!topic} -- {group} {topic?}").named(),
+        change("Skip the lag",           "offset reset --to=last -- {group} {topic}").named(),
+        change("Copy the offsets to another group", "offset clone -- {group} {to} {topic}"),
+        change("Resend all dead letters", "dlq resend --all -- {group}"),
+        change("Resend one dead letter", "dlq resend --id={id} -- {group}"),
+        change("Delete the group",       "group delete --offsets -- {group}").named().leading_to("/groups"),
+    ])),
+    (undelivered::groups, page("/dead-letters", "Dead letters", &[])),
+    (undelivered::letters, page("/dead-letters/{group}", "Dead letters", &[
+        change("Resend selected",        "dlq resend --id={ids+} -- {group}"),
+        change("Discard selected",       "dlq discard --id={ids+} -- {group}"),
+        change("Resend all",             "dlq resend --all --where={where?} --proto={proto?} --type={type?} --rate={rate?} -- {group}"),
+        change("Discard all",            "dlq discard --all --where={where?} --proto={proto?} --type={type?} -- {group}").named(),
+    ])),
+    (undelivered::waiting, page("/waiting", "Waiting", &[
+        change("Recall selected",        "message recall -- {ids+}").named(),
+    ])),
+    (lists::clients, page("/clients", "Clients", &[])),
+    (access::page, page("/access", "Access", &[])),
+    (access::account, page("/access/{account}", "Account", &[
+        change("Change a permission for a topic", "acl set --topic={permission} -- {account}"),
+    ])),
+    (search::explanations, page("/explain", "Explain", &[])),
+    (search::found, page(FIND, "Search", &[])),
+];
+
+#[cfg(test)]
+mod translations;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::PAGES;
+    use super::sources::SOURCES;
+    use crate::commands::console::api::panels;
+    use crate::commands::console::data::command::parsed;
+    use crate::commands::console::data::template::{filled, gaps};
+    use crate::commands::table::COMMANDS;
+
+    /// Parses `command` with its necessary gaps, and once with each of the others too.
+    fn check(command: &'static str, preview: &str, is_view: bool) {
+        let value = |name| match name {
+            "setting" | "permission" => "a=PUB",
+            "from" | "until" | "time" => "10m",
+            "before" | "after" => "1:broker-a:0:7",
+            // Valid as a name and as a number.
+            _ => "7",
+        };
+        let optional = gaps(command).filter(|gap| gap.is_optional).map(|gap| Some(gap.name));
+        for chosen in optional.chain([None]) {
+            // The file and the type of protobuf come together.
+            let is_chosen = |name| match chosen {
+                Some("proto" | "type") => matches!(name, "proto" | "type"),
+                _ => chosen == Some(name),
+            };
+            let given = gaps(command).filter(|gap| !gap.is_optional || is_chosen(gap.name));
+            let values = given.map(|gap| (gap.name.to_owned(), value(gap.name).to_owned()));
+            let mut words = filled(command, &values.collect::<BTreeMap<_, _>>()).unwrap();
+            let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+            words.splice(end..end, preview.split_whitespace().map(str::to_owned));
+            let (row, _) = parsed(&COMMANDS, &words).unwrap_or_else(|e| panic!("{words:?}: {e}"));
+            assert_eq!(row.is_view, is_view, "{command}");
+        }
+    }
+
+    #[test]
+    fn every_command_of_a_page_is_valid() {
+        SOURCES.iter().for_each(|source| check(source.command, "", true));
+        for (_, page) in PAGES {
+            assert!(!panels::of_page(page).is_empty(), "{}", page.path);
+            for panel in panels::of_page(page).iter().filter(|panel| !panel.is_chart) {
+                check(panel.command, "", true);
+            }
+            for change in page.changes {
+                check(change.command, if change.has_preview { "--dry-run" } else { "" }, false);
+            }
+        }
+    }
+}

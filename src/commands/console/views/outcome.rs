@@ -1,0 +1,106 @@
+//! The results of a change or of its preview.
+
+use maud::{Markup, html};
+
+use crate::commands::administration::offset::moves::OffsetMove;
+use crate::commands::console::data::cache::Answer;
+use crate::commands::console::scene::Scene;
+use crate::commands::console::ui::numbers::{DASH, count};
+use crate::commands::console::ui::parts::{Tone, badge, message_page, notes, problem};
+use crate::commands::console::ui::table::Table;
+use crate::commands::messages::message_view::MessageView;
+use crate::commands::messages::send_view::SendView;
+use crate::commands::output::changes::ChangeRow;
+use crate::commands::output::view::AnyRow;
+use crate::engine::admin::toolkit::transfer::holdings::{Holding, Reason};
+use crate::engine::util::text::escaping::one_line;
+
+const MOST_ROWS: usize = 12;
+
+pub fn outcome(s: &Scene, answer: &Answer) -> Markup {
+    let rows = answer.get::<Vec<AnyRow>>().map_or(&[][..], Vec::as_slice);
+    let [shown, total] = [MOST_ROWS, rows.len()].map(|number| count(number as i64));
+    html! {
+        @if let Some(error) = &answer.error { div role="alert" { (problem(s, error)) } }
+        (notes(s, &answer.notes))
+        @if rows.iter().any(|row| row.is::<SendView>() || row.is::<MessageView>()) { p { strong { (s.fill("Messages: {0}", &[&total])) } } }
+        (part(s, rows, servers)) (part(s, rows, moves)) (part(s, rows, sent)) (part(s, rows, messages)) (part(s, rows, held))
+        @if rows.len() > MOST_ROWS { p.dim { (s.fill("The first {0} of {1} are shown.", &[&shown, &total])) } }
+    }
+}
+
+/// Draws the rows of one type, if there are any.
+fn part<T: 'static>(s: &Scene, rows: &[AnyRow], draw: fn(&Scene, Vec<&T>) -> Markup) -> Markup {
+    let own = Vec::from_iter(rows.iter().filter_map(|row| row.downcast_ref()));
+    if own.is_empty() { Markup::default() } else { draw(s, own) }
+}
+
+fn result(s: &Scene, result: &str, error: Option<&str>) -> Markup {
+    match result {
+        "failed" => {
+            html! { (badge(Tone::Bad, s.say("Failed"))) " " (s.told(error.unwrap_or_default())) }
+        }
+        text => badge(Tone::Good.when(text.starts_with("done")), s.told(text)),
+    }
+}
+
+fn servers(s: &Scene, rows: Vec<&ChangeRow>) -> Markup {
+    Table::new(s, rows)
+        .text("Server", "server", |row| &row.server)
+        .column("Before", |row| s.told(row.before.as_deref().unwrap_or(DASH)))
+        .column("After", |row| s.told(row.after.as_deref().unwrap_or(DASH)))
+        .column("Result", |row| result(s, row.result, row.error.as_deref()))
+        .top(MOST_ROWS)
+}
+
+fn moves(s: &Scene, rows: Vec<&OffsetMove>) -> Markup {
+    let [again, skipped] = [-1, 1].map(|sign| {
+        let moves = rows.iter().filter_map(|row| Some(row.by?.saturating_mul(sign).max(0)));
+        count(moves.fold(0, i64::saturating_add))
+    });
+    let sums =
+        s.fill("Messages to consume again: {0}. Messages to skip: {1}.", &[&again, &skipped]);
+    let table = Table::new(s, rows)
+        .text("Topic", "topic", |row| &row.topic)
+        .column("Queue", |row| format!("{} / {}", row.broker_name, row.queue_id))
+        .count("Before", "before", |row| Some(row.before?.0))
+        .count("After", "after", |row| Some(row.after?.0))
+        .column("Result", |row| result(s, row.result, row.error.as_deref()));
+    html! { p { strong { (sums) } } (table.top(MOST_ROWS)) }
+}
+
+fn sent(s: &Scene, rows: Vec<&SendView>) -> Markup {
+    let id =
+        |row: &SendView| html! { a href=(message_page(&row.topic, &row.msg_id)) { (row.msg_id) } };
+    Table::new(s, rows)
+        .column("Message id", id)
+        .column("Queue", |row| format!("{} / {}", row.broker_name, row.queue_id))
+        .column("Result", |row| row.send_status)
+        .top(MOST_ROWS)
+}
+
+fn messages(s: &Scene, rows: Vec<&MessageView>) -> Markup {
+    let start = |row: &MessageView| {
+        row.body.iter().flat_map(|body| body.chars()).take(60).collect::<String>()
+    };
+    Table::new(s, rows)
+        .column("Keys", |row| one_line(&row.keys.join(", ")).into_owned())
+        .text("Tag", "tag", |row| row.tag.as_deref().unwrap_or(DASH))
+        .column("Body", |row| html! { code { (one_line(&start(row))) } })
+        .top(MOST_ROWS)
+}
+
+fn held(s: &Scene, rows: Vec<&Holding>) -> Markup {
+    let reason = |row: &Holding| match row.reason {
+        Reason::Lag | Reason::Unacknowledged => s.say("Lag"),
+        Reason::Delay => s.say("Delayed messages"),
+        Reason::Transaction => s.say("In open transactions"),
+        Reason::DeadLetter => s.say("Dead letters"),
+    };
+    Table::new(s, rows)
+        .column("The broker still holds", reason)
+        .text("Group", "group", |row| row.group.as_deref().unwrap_or(DASH))
+        .text("Topic", "topic", |row| row.topic.as_deref().unwrap_or(DASH))
+        .count("Messages", "messages", |row| row.messages)
+        .top(MOST_ROWS)
+}
