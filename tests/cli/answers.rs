@@ -40,6 +40,23 @@ fn a_time_selects_no_earlier_message() {
         assert_eq!(sum(&moves, "after"), offset);
     }
     assert_eq!(world.ok("consume Timed --to now"), "one\n");
+    for (place, offset) in
+        [("first", 0), ("earliest", 0), ("last", 1), ("@1", 1), ("1h", 0), ("now", 1)]
+    {
+        let moves =
+            json(&world, &format!("offset reset -g g -t Timed --new --dry-run --to {place}"));
+        assert_eq!(sum(&moves, "after"), offset, "{place}");
+    }
+    assert_eq!(sum(&json(&world, "message ls Timed --from first --to last"), "bodySize"), 3);
+    for (group, place) in [("behind", "first"), ("done", "last")] {
+        world.ok(&format!("group create {group}"));
+        world.ok(&format!("offset reset {group} Timed --new --yes --to {place}"));
+    }
+    assert_eq!(
+        ["behind", "done"]
+            .map(|group| sum(&json(&world, &format!("group lag {group}")), "diffTotal")),
+        [1, 0]
+    );
     let future = world.rmq(&["message", "list", "Timed", "--from", "20990101080000", "-o", "name"]);
     let said = String::from_utf8_lossy(&future.stderr);
     assert!(

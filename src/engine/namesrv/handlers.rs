@@ -297,7 +297,7 @@ pub fn delete_topic(
     let cluster = header.cluster_name.as_ref().map(|name| name.as_str());
     let cluster = cluster.filter(|name| !name.is_empty());
     server.routes.write().delete_topic(&header.topic, cluster);
-    tracing::info!(topic = %header.topic, cluster = cluster.as_deref(), peer = %connection.peer(), "topic deleted");
+    tracing::info!(topic = %header.topic, cluster, peer = %connection.peer(), "topic deleted");
     Ok(Reply::success())
 }
 

@@ -29,6 +29,13 @@ async function browsing(page, base) {
     await page.getByText('just arrived').waitFor();
     await other.close();
   });
+  await check('times are not cut off', async () => {
+    await show(page, `${base}/topics/web-orders`);
+    for (const width of [1024, 1360, 1280]) {
+      await page.setViewportSize({ width, height: 900 });
+      assert.ok(await page.locator('td.time').first().evaluate(cell => cell.scrollWidth <= cell.clientWidth), `${width} px`);
+    }
+  });
   await check('every filter finds its messages', async () => {
     for (const [fields, count] of [
       [{ key: 'order-4711' }, 1], [{ body: '"id":4711' }, 1], [{ tag: 'paid', body: '4711' }, 1], [{ sql: "serial = '4711'" }, 1],

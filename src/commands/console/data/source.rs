@@ -36,6 +36,8 @@ pub trait Found: Any + Send + Sync + erased_serde::Serialize {}
 
 impl<T: Any + Send + Sync + serde::Serialize> Found for T {}
 
+type AnyReport = Report<Box<dyn Found>>;
+
 #[derive(Clone, Copy)]
 pub struct AnySource {
     /// Name in the addresses of downloads.
@@ -44,7 +46,7 @@ pub struct AnySource {
     pub command: &'static str,
     /// Seconds between two fetches while a page is open.
     pub period: u64,
-    pub fetch: fn(&Cli, &Given) -> CommandResult<Report<Box<dyn Found>>>,
+    pub fetch: fn(&Cli, &Given) -> CommandResult<AnyReport>,
 }
 
 impl AnySource {

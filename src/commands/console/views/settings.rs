@@ -35,8 +35,7 @@ pub fn card(s: &Scene) -> Markup {
         let name = row.key.as_str();
         // rmq knows neither the meaning nor the default of the keys that only Apache uses.
         let meaning = broker_key(name).filter(|key| key.when != When::Never).map(|key| key.doc);
-        let is_changed =
-            meaning.is_some() && changed.contains(name) && !row.value.as_str().is_empty();
+        let is_changed = meaning.is_some() && changed.contains(name) && !row.value.is_empty();
         let meaning = meaning.map(|meaning| s.viewer.language.translate(meaning));
         Setting { key: row.key.clone(), value: row.value.clone(), changed: is_changed, meaning }
     };
