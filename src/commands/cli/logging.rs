@@ -12,6 +12,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use super::error::{CommandError, CommandResult};
 use super::invocation::Cli;
 use crate::commands::output::{self, Printer, log_files};
+use crate::engine::node::settings::Warning;
 use crate::engine::util::text::INPUT_LOG;
 use crate::engine::util::text::escaping::one_line;
 
@@ -22,6 +23,11 @@ pub const LOG_VARIABLE: &str = "RMQ_LOG";
 /// Also writes the output of a server to the files of its `roles`, if it has a folder for them.
 pub(crate) fn copy_to_files(cli: &Cli, roles: &[&str], is_script: bool) {
     log_files::begin(roles, is_script).unwrap_or_else(|problem| cli.out.warn(&problem));
+}
+
+/// Prints warnings about the configuration.
+pub fn warn(cli: &Cli, warnings: &[Warning]) {
+    warnings.iter().for_each(|warning| cli.out.warn(&warning.to_string()));
 }
 
 /// Starts logging at the level of `-v`, or else of `RMQ_LOG`. The default is `info` for servers.

@@ -9,10 +9,10 @@ use tokio::sync::futures::OwnedNotified;
 use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+pub use crate::commands::cli::logging::warn;
 use crate::commands::cli::values::pair;
 use crate::commands::console;
 use crate::commands::parser::Table;
-use crate::engine::node::settings::Warning;
 use crate::engine::node::settings::java_properties::Pairs;
 use crate::engine::node::{NamesrvNode, NamesrvOptions, StartError, run_dir};
 use crate::engine::util::generics::spawn;
@@ -121,11 +121,6 @@ fn print(cli: &Cli, options: &NamesrvOptions) -> CommandResult {
     let (config, added, warnings) = options.load_all()?;
     warn(cli, &warnings);
     cli.out.text((config.to_text() + &added.to_text()).trim_end())
-}
-
-/// Prints warnings about the configuration.
-pub fn warn(cli: &Cli, warnings: &[Warning]) {
-    warnings.iter().for_each(|warning| cli.out.warn(&warning.to_string()));
 }
 
 const READ_ONLY: &str = "under systemd, allow the directory with `systemctl edit rmq`: add \

@@ -236,7 +236,14 @@ impl History {
         }
         self.act(step).await.map_err(|finding| format!("at {step:?}: {finding}"))?;
         self.check_cleaning(step)?;
-        self.check().await.map_err(|finding| format!("after {step:?}: {finding}"))
+        loop {
+            let start = self.machine.running.broker.store.min_physical_offset();
+            let checked = self.check().await;
+            // While the disk is full, files can be deleted between the looks at the queues and at the offsets.
+            if start == self.machine.running.broker.store.min_physical_offset() {
+                return checked.map_err(|finding| format!("after {step:?}: {finding}"));
+            }
+        }
     }
 
     /// Only a full disk excuses deleted files, and only those that were complete at that time.

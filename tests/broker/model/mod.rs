@@ -86,6 +86,12 @@ fn no_failover_loses_a_message() {
     check(steps::for_group, 2);
 }
 
+#[test]
+fn a_planned_leader_that_has_cleaned_its_log_repeats_nothing() {
+    let (steps, ports) = (steps::for_group(349_332_848), free_ports());
+    assert!((0..5).any(|_| run(&steps, ports, PATIENCE).unwrap()), "leaders keep stepping down");
+}
+
 /// Without `RMQ_MODEL_SECONDS`, checks `count` histories, whose steps are the same in every run.
 fn check(steps_of: fn(u64) -> Vec<Step>, count: u64) {
     let (seed, seconds) = (number("RMQ_MODEL_SEED"), number("RMQ_MODEL_SECONDS"));

@@ -19,8 +19,8 @@ use std::path::PathBuf;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::logging::warn;
 use crate::commands::cli::values::pair;
-use crate::commands::local::namesrv::warn;
 use crate::engine::node::settings::provenance::Setting;
 use crate::engine::node::{BrokerNode, BrokerOptions};
 

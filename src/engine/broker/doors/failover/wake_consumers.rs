@@ -1,5 +1,5 @@
 //! Finds the consumers that a failed member has cut off, and notifies them through all members
-//! (`parts/membership/cut_off.rs`).
+//! (`parts/failover/cut_off.rs`).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -7,7 +7,7 @@
 //! still copies the other tables.
 //!
 //! In a group that elects its master, the slave copies the two tables with progress every second.
-//! Topics and consumer groups are entries of the group (`group/settings.rs`).
+//! Topics and consumer groups are entries of the group (`failover/settings.rs`).
 //!
 //! A slave with messages adopts tables only from a master that has these messages. If the master has lost
 //! tables, or has older ones than before, the slave returns its own instead (`report.rs`).

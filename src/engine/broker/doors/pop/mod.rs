@@ -1,5 +1,5 @@
 //! Handles the remoting requests of groups that share queues and acknowledge each message.
-//! `operations/receive.rs` delivers the messages.
+//! `operations/pop/` delivers the messages.
 
 pub mod acknowledge;
 pub mod look;

@@ -1,4 +1,4 @@
-//! Handles END_TRANSACTION (37). `transaction_check.rs` handles half messages that are neither
+//! Handles END_TRANSACTION (37). `check.rs` handles half messages that are neither
 //! committed nor rolled back.
 
 pub mod check;

@@ -65,7 +65,7 @@ pub fn pause_for_next_leader(broker: &Broker) {
         // Waits for a consumer that is taking messages.
         drop(progress.turn.blocking_lock());
     }
-    save_progress::save(broker, None);
+    save_progress::hand_over(broker);
     if let Some(state) = broker.timers.state.lock().as_mut()
         && let Err(error) = state.save(&broker.appender, &broker.delay)
     {

@@ -80,6 +80,19 @@ pub fn save(broker: &Broker, only: Option<&Progress>) -> bool {
     result.is_ok()
 }
 
+/// Like [`save`], before a planned change of the leader. The next one may have deleted every log file but
+/// the newest, so cursors that begin in an older file are written again.
+pub fn hand_over(broker: &Broker) {
+    let store = &broker.store;
+    let file_of = |at: PhysicalOffset| at.0 / store.log_file_size() as i64;
+    if let Some(written) = broker.journal.0.lock().as_mut()
+        && let Some((_, first)) = note_at(store, written.read_from)
+    {
+        written.is_incomplete |= file_of(first) < file_of(store.max_physical_offset());
+    }
+    save(broker, None);
+}
+
 fn append(
     appender: &Appender,
     written: &mut Written,

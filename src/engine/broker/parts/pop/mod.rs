@@ -1,9 +1,9 @@
 //! The progress of groups that acknowledge messages one by one: a cursor for each topic, group and
 //! queue.
 //!
-//! The committed offset of a group (`topics/offsets.rs`) is its progress for every kind of client. A
+//! The committed offset of a group (`parts/catalog/offsets.rs`) is its progress for every kind of client. A
 //! cursor only adds which messages above that offset are open or acknowledged. Cursors exist on the
-//! master only, and `operations/save_progress.rs` writes their changes to the commit log.
+//! master only, and `operations/pop/save_progress.rs` writes their changes to the commit log.
 //!
 //! Invariant: after each access, the committed offset equals the floor of the cursor. If a consumer
 //! that pulls has committed another offset in between, the cursor follows it first.

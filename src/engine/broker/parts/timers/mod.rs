@@ -3,7 +3,7 @@
 //!
 //! Until then, a message is in the topic `rmq_sys_wheel_timer`, as in Apache. The queue of this topic
 //! is also the list of what is due when: the last field of each unit is the due time. `schedule/`
-//! sorts this list, and `timer_state.rs` delivers the messages. `operations/rescue.rs` keeps the messages
+//! sorts this list, and `state.rs` delivers the messages. `operations/rescue.rs` keeps the messages
 //! that still wait when their log file is deleted.
 
 pub mod apache_files;
