@@ -414,10 +414,10 @@ mod tests {
             ("produce T -- -t", "produce -- T -t"),
             ("consume -t A --topic=B -g G --to last", "consume A B --group G --until last"),
             (
-                "message list T --from 1h --to now --limit 3",
+                "message list T --since 1h --to now --limit 3",
                 "message list T --from 1h --until now --count 3",
             ),
-            ("message by-key -k K T", "message by-key T K"),
+            ("message find -k K T -c 3", "message by-key T K --count 3"),
             ("offset reset -t T -g G --to first", "offset reset G T --to first"),
             ("stats --system", "stats --internal"),
         ] {

@@ -122,7 +122,7 @@ fn a_value_in_the_log_stays_on_its_line() {
     write(&world, "a\n\x1b[2J/contexts.toml", "unknown = 1");
     let output = world.command(&["context", "list"]).env("RMQ_CONFIG_DIR", "a\n\x1b[2J").output();
     let log = String::from_utf8(output.unwrap().stderr).unwrap();
-    assert!(log.contains(r" path=a\n\x1b[2J/contexts.toml "), "{log}");
+    assert!(log.contains(r"(path=a\n\x1b[2J/contexts.toml "), "{log}");
 }
 
 #[test]

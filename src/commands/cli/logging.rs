@@ -84,10 +84,10 @@ impl<S: Subscriber> Layer<S> for Warnings {
         event.record(&mut |field: &Field, value: &dyn std::fmt::Debug| match field.name() {
             "message" => text = format!("{value:?}"),
             "error" => cause = format!(": {value:?}"),
-            name => details.push(format!("{name} {value:?}")),
+            name => details.push(format!("{name}={value:?}")),
         });
         if !details.is_empty() {
-            text = format!("{text} ({})", details.join(", "));
+            text = format!("{text} ({})", details.join(" "));
         }
         self.0.warn(&one_line(&(text + &cause)));
     }

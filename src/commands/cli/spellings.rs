@@ -17,10 +17,16 @@ const WORDS: &[(&str, &[&str])] = &[
     ("show", &["describe"]),
     ("create", &["add"]),
     ("add", &["create"]),
+    ("by-key", &["find"]),
 ];
 /// Options, with their other spellings.
-const OPTIONS: &[(&str, &str)] =
-    &[("until", "to"), ("count", "limit"), ("internal", "system"), ("key", "keys")];
+const OPTIONS: &[(&str, &str)] = &[
+    ("until", "to"),
+    ("from", "since"),
+    ("count", "limit"),
+    ("internal", "system"),
+    ("key", "keys"),
+];
 /// Names that some commands take by position and others as an option, with their letters.
 const NAMES: &[(&str, char)] = &[("group", 'g'), ("key", 'k'), ("topic", 't')];
 
@@ -29,13 +35,17 @@ pub(crate) fn added_to(command: Command) -> Command {
     let words = WORDS.iter().find(|(word, _)| *word == command.get_name());
     let longs =
         Vec::from_iter(command.get_arguments().filter_map(Arg::get_long).map(str::to_owned));
+    let has = |name: &str| longs.iter().any(|long| long == name);
+    let has_c = command.get_arguments().any(|option| option.get_short() == Some('c'));
     command.aliases(words.into_iter().flat_map(|(_, others)| *others)).mut_args(|option| {
-        let other = OPTIONS.iter().find(|(name, other)| {
-            option.get_long() == Some(name) && !longs.iter().any(|long| long == other)
-        });
+        let other =
+            OPTIONS.iter().find(|(name, other)| option.get_long() == Some(name) && !has(other));
+        // Without `--until`, `--from` can name a cluster.
+        let other = other.filter(|(name, _)| *name != "from" || has("until"));
+        let count = (option.get_long() == Some("count") && !has_c).then_some('c');
         let letter = NAMES.iter().find(|(name, _)| option.get_long() == Some(name));
         let letter = option.get_short().or(letter.map(|(_, letter)| *letter));
-        option.aliases(other.map(|(_, other)| *other)).short(letter)
+        option.aliases(other.map(|(_, other)| *other)).short(letter).short_aliases(count)
     })
 }
 
