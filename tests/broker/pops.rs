@@ -314,6 +314,19 @@ async fn a_client_learns_how_its_group_receives_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_knows_no_route_assigns_no_queues() {
+    let root = tempfile::tempdir().unwrap();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let keys =
+        format!("namesrvAddr={}\nregisterBrokerTimeoutMills=200", silent.local_addr().unwrap());
+    let (broker, _) = TestBroker::start_gated(root.path(), &keys).await;
+    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    let query = QueryAssignmentBody { consumer_group: "G".into(), topic: "T".into() };
+    let request = Request::bare(RequestCode::QueryAssignment).with_body(query.encode());
+    assert_eq!(Peer::new(&broker.address).call(request).await.code, 14);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_group_looks_at_messages_without_receiving_them() {
     let root = tempfile::tempdir().unwrap();
     let broker = broker_with(root.path(), 0).await;

@@ -62,7 +62,8 @@ fn page(world: &World, path: &str) -> String {
 #[test]
 fn one_port_serves_everything_and_keeps_the_messages() {
     let world = World::without_cluster();
-    let mut server = Server::start(&world, &[]);
+    let mut server = Server::start(&world, &["--set", "routeOrderOfApache=true"]);
+    assert!(world.ok("namesrv-config get routeOrderOfApache").contains("true"));
     printed(&world, &["topic", "create", "TopicTest"]);
     printed(&world, &["produce", "TopicTest", "first"]);
     assert_eq!(address(&world), world.namesrv());

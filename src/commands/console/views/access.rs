@@ -83,7 +83,7 @@ fn changes(s: &Scene) -> Markup {
         true => badge(Tone::Good, s.say("Done")),
         false => badge(Tone::Bad, s.say("Failed")),
     };
-    let command = |row: &ConsoleChange| html! { code { (one_line(&row.command.as_str().chars().take(300).collect::<String>())) } };
+    let command = |row: &ConsoleChange| html! { code { (one_line(&row.command.chars().take(300).collect::<String>())) } };
     results(s, s.say("Changes made in this console"), &changes, || {
         Table::new(s, changes.rows())
             .time("Time", "time", |row| Some(row.time))

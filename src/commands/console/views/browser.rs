@@ -202,7 +202,7 @@ impl<'b> Browser<'b> {
             tr id={ "m" (id) } {
                 @if is_selectable {
                     td.select {
-                        input type="checkbox" name="ids" disabled[level.is_some()] aria-label=(s.fill("Select {0}", &[&row.msg_id.as_str()]))
+                        input type="checkbox" name="ids" disabled[level.is_some()] aria-label=(s.fill("Select {0}", &[&row.msg_id]))
                             value=(if self.kind == Kind::Waiting { row.msg_id.as_str() } else { id });
                     }
                 }
@@ -210,8 +210,8 @@ impl<'b> Browser<'b> {
                 td.key data-label=(s.say("Key")) { (one_line(&row.keys.join(" "))) }
                 td.tag data-label=(s.say("Tag")) { @if let Some(tag) = &row.tag { (badge(Tone::Plain, one_line(tag))) } }
                 td.body { @if row.body.is_some() { code { (one_line(&start)) } } @else { span.dim { (s.say("Binary data")) } } }
-                @if self.kind == Kind::Waiting { td.queue data-label=(s.say("Topic")) { (row.topic.as_str()) } }
-                @else { td.queue data-label=(s.say("Queue")) { (row.broker_name.as_str()) " / " (row.queue_id.0) } }
+                @if self.kind == Kind::Waiting { td.queue data-label=(s.say("Topic")) { (row.topic) } }
+                @else { td.queue data-label=(s.say("Queue")) { (row.broker_name) " / " (row.queue_id.0) } }
                 td.number.size data-label=(s.say("Size")) { (size(row.body_size as i64)) }
             }
         }

@@ -61,12 +61,12 @@ fn folded(s: &Scene, kind: &[&Finding]) -> Markup {
                     (dot(tone)) span.hidden { (s.say(severity)) }
                     strong { (s.told(first.title)) }
                     @if kind.len() > 1 { " " (badge(Tone::Plain, count(kind.len() as i64))) }
-                    span.dim { (first.place.as_str()) " · " (s.told(first.found.as_str())) }
+                    span.dim { (first.place) " · " (s.told(first.found.as_str())) }
                 }
                 p { strong { (s.say("Cause")) } " " (s.told(first.cause)) }
                 @for finding in kind.iter().take(MOST_PLACES) {
                     @if kind.len() > 1 {
-                        p.place { strong { (finding.place.as_str()) } " " (s.told(finding.found.as_str())) " " (remedy(s, finding)) }
+                        p.place { strong { (finding.place) } " " (s.told(finding.found.as_str())) " " (remedy(s, finding)) }
                     }
                     p { strong { (s.say("Fix")) } " " (s.told(finding.fix.as_str())) }
                 }
@@ -102,7 +102,7 @@ fn remedy(s: &Scene, finding: &Finding) -> Markup {
     let (page, may_change) = (page_of(parent, name), s.viewer.user.may_change);
     let (target, text) = match code {
         "broker-not-writable" if may_change => {
-            match finding.found.as_str().starts_with("brokerPermission") {
+            match finding.found.starts_with("brokerPermission") {
                 true => (dialog(&page, 0, &[("setting", "brokerPermission=6")]), "Allow sends"),
                 false => (dialog(&page, 2, &[]), "Allow sends"),
             }

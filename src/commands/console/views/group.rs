@@ -100,7 +100,7 @@ fn reason(s: &Scene, own: &GroupOutlook, progress: &Data<Vec<ProgressRow>>) -> M
     let worst = worst.filter(|queue| queue.diff as f64 > total * 0.8).map(|queue| {
         s.fill(
             "Most of the lag is in queue {0} of {1} on {2}.",
-            &[&queue.queue_id.0, &queue.topic.as_str(), &queue.broker_name.as_str()],
+            &[&queue.queue_id.0, &queue.topic, &queue.broker_name],
         )
     });
     html! { p.notice.warning { (text) " " (worst.unwrap_or_default()) } }
@@ -123,7 +123,7 @@ fn queues(s: &Scene, progress: &Data<Vec<ProgressRow>>, is_online: bool) -> Mark
     let rows = progress
         .rows()
         .iter()
-        .filter(|row| row.diff > 0 || !row.topic.as_str().starts_with(RETRY_TOPIC_PREFIX));
+        .filter(|row| row.diff > 0 || !row.topic.starts_with(RETRY_TOPIC_PREFIX));
     let next = |row: &ProgressRow| {
         let [queue, offset] = [row.queue_id.to_string(), row.consumer_offset.to_string()];
         let query = [("broker", row.broker_name.as_str()), ("queue", &queue), ("offset", &offset)];
@@ -133,7 +133,7 @@ fn queues(s: &Scene, progress: &Data<Vec<ProgressRow>>, is_online: bool) -> Mark
         Table::new(s, rows)
             .sorted_by("-diff")
             .link("Topic", "topic", "/topics", |row| &row.topic)
-            .column("Queue", |row| format!("{} / {}", row.broker_name.as_str(), row.queue_id.0))
+            .column("Queue", |row| format!("{} / {}", row.broker_name, row.queue_id.0))
             .by("brokerName", |row| row.broker_name.as_str())
             .count("Lag", "diff", |row| row.diff)
             .column("Share", |row| bar(row.diff, most, Tone::Plain))

@@ -47,7 +47,7 @@ pub fn topics(s: &Scene) -> Markup {
             .column("Topic", |row| name(s, "/topics", &row.topic, row.internal))
             .by("topic", |row| row.topic.as_str())
             .column("Last 15 min", |row| {
-                sparkline(s, &format!("in of {}", row.topic.as_str()), 1.0, Tone::Plain)
+                sparkline(s, &format!("in of {}", row.topic), 1.0, Tone::Plain)
             })
             .rate("Messages in", "inTps", |row| Some(row.in_tps))
             .count("Stored messages", "messages", |row| row.messages)
@@ -129,7 +129,7 @@ pub fn clients(s: &Scene) -> Markup {
             .by("kind", |row| row.kind)
             .column("Group", |row| match is_consumer(row) {
                 true => link("/groups", row.group.as_str()),
-                false => html! { (row.group.as_str()) },
+                false => html! { (row.group) },
             })
             .by("group", |row| row.group.as_str())
             .text("Address", "address", |row| &row.address)

@@ -87,7 +87,7 @@ fn content(s: &Scene, message: &MessageView) -> Markup {
             div.tools {
                 @if message.body.is_some() { button type="button" data-copy=(file) data-done=(s.say("Copied")) { (s.say("Copy")) } }
                 a href=(file) { (s.say("Download")) }
-                @if s.viewer.user.may_change && !message.topic.as_str().starts_with(DEAD_LETTER_TOPIC_PREFIX) { a.inline data-dialog href=(dialog(&s.path(), 1, &[])) { (s.say("Edit and send again")) } }
+                @if s.viewer.user.may_change && !message.topic.starts_with(DEAD_LETTER_TOPIC_PREFIX) { a.inline data-dialog href=(dialog(&s.path(), 1, &[])) { (s.say("Edit and send again")) } }
                 a.inline href=(s.with(&[])) { (s.say("Open")) }
             }
         }

@@ -42,12 +42,12 @@ pub fn card(s: &Scene) -> Markup {
     let mut rows: Vec<Setting> = all.rows().iter().map(described).collect();
     rows.order_by_key(|row| (!row.changed, row.meaning.is_none()));
     let edit = |row: &Setting| {
-        let setting = format!("{}={}", row.key.as_str(), row.value.as_str());
+        let setting = format!("{}={}", row.key, row.value);
         html! { a data-dialog href=(dialog(&s.path(), 0, &[("setting", &setting)])) { (s.say("Change")) } }
     };
     results(s, s.say("Settings"), &all, || {
         let table = Table::new(s, &rows)
-            .column("Name", |row| html! { code.name { (row.key.as_str()) } })
+            .column("Name", |row| html! { code.name { (row.key) } })
             .by("key", |row| row.key.as_str())
             .column("Value", |row| value(s, row))
             .by("value", |row| row.value.as_str())
