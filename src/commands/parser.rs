@@ -151,7 +151,7 @@ impl Row {
 
     /// Runs the command.
     pub fn run(&self, matches: &ArgMatches, cli: &Cli) -> CommandResult {
-        (self.run)(matches, cli)
+        cli.out.ending_with_gaps((self.run)(matches, cli))
     }
 
     /// Creates the parser of this command alone, without the global options.

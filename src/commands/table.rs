@@ -75,6 +75,9 @@ use super::parser::{Row, Table, command, view};
 use super::shell::{completions::Completions, help::ShowHelp, help::Version, man::Man};
 use super::toolkit::backup::{create::BackupCreate, restore::BackupRestore, show::BackupShow};
 use super::toolkit::{apply::Apply, compare::Compare, mirror::Mirror};
+use crate::commands::administration::broker::forget::BrokerForget;
+use crate::commands::administration::group::losses::{GroupAcknowledge, GroupLosses};
+use crate::commands::administration::group::unblock::GroupUnblock;
 
 /// All commands.
 pub static COMMANDS: Table = Table { sections: SECTIONS, groups: GROUPS };
@@ -112,6 +115,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<BrokerClean>             ("broker clean",             "cleanExpiredCQ, deleteExpiredCommitLog, cleanUnusedTopic"),
         command::<BrokerScrub>             ("broker scrub",             ""),
         command::<BrokerSkipDamaged>       ("broker skip-damaged",      ""),
+        command::<BrokerForget>            ("broker forget",            ""),
         command::<Ready>                   ("ready",                    ""),
         command::<Shutdown>                ("shutdown",                 ""),
     ]),
@@ -161,6 +165,9 @@ const SECTIONS: &[(&str, &[Row])] = &[
         view::<GroupProgress>              ("group progress",           "consumerProgress"),
         view::<GroupClients>               ("group clients",            "consumerConnection"),
         view::<GroupRunningInfo>           ("group running-info",       "consumerStatus"),
+        view::<GroupLosses>                ("group losses",             ""),
+        command::<GroupAcknowledge>        ("group acknowledge",        ""),
+        command::<GroupUnblock>            ("group unblock",            ""),
         command::<GroupCreate>             ("group create",             "updateSubGroup"),
         command::<GroupDelete>             ("group delete",             "deleteSubGroup"),
         view::<ClientList>                 ("client list",              ""),

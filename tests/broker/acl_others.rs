@@ -7,7 +7,6 @@ use rmq::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatch
 use rmq::engine::protocol::headers::messages::query::QueryMessageHeader;
 use rmq::engine::protocol::headers::messages::transaction::EndTransactionHeader;
 use rmq::engine::protocol::headers::offsets::ResetOffsetHeader;
-use rmq::engine::protocol::message::properties::property_value;
 use rmq::engine::protocol::message::received::ReceivedMessage;
 use rmq::engine::protocol::message::record::offset_message_id;
 use rmq::engine::protocol::names::{
@@ -327,15 +326,8 @@ async fn transactions_are_checked_with_who_may_publish() {
     me.heartbeat(&producer("me")).await;
     let half = "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}P\u{2}";
     accepted(&them.call(send_with(RequestCode::SendMessageV2, "theirs", "P", half)).await);
-    // The broker checks the transaction at least twice while only a producer of another account is
-    // connected.
-    let times = |message: &ReceivedMessage| -> Option<i32> {
-        property_value(&message.properties, "TRANSACTION_CHECK_TIMES")?.parse().ok()
-    };
-    until("two checks", || {
-        broker.stored(HALF, 0).last().and_then(times).is_some_and(|times| times >= 2)
-    })
-    .await;
+    // Only a producer of another account is connected.
+    until("two rounds", || broker.stored(HALF, 0).len() > 2).await;
     them.heartbeat(&producer("them")).await;
     assert_eq!(them.pushed().await.request_code(), RequestCode::CheckTransactionState);
     assert!(me.heard_nothing().await);

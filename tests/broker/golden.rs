@@ -255,6 +255,7 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
         ("authorizationEnabled", "false"),
         ("migrateAuthFromV1Enabled", "false"),
         ("strictAuthorization", "false"),
+        ("transactionMaxUnaskedHours", "24"),
         ("enableMessageBodyEmptyCheck", "true"),
         ("grpcClientConsumerLongPollingBatchSize", "32"),
         ("grpcClientConsumerMaxLongPollingTimeoutMillis", "20000"),

@@ -57,6 +57,8 @@ const WITHOUT: &[(&str, Ending, &str)] = &[
     ("mirror", Unreachable, "every run has other addresses: toolkit/mirror.rs"),
     ("mirror", Refused, "every run has other addresses: toolkit/mirror.rs"),
     ("broker skip-damaged", Success, "it needs a damaged store: store.rs"),
+    ("broker forget", Success, "a broker has to vanish: verdicts.rs"),
+    ("group unblock", Success, "a message has to wait: verdicts.rs"),
     ("store verify", Success, "it needs a store: store.rs"),
     ("store dump", Success, "it needs a store: store.rs"),
     ("store repair", Success, "it needs a store: store.rs"),

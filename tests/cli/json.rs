@@ -44,6 +44,7 @@ const OF_CLUSTERS: &[Use] = &[
     plain("client list", ""),
     plain("group list", ""),
     plain("group lag", ""),
+    plain("group losses", ""),
     plain("group describe", "busy"),
     plain("group progress", "busy"),
     plain("group clients", "busy"),
@@ -122,6 +123,13 @@ fn busy() -> (World, [Client; 2], String) {
     let sent: Value = serde_json::from_slice(&sent).expect("JSON");
     let id = sent[0]["msgId"].as_str().expect("an id").to_owned();
     let member = world.command(&["consume", "Busy", "--group", "busy", "--from", "first"]).spawn();
+    for line in [
+        "group create skipping",
+        "offset reset skipping Busy --to first --yes",
+        "offset reset skipping Busy --to last --yes",
+    ] {
+        world.ok(line);
+    }
     let producer =
         world.command(&["produce", "Busy", "--queue", "0"]).stdin(Stdio::piped()).spawn();
     let mut producer = Client(producer.expect("rmq starts"));

@@ -47,6 +47,7 @@ mod terminal;
 mod tls;
 mod toolkit;
 mod unreadable;
+mod verdicts;
 mod world;
 
 use world::World;

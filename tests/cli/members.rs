@@ -46,3 +46,20 @@ fn a_member_tells_how_it_is_and_consumes_what_it_is_told_to() {
     assert_eq!(outcome.status.code(), Some(0), "{}", String::from_utf8_lossy(&outcome.stderr));
     assert_eq!(lines.next().expect("it consumes again").expect("a line"), "hello");
 }
+
+#[test]
+fn each_member_is_shown_with_its_own_subscription() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders");
+    let _members = ["paid", "shipped"].map(|tag| {
+        Member(world.command(&["consume", "Orders", "--group", "g", "--tag", tag]).spawn().unwrap())
+    });
+    until_ok(|| {
+        let table = world.tried("group clients g")?;
+        if table.contains("Orders=paid") && table.contains("Orders=shipped") {
+            Ok(())
+        } else {
+            Err(table)
+        }
+    });
+}

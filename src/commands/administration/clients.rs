@@ -16,7 +16,7 @@ pub struct ClientList {}
 impl Command for ClientList {
     const EXAMPLES: &'static [&'static str] =
         &["rmq client list", "rmq client list --sort-by LANGUAGE -o wide"];
-    const EXITS: &'static [Kind] = &[Kind::Failed, Kind::Unreachable, Kind::Refused];
+    const EXITS: &'static [Kind] = &[Kind::Failed, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ClientRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
@@ -25,7 +25,7 @@ impl Command for ClientList {
 }
 
 pub(crate) fn fetch(cli: &Cli) -> Rows<ClientRow> {
-    let rows = cli.with_admin(async |admin| Ok(admin.clients().await?))?;
+    let rows = cli.inquire(async |admin| Ok(admin.clients().await?))?;
     if rows.is_empty() {
         cli.out.note("No clients are connected");
     }

@@ -21,7 +21,7 @@ pub struct Find {
 impl Command for Find {
     const EXAMPLES: &'static [&'static str] = &["rmq find order", "rmq find order-17 -o json"];
     const EXITS: &'static [Kind] =
-        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<Found>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
@@ -34,7 +34,7 @@ pub(crate) fn fetch(cli: &Cli, text: &str) -> Rows<Found> {
     if text.is_empty() {
         return Err(CommandError::usage("there is no text to find"));
     }
-    let (found, problem) = cli.with_admin(async |admin| Ok(admin.find(text).await?))?;
+    let (found, problem) = cli.inquire(async |admin| Ok(admin.find(text).await?))?;
     if let Some(problem) = problem {
         return Ok(Report { found, ending: Err(problem.into()) });
     }

@@ -47,7 +47,7 @@ impl Command for Stats {
 
 pub(crate) fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<FlowRow> {
     let (mut topics, brokers) =
-        cli.with_admin(async |admin| Ok((admin.traffic(only).await?, admin.all_brokers().await?)))?;
+        cli.inquire(async |admin| Ok((admin.traffic(only).await?, admin.all_brokers().await?)))?;
     if let (Some(topic), true) = (only, topics.is_empty()) {
         let headline =
             format!("topic `{topic}` does not exist, or is a retry or dead-letter topic");

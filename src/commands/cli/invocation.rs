@@ -173,6 +173,20 @@ impl Cli {
         self.block_on(work(admin))
     }
 
+    /// Like [`Cli::with_admin`] for `work` that only looks, and whose result covers all brokers. If it lacks
+    /// one, the command ends with [`Kind::Partial`].
+    pub(crate) fn inquire<T>(
+        &self,
+        work: impl AsyncFnOnce(Admin) -> CommandResult<T>,
+    ) -> CommandResult<T> {
+        let admin = Admin::for_inquiry(self.client_config()?);
+        let result = self.block_on(async {
+            tokio::join!(work(admin.clone()), admin.note_vanished(&|_| false)).0
+        });
+        self.out.note_gaps(admin.take_gaps());
+        result
+    }
+
     /// Runs a short task on this thread. Ctrl-C cancels the task, and the exit code is 130.
     pub fn block_on<T>(&self, task: impl Future<Output = CommandResult<T>>) -> CommandResult<T> {
         result_of(Box::pin(task), |task| run_here(Box::pin(until_ctrl_c(task))))

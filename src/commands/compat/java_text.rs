@@ -80,6 +80,11 @@ pub fn double(value: f64) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
+/// Prepares `value` for `{:.2}`. Java rounds the shortest decimal form half up, and Rust the exact value.
+pub(crate) fn half_up(value: f64) -> f64 {
+    value.next_up()
+}
+
 /// Formats JSON like fastjson 2, which RocketMQ 5 uses: every element has a line of its own.
 pub fn pretty_json_5(value: &impl Serialize) -> String {
     let compact = write(value, Form::Compact).unwrap_or_default();

@@ -17,6 +17,7 @@ use super::data::clusters::{self, Cluster, Reach};
 use super::live;
 use super::site::{Site, Viewer, html, refused};
 use super::ui::frame;
+use crate::commands::administration::context::Contexts;
 use crate::commands::output::Format;
 use crate::commands::output::html::encoded;
 use crate::commands::output::language::Language;
@@ -157,7 +158,12 @@ fn choice(
     wanted: Option<String>,
 ) -> (Arc<Cluster>, String, Vec<String>) {
     let (own, mut contexts) = (&site.clusters.own, clusters::contexts(reach));
-    let same = contexts.iter().find(|(_, context)| context.namesrv == own.name_servers);
+    // Contexts of earlier clusters can have the same address. `rmq up` makes its own the current one.
+    let current = Contexts::load().ok().and_then(|all| all.current);
+    let same = contexts
+        .iter()
+        .filter(|(_, context)| context.namesrv == own.name_servers)
+        .min_by_key(|(name, _)| Some(*name) != current.as_ref());
     let name = own.global.context.as_ref().or(same.map(|(name, _)| name));
     let name = name.unwrap_or(&own.name_servers).clone();
     contexts.remove(&name);

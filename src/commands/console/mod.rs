@@ -31,6 +31,7 @@ use hyper::Request;
 use hyper::body::Incoming;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tower::ServiceExt;
 
 use self::access::{Access, Passwords, has_account, password_file};
@@ -261,6 +262,29 @@ fn save(site: &Site) {
 }
 
 async fn record(site: &Site) {
+    tokio::join!(sample(site), examine(site));
+}
+
+async fn examine(site: &Site) {
+    const PAUSE: Duration = Duration::from_secs(10);
+    let mut took = Duration::ZERO;
+    loop {
+        // A large cluster must not be kept busy all the time.
+        tokio::time::sleep(PAUSE.max(took * 2)).await;
+        let began = Instant::now();
+        let examined = site.clusters.all().into_iter().map(|cluster| {
+            spawn_blocking(move || {
+                cluster.lookout.examine(&cluster.global);
+                allocator::release();
+            })
+        });
+        // A panic was reported, and the age of the last findings shows it.
+        drop(join_all(examined).await);
+        took = began.elapsed();
+    }
+}
+
+async fn sample(site: &Site) {
     let pauses = FIRST_PAUSES.into_iter().chain(std::iter::repeat(PERIOD_S));
     for (number, pause) in (1_u64..).zip(pauses) {
         tokio::time::sleep(Duration::from_secs(pause)).await;

@@ -86,6 +86,7 @@ impl Monitored for Site {
     }
 
     fn collect(&self, metrics: &mut Metrics) {
+        self.clusters.own.lookout.collect(metrics);
         let newest = self.clusters.own.history.newest();
         let of = |name: &str, label: &'static str| {
             let lines = newest.iter().filter_map(|(line, figure)| {

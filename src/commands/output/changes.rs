@@ -10,6 +10,7 @@ use crate::commands::cli::client_errors::{WHO_ANSWERS, WHO_SIGNS};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
+use crate::commands::output::report::abridged;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
 use crate::engine::client::error::Result;
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -177,7 +178,7 @@ pub fn conclude<'s>(
     let causes: Vec<String> =
         failed.iter().map(|(address, failure)| format!("{address}: {}", failure.message)).collect();
     let error = CommandError::new(kind, format!("{} of {total} {what}", failed.len()))
-        .because(causes.join("\n"));
+        .because(abridged(causes));
     Err(match hint(first) {
         Some(hint) => error.hint(hint),
         None => error,

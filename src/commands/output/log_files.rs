@@ -2,16 +2,17 @@
 //!
 //! Several brokers on a machine share one file, as with Apache. It is therefore opened for each line.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+
+use crate::engine::util::text_file::append_rotating;
 
 /// Environment variable with the folder. If it is empty, there are no files.
 const VARIABLE: &str = "RMQ_LOG_DIR";
 /// A file of this size gets the suffix `.1`, and older ones the next number.
 const MAX_LEN: u64 = 32 << 20;
-const OLD_FILES: u32 = 4;
 
 static FILES: OnceLock<Vec<PathBuf>> = OnceLock::new();
 
@@ -26,7 +27,7 @@ pub fn begin(roles: &[&str], is_script: bool) -> Result<(), String> {
     };
     let files: Vec<_> = roles.iter().map(|role| folder.join(format!("{role}.log"))).collect();
     let opened = fs::create_dir_all(&folder)
-        .and_then(|()| files.iter().try_for_each(|file| append(file, b"", MAX_LEN)));
+        .and_then(|()| files.iter().try_for_each(|file| append_rotating(file, b"", MAX_LEN)));
     match opened {
         Ok(()) => drop(FILES.set(files)),
         // Such a container is meant to log to its standard streams only.
@@ -43,26 +44,12 @@ pub fn copy(parts: &[&[u8]]) {
     for file in FILES.get().into_iter().flatten() {
         let text = String::from_utf8_lossy(&parts.concat()).into_owned();
         // The standard streams have the same lines, and a full disk must not stop the server.
-        drop(append(file, dialoguer::console::strip_ansi_codes(&text).as_bytes(), MAX_LEN));
+        drop(append_rotating(
+            file,
+            dialoguer::console::strip_ansi_codes(&text).as_bytes(),
+            MAX_LEN,
+        ));
     }
-}
-
-fn append(path: &Path, lines: &[u8], max_len: u64) -> io::Result<()> {
-    let open = || File::options().create(true).append(true).open(path);
-    let mut file = open()?;
-    // Another process can have replaced the file before the lock was free.
-    if file.metadata()?.len() >= max_len
-        && file.try_lock().is_ok()
-        && fs::metadata(path)?.len() >= max_len
-    {
-        let old = |number: u32| path.with_extension(format!("log.{number}"));
-        for number in (1..OLD_FILES).rev().filter(|number| old(*number).exists()) {
-            fs::rename(old(number), old(number + 1))?;
-        }
-        fs::rename(path, old(1))?;
-        file = open()?;
-    }
-    file.write_all(lines)
 }
 
 /// A stream whose lines are copied. Each write must be whole lines.
@@ -86,8 +73,9 @@ mod tests {
     #[test]
     fn only_the_newest_files_are_kept() {
         let folder = tempfile::tempdir().unwrap();
-        (b'a'..=b'm')
-            .for_each(|line| append(&folder.path().join("broker.log"), &[line], 2).unwrap());
+        (b'a'..=b'm').for_each(|line| {
+            append_rotating(&folder.path().join("broker.log"), &[line], 2).unwrap()
+        });
         let read = |suffix| {
             fs::read_to_string(folder.path().join(format!("broker.log{suffix}")))
                 .unwrap_or_default()

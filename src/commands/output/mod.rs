@@ -87,6 +87,8 @@ pub struct Printer {
     asked: Option<Asked>,
     /// Notes and warnings for a browser, if the results are no HTML.
     notes: Mutex<Vec<String>>,
+    /// Why the results are incomplete.
+    gaps: Mutex<Vec<String>>,
     /// Receives the progress for a browser.
     meter: Option<Arc<Meter>>,
     /// Keeps the rows of a change for the console, instead of printing them.
@@ -110,6 +112,7 @@ impl Printer {
             frame,
             asked: None,
             notes: Mutex::default(),
+            gaps: Mutex::default(),
             meter: None,
             kept: None,
             browser: None,

@@ -13,7 +13,7 @@ use crate::engine::protocol::bodies::groups::connections::ProducerTable;
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::stats::ConsumeStatsList;
 use crate::engine::protocol::headers::groups::GetBrokerConsumeStatsHeader;
-use crate::engine::protocol::headers::repair::ALL_DAMAGE_FIGURES;
+use crate::engine::protocol::headers::own::ALL_DAMAGE_FIGURES;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::properties;
@@ -91,22 +91,24 @@ impl Admin {
         &self,
         brokers: Vec<BrokerAt>,
     ) -> Vec<(BrokerAt, Result<BTreeMap<String, String>>)> {
-        self.figures_of_each(brokers, false).await
+        self.figures_of_each(brokers, None).await
     }
 
-    /// Like [`Admin::broker_figures`]. `of_5` makes rmq brokers add the figures of RocketMQ 5.
+    /// Like [`Admin::broker_figures`]. A `field` in the request makes rmq brokers add figures.
     pub(crate) async fn figures_of_each(
         &self,
         brokers: Vec<BrokerAt>,
-        of_5: bool,
+        field: Option<&'static str>,
     ) -> Vec<(BrokerAt, Result<BTreeMap<String, String>>)> {
         let figures = for_all(brokers, |broker| {
             let admin = self.clone();
             async move {
-                let figures = match of_5 {
-                    true => admin.figures_of_5(&broker.address).await,
-                    false => admin.broker_runtime(&broker.address, None).await,
-                };
+                let mut request = Request::bare(RequestCode::GetBrokerRuntimeInfo);
+                field.inspect(|field| request.fields.set(*field, true.to_string()));
+                let figures = admin
+                    .body_of::<KvTable>(&broker.address, None, &request, admin.timeout())
+                    .await
+                    .map(|all| all.table);
                 (broker, figures)
             }
         });

@@ -20,6 +20,7 @@ pub mod topics;
 pub mod traffic;
 pub mod view;
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +49,17 @@ const MAX_AT_ONCE: usize = 32;
 #[derive(Clone)]
 pub struct Admin {
     session: Arc<Session>,
+    /// Set for an inquiry.
+    gaps: Option<Arc<Mutex<Gaps>>>,
+}
+
+/// Sentences about what the results of an inquiry lack.
+#[derive(Default)]
+pub(crate) struct Gaps {
+    /// What could not be found out.
+    pub(crate) unknown: BTreeSet<String>,
+    /// Searches that have reached their limit.
+    pub(crate) cut: BTreeSet<String>,
 }
 
 impl Admin {
@@ -61,7 +73,7 @@ impl Admin {
 
     /// Creates a client with other settings.
     pub fn with_config(config: ClientConfig) -> Self {
-        Self { session: Session::new(config) }
+        Self { session: Session::new(config), gaps: None }
     }
 
     /// Returns the underlying session, for requests about single queues.
@@ -113,7 +125,7 @@ impl Admin {
 }
 
 /// Runs `work` for every item, at most [`MAX_AT_ONCE`] at a time, and returns the results in the
-/// order of the items. If `work` panics for an item, its result is missing.
+/// order of the items. A panic of `work` continues in the caller.
 pub(in crate::engine) async fn for_all<I, T, W, F>(
     items: impl IntoIterator<Item = I>,
     work: W,
@@ -126,7 +138,7 @@ where
     let (mut running, mut results) = (JoinSet::new(), Vec::new());
     for item in items {
         if running.len() >= MAX_AT_ONCE {
-            running.join_next().await;
+            join_next(&mut running).await;
         }
         let (work, result) = (work(item), Arc::new(Mutex::new(None)));
         results.push(result.clone());
@@ -137,6 +149,27 @@ where
         });
         running.spawn(task);
     }
-    while running.join_next().await.is_some() {}
+    while !running.is_empty() {
+        join_next(&mut running).await;
+    }
     results.iter().filter_map(|result| result.lock().take()).collect()
+}
+
+async fn join_next(running: &mut JoinSet<()>) {
+    if let Some(Err(error)) = running.join_next().await {
+        match error.try_into_panic() {
+            Ok(panic) => std::panic::resume_unwind(panic),
+            // The runtime is shutting down, and drops the caller too.
+            Err(_) => std::future::pending().await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    #[should_panic = "the second"]
+    async fn a_panic_is_no_shorter_result() {
+        super::for_all(1..4, |number| async move { assert!(number != 2, "the second") }).await;
+    }
 }

@@ -3,11 +3,10 @@
 
 use super::view::{GroupTraffic, TopicTraffic};
 use super::{Admin, for_all};
-use crate::engine::client::error::{Result, none_on};
+use crate::engine::client::error::{ClientError, Result, none_on};
 use crate::engine::protocol::bodies::stats::BrokerStatsData;
 use crate::engine::protocol::headers::admin::ViewBrokerStatsHeader;
-use crate::engine::protocol::names::is_group_topic;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::protocol::names::{GroupName, TopicName, is_group_topic};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
@@ -36,7 +35,10 @@ impl Admin {
             ViewBrokerStatsHeader { stats_name: name.to_owned(), stats_key: key.to_owned() };
         let request = Request::new(RequestCode::ViewBrokerStatsData, &header);
         let outcome = self.body_of(address, None, &request, self.timeout()).await;
-        none_on(ResponseCode::SystemError, outcome)
+        match outcome {
+            Err(error) if error.is_refused() => Err(error),
+            outcome => none_on(ResponseCode::SystemError, outcome),
+        }
     }
 
     /// Returns the message rates of all topics, or only of the topic `only`. Retry and dead-letter
@@ -78,19 +80,16 @@ impl Admin {
         let key = format!("{topic}@{group}");
         let (out_tps, out_day) = self.sum_of_masters(topic, GROUP_GET_NUMS, &key).await?;
         // A group without offsets and without a retry topic has no progress.
-        let progress = self.group_progress(&group, Some(topic)).await;
-        let behind = progress.map_or(0, |progress| progress.diff_total.max(0));
+        let behind = match self.group_progress(&group, Some(topic)).await {
+            Err(ClientError::NoRoute { .. }) => 0,
+            progress => progress?.diff_total.max(0),
+        };
         Ok(GroupTraffic { group, behind, out_tps, out_day })
     }
 
     /// Returns the sum of a statistic over all masters of `topic`: messages per second, and
     /// messages per day.
-    pub(super) async fn sum_of_masters(
-        &self,
-        topic: &TopicName,
-        name: &str,
-        key: &str,
-    ) -> Result<(f64, i64)> {
+    async fn sum_of_masters(&self, topic: &TopicName, name: &str, key: &str) -> Result<(f64, i64)> {
         let (mut tps, mut day) = (0.0, 0_i64);
         for master in self.masters_of_topic(topic).await? {
             if let Some(figures) = self.statistic(&master.address, name, key).await? {

@@ -49,10 +49,13 @@ use self::parts::transactions::Transactions;
 use self::parts::waiting::lanes::BlockingLanes;
 use self::parts::waiting::long_poll::LongPolls;
 use self::stats::Stats;
+use crate::engine::broker::parts::audit::Audit;
+use crate::engine::broker::stats::paces::Paces;
 use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::names::QueueId;
 use crate::engine::remoting::limits::room::Room;
+use crate::engine::remoting::tls::ServerTls;
 use crate::engine::replication::acknowledged::Acknowledged;
 use crate::engine::store::Store;
 
@@ -94,6 +97,11 @@ pub struct Broker {
     appender: Appender,
     /// Statistics.
     pub stats: Arc<Stats>,
+    /// How fast the consumer groups finish messages.
+    paces: Paces,
+    /// Who has changed what, and who was refused.
+    audit: Arc<Audit>,
+    tls: Arc<ServerTls>,
     /// Registration with the name servers.
     pub registration: Registration,
     /// Replication progress of the slaves.

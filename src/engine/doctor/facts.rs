@@ -3,12 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::messages::waiting::{Delay, Half};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
 use crate::engine::protocol::bodies::stats::{ConsumeStats, OffsetWrapper};
+use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, MessageQueue, TopicName};
 use crate::engine::util::clock::TimestampMs;
@@ -67,9 +69,9 @@ pub struct Told {
     pub config: BTreeMap<String, String>,
     /// Topics of users (request code 21), with retry and dead-letter topics. Only for masters.
     pub topics: BTreeMap<TopicName, TopicConfig>,
-    /// Groups of users (request code 201). Only for masters.
+    /// Not collected; see [`Facts::groups`].
     pub groups: BTreeSet<GroupName>,
-    /// Consumer offsets of each group (request code 317). Only for masters.
+    /// Not collected; see [`Group::queues`].
     pub progress: BTreeMap<GroupName, Vec<ConsumeStats>>,
     /// Number of dead letters and of transactions that were given up, by topic (request code 202).
     pub stranded: BTreeMap<TopicName, i64>,
@@ -191,4 +193,20 @@ impl Facts {
             self.masters().flat_map(|(_, told)| told.topics.keys()).collect_sorted();
         [self.name_servers.len(), self.brokers.len(), topics.len(), self.groups.len()]
     }
+}
+
+/// The facts for which [`Facts`], which programs can build field by field, has no place.
+#[derive(Debug, Default)]
+pub(super) struct Further {
+    pub groups: BTreeMap<GroupName, GroupState>,
+    /// Brokers that are gone without unregistering.
+    pub vanished: Vec<AbsentBroker>,
+    /// Brokers that have unregistered a moment ago.
+    pub stopped: Vec<AbsentBroker>,
+    /// Whether a name server knows about those two kinds.
+    pub is_remembered: bool,
+    /// When the certificates of the name servers expire, by address.
+    pub certificates: Vec<(String, TimestampMs)>,
+    /// What could not be found out from servers that answer.
+    pub gaps: BTreeSet<String>,
 }

@@ -8,26 +8,29 @@ use std::time::Duration;
 
 use super::facts::{Broker, Facts, Figures, Known, NameServer, Replica, Told};
 use super::gather_groups;
-use crate::engine::admin::cluster::log_end;
+use crate::engine::admin::cluster::{group_place, log_end};
+use crate::engine::admin::groups::survey::Survey;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::doctor::facts::Further;
+use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::name_rules::CHECK_MAX_TIME_TOPIC;
 use crate::engine::protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, TopicName};
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// How often a slave that differs from its master is checked again, and the pause before.
 const LOOKS: u32 = 2;
 const LOOK_AGAIN: Duration = Duration::from_millis(150);
 
-/// Collects all facts.
+/// Collects all facts. `seen` are the brokers to expect if no name server remembers any.
 ///
 /// # Errors
 /// No name server answers.
-pub(super) async fn gather(admin: &Admin) -> Result<Facts> {
+pub(super) async fn gather(admin: &Admin, seen: &[AbsentBroker]) -> Result<(Facts, Further)> {
     let mut name_servers = name_servers(admin).await?;
     let known = name_servers.iter().filter_map(|server| server.known.as_ref().ok());
     let brokers: BTreeSet<BrokerAt> =
@@ -41,15 +44,62 @@ pub(super) async fn gather(admin: &Admin) -> Result<Facts> {
     });
     let masters: Vec<BrokerName> =
         brokers.iter().filter(|at| at.is_master()).map(|at| at.name.clone()).collect();
-    let (mut brokers, ()) = tokio::join!(asked, permissions(admin, &mut name_servers, &masters));
-    let (groups, replicas) =
-        tokio::join!(gather_groups::groups(admin, &brokers), replicas(admin, &brokers));
+    let surveyed = gather_groups::groups(admin, brokers.iter().cloned().collect());
+    let (mut brokers, (groups, survey), ()) =
+        tokio::join!(asked, surveyed, permissions(admin, &mut name_servers, &masters));
+    let replicas = replicas(admin, &brokers).await;
     for (at, replica) in replicas {
         for broker in brokers.iter_mut().filter(|broker| broker.at == at) {
             broker.told.iter_mut().for_each(|told| told.replica = Some(replica));
         }
     }
-    Ok(Facts { name_servers, brokers, groups })
+    let facts = Facts { name_servers, brokers, groups };
+    // Last, so that it includes a broker that was stopped during the examination.
+    let further = further(admin, &facts, survey, seen).await;
+    Ok((facts, further))
+}
+
+async fn further(admin: &Admin, facts: &Facts, survey: Survey, seen: &[AbsentBroker]) -> Further {
+    let mut further = Further { groups: survey.groups, ..Further::default() };
+    for (address, answer) in admin.survey_name_servers().await {
+        let Some(own) = admin.or_gap(answer).flatten() else { continue };
+        further.is_remembered = true;
+        further.vanished.extend(own.vanished);
+        further.stopped.extend(own.stopped);
+        further.certificates.extend(own.certificate_expires.map(|time| (address, time)));
+    }
+    if !further.is_remembered {
+        let is_of_cluster = |old: &&AbsentBroker| {
+            facts.brokers.iter().any(|broker| broker.at.cluster == old.cluster)
+        };
+        further.vanished = seen.iter().filter(is_of_cluster).cloned().collect();
+    }
+    further.vanished.retain(|absent| {
+        !facts.told().any(|(Broker { at, .. }, told)| {
+            // A group with failover knows its members itself.
+            absent.is_replaced_by(&at.name, at.id, &at.address)
+                || (at.name == absent.name && group_place(&told.figures.0).is_some())
+        })
+    });
+    further.vanished.order_by_key(AbsentBroker::label);
+    further.vanished.dedup_by_key(|absent| absent.label());
+
+    let failures = survey
+        .failures
+        .iter()
+        .map(|(_, failure)| failure)
+        .chain(further.groups.values().flat_map(|own| &own.failure));
+    further.gaps = admin.take_gaps().unknown;
+    further.gaps.extend(failures.map(|failure| failure.message.clone()));
+    // A server that has failed altogether is a finding of its own.
+    let brokers =
+        facts.brokers.iter().filter(|broker| broker.told.is_err()).map(|broker| &broker.at.address);
+    for address in brokers
+        .chain(facts.name_servers.iter().filter(|own| own.known.is_err()).map(|own| &own.address))
+    {
+        further.gaps.retain(|gap| !gap.contains(address));
+    }
+    further
 }
 
 pub(super) async fn name_servers(admin: &Admin) -> Result<Vec<NameServer>> {
@@ -108,7 +158,8 @@ async fn permissions(admin: &Admin, servers: &mut [NameServer], masters: &[Broke
         let admin = admin.clone();
         async move {
             let route = admin.route_at(&address, &TopicName::from(broker.as_str())).await;
-            let queues = route.ok().flatten().map(|route| route.queue_datas).unwrap_or_default();
+            let queues =
+                admin.or_gap(route).flatten().map(|route| route.queue_datas).unwrap_or_default();
             let mut own = queues.iter().filter(|queues| queues.broker_name == broker);
             let is_wiped = own.any(|queues| queues.perm & PERM_WRITE == 0);
             is_wiped.then_some((address, broker))
@@ -145,32 +196,19 @@ async fn broker(admin: &Admin, at: &BrokerAt) -> Result<Told> {
     Ok(Told { half, delays, stranded, ..told })
 }
 
-/// Returns the configuration, and for a master also topics, groups and consumer offsets. Data that
-/// the broker refuses to return stays empty.
+/// Returns the configuration, and for a master also the topics. What the broker does not return is a gap.
 async fn tables(admin: &Admin, at: &BrokerAt) -> Told {
-    let config = async {
-        let rows = admin.configs_of(vec![at.clone()]).await;
-        rows.into_iter().flat_map(|row| row.config).collect()
+    let topics = async {
+        if at.is_master() { admin.or_gap(admin.user_topics(&at.address, true).await) } else { None }
     };
-    if !at.is_master() {
-        return Told { config: config.await, ..Told::default() };
-    }
-    let patience = admin.session().config.call_timeout;
-    let (config, topics, groups, progress) = tokio::join!(
-        config,
-        admin.user_topics(&at.address, true),
-        admin.user_groups(&at.address),
-        admin.consume_stats_of(&at.address, false, patience),
-    );
-    let groups = groups.map(|table| table.subscription_group_table).unwrap_or_default();
-    let progress = progress.map(|list| list.consume_stats_list).unwrap_or_default();
-    Told {
-        config,
-        topics: topics.map(|table| table.topic_config_table).unwrap_or_default(),
-        groups: groups.into_keys().collect(),
-        progress: progress.into_iter().flatten().collect(),
-        ..Told::default()
-    }
+    let (settings, topics) = tokio::join!(admin.settings_at(&at.address), topics);
+    let config = admin
+        .or_gap(settings)
+        .into_iter()
+        .flatten()
+        .map(|own| (own.key, own.value))
+        .collect_sorted();
+    Told { config, topics: topics.unwrap_or_default().topic_config_table, ..Told::default() }
 }
 
 /// Topics of a broker that should contain no messages.
@@ -188,7 +226,7 @@ async fn stranded(
     let counts = for_all(topics, |topic| {
         let (admin, address) = (admin.clone(), address.to_owned());
         async move {
-            let ends = admin.topic_ends_at(&address, &topic).await.ok().flatten();
+            let ends = admin.or_gap(admin.topic_ends_at(&address, &topic).await).flatten();
             let mut count = 0;
             for (queue, ends) in ends.unwrap_or_default().offset_table.0 {
                 let all = ends.max_offset.since(ends.min_offset);
@@ -239,7 +277,7 @@ async fn look_again(
     for _ in 0..LOOKS {
         tokio::time::sleep(LOOK_AGAIN).await;
         let behind = if found.slave < found.master { slave } else { master };
-        let figures = admin.broker_runtime(&behind.address, None).await.ok()?;
+        let figures = admin.or_gap(admin.broker_runtime(&behind.address, None).await)?;
         let end = log_end(&figures)?;
         if behind == slave {
             found.slave = end.min(found.master);

@@ -12,13 +12,18 @@ pub mod route;
 pub mod rule;
 pub mod rules;
 
-use crate::engine::admin::Admin;
-use crate::engine::client::error::Result;
 use facts::Facts;
 use finding::Finding;
 use rule::Rule;
 use rules::RULES;
 
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::BrokerAt;
+
+use crate::engine::client::error::Result;
+use crate::engine::client::session::config::ClientConfig;
+use crate::engine::doctor::facts::Further;
+use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::util::generics::SortIndirect;
 
 /// Result of an examination.
@@ -34,16 +39,48 @@ pub struct Examination {
 /// # Errors
 /// No name server answers.
 pub async fn examine(admin: &Admin, wanted: impl Fn(&Rule) -> bool) -> Result<Examination> {
-    let facts = gather::gather(admin).await?;
-    let findings = findings(&facts, wanted);
-    Ok(Examination { findings, counts: facts.counts() })
+    Ok(check_up(admin.session().config.clone(), wanted, &[]).await?.examination)
+}
+
+/// An examination, and the brokers that it has met.
+pub(crate) struct Checkup {
+    pub(crate) examination: Examination,
+    pub(crate) vanished: Vec<AbsentBroker>,
+    /// The brokers to expect next time; none if the name servers remember them.
+    pub(crate) seen: Vec<AbsentBroker>,
+}
+
+/// Like [`examine`]. `seen` is from an earlier call.
+pub(crate) async fn check_up(
+    config: ClientConfig,
+    wanted: impl Fn(&Rule) -> bool,
+    seen: &[AbsentBroker],
+) -> Result<Checkup> {
+    let (facts, further) = gather::gather(&Admin::for_inquiry(config), seen).await?;
+    let examination =
+        Examination { findings: findings(&facts, &further, wanted), counts: facts.counts() };
+    let present = facts.told().map(|(broker, told)| {
+        let BrokerAt { cluster, name, id, address } = broker.at.clone();
+        AbsentBroker { cluster, name, id, address, since: told.asked.1 }
+    });
+    let absent = if facts.brokers.is_empty() { seen } else { &further.vanished };
+    let seen = present.chain(absent.iter().cloned()).filter(|_| !further.is_remembered).collect();
+    Ok(Checkup { examination, vanished: further.vanished, seen })
 }
 
 /// Applies the selected rules to `facts`.
-fn findings(facts: &Facts, wanted: impl Fn(&Rule) -> bool) -> Vec<Finding> {
+fn findings(facts: &Facts, further: &Further, wanted: impl Fn(&Rule) -> bool) -> Vec<Finding> {
     let mut found: Vec<Finding> = Vec::new();
     for rule in RULES.iter().filter(|rule| wanted(rule)) {
         let mut hits = (rule.check)(facts);
+        hits.extend(
+            rules::FURTHER
+                .iter()
+                .filter(|(code, _)| *code == rule.code)
+                .flat_map(|(_, check)| check(facts, further)),
+        );
+        hits.iter_mut()
+            .for_each(|hit| checks::absences::allow_for_restart(rule.code, hit, further));
         hits.order_by(|a, b| (a.severity, &a.place).cmp(&(b.severity, &b.place)));
         found.extend(hits.into_iter().map(|hit| Finding::new(rule, hit)));
     }

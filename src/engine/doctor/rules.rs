@@ -3,9 +3,12 @@
 //! In a fix, commands are in backticks, and `<WORD>` is a placeholder for a name that the check
 //! provides. Thresholds are defined next to the checks.
 
-use super::checks::{backlogs, brokers, damage, groups, name_servers, replication, topics};
+use super::checks::{
+    absences, backlogs, brokers, damage, groups, losses, name_servers, replication, topics,
+};
 use super::facts::Facts;
 use super::rule::{Hit, Rule};
+use crate::engine::doctor::facts::Further;
 
 const fn rule(
     code: &'static str,
@@ -16,6 +19,24 @@ const fn rule(
 ) -> Rule {
     Rule { code, title, cause, fix, check }
 }
+
+/// The check of a rule that has one in [`FURTHER`] only.
+fn further_only(_: &Facts) -> Vec<Hit> {
+    Vec::new()
+}
+
+type FurtherCheck = fn(&Facts, &Further) -> Vec<Hit>;
+
+/// The checks that need [`Further`] facts, each with the code of its rule.
+pub(super) const FURTHER: &[(&str, FurtherCheck)] = &[
+    ("broker-vanished", absences::vanished),
+    ("not-checked", absences::not_checked),
+    ("certificate-expires", absences::certificates),
+    ("group-lost", losses::lost),
+    ("queue-stranded", losses::stranded),
+    ("group-expiring", losses::expiring),
+    ("queue-blocked", losses::blocked),
+];
 
 /// Returns the rule with this code. Ignores upper and lower case.
 pub fn named(code: &str) -> Option<&'static Rule> {
@@ -41,6 +62,10 @@ pub static RULES: &[Rule] = &[
         "No broker is registered",
         "No broker is running, or the running brokers use other name servers in namesrvAddr.",
         "Start a local cluster with `rmq up`, or correct namesrvAddr of the running brokers"),
+    rule("broker-vanished", further_only,
+        "A broker has vanished",
+        "It has crashed, or its machine or network has failed: it did not unregister. Messages that only it has are out of reach.",
+        "Start the broker. If it is gone for good, run `rmq broker forget <BROKER>`"),
     rule("broker-silent", brokers::silent,
         "A broker does not answer at the address it advertises",
         "The broker is down and the name server has not noticed it yet, which takes up to two minutes. Or the address cannot be reached from here: another network, the internal address of a container, or a firewall.",
@@ -49,6 +74,10 @@ pub static RULES: &[Rule] = &[
         "A broker refuses to return its state",
         "Access control is enabled, and the signature is missing or wrong. Or the broker is not of version 4.",
         "Add --access-key and --secret-key of an administrator; `rmq explain <CODE>` explains the response code"),
+    rule("not-checked", further_only,
+        "A part of the cluster could not be checked",
+        "A server has refused a request or failed to answer it. It is not known whether this part is well.",
+        "Run `rmq doctor` again, with the account of an administrator or a longer --timeout"),
     rule("broker-address", brokers::address,
         "A broker advertises an address that other machines cannot use",
         "brokerIP1 is a loopback address, or the address of a container or an unconfigured interface. If brokerIP1 is not set, the broker chooses an address itself.",
@@ -65,6 +94,10 @@ pub static RULES: &[Rule] = &[
         "The clock of a broker differs from the one of this machine",
         "The time of one of the machines is not synchronized. Delayed messages arrive too early or too late, and the times in offsets and traces are wrong.",
         "Synchronize the clocks of all machines with NTP; check chronyc tracking or timedatectl"),
+    rule("certificate-expires", further_only,
+        "The certificate of a server expires",
+        "Clients that verify the certificate cannot connect after its end.",
+        "Replace the files of tls.server.certPath and tls.server.keyPath; the server needs no restart"),
     rule("disk", brokers::disk,
         "A disk is nearly full",
         "The disk is too small for the messages of fileReservedTime, or other files fill it. The broker first deletes old files early, and finally rejects messages with code 14.",
@@ -143,8 +176,8 @@ pub static RULES: &[Rule] = &[
         "Start a producer of the group that sent the message, and check the log of the broker"),
     rule("transaction-undecided", backlogs::undecided,
         "A transaction is neither committed nor rolled back",
-        "The producer answers the checks with UNKNOWN, or not at all. After transactionCheckMax checks, the broker discards the message.",
-        "Correct checkLocalTransaction of the producer; `rmq broker config get transactionCheckMax --broker <BROKER>` shows the limit"),
+        "No producer of its group is online, or it answers the checks with UNKNOWN. The broker discards the message after transactionCheckMax checks, or after transactionMaxUnaskedHours without a producer.",
+        "Start the producer, or correct its checkLocalTransaction; `rmq broker config get transactionCheckMax --broker <BROKER>` shows the limit"),
     rule("transaction-given-up", backlogs::given_up,
         "Transactions were discarded without a decision",
         "The broker checked them transactionCheckMax times, but no producer committed or rolled them back. They will not be consumed.",
@@ -153,6 +186,18 @@ pub static RULES: &[Rule] = &[
         "Delayed messages are overdue",
         "The offsets in delayOffset.json do not match the queue, or the broker cannot write the messages that are due.",
         "Watch `rmq broker status scheduleMessageOffset_<LEVEL> --broker <BROKER>`, and check the log of the broker"),
+    rule("group-lost", further_only,
+        "A consumer group has lost messages",
+        "They expired before the group read them, the broker deleted them to free its disk, or they were damaged.",
+        "Send them again from their source or a backup, then run `rmq group acknowledge <GROUP>`"),
+    rule("queue-stranded", further_only,
+        "Messages are in queues that no consumer reads",
+        "The number of read queues was lowered while these queues had messages, or it is below that of the write queues.",
+        "`rmq topic update <TOPIC> --read-queues <COUNT>` makes them readable; `rmq group acknowledge <GROUP>` gives them up"),
+    rule("group-expiring", further_only,
+        "Messages will be deleted before a consumer group has read them",
+        "Brokers delete log files after fileReservedTime, and earlier when the disk fills, whether or not they were read.",
+        "Start or add consumers. To gain time, free disk space, or run `rmq broker config set fileReservedTime=<HOURS> --broker <BROKER>`"),
     rule("group-offline", groups::offline,
         "A consumer group has a lag and no members online",
         "Its consumers are down, or connected to another cluster.",
@@ -168,7 +213,7 @@ pub static RULES: &[Rule] = &[
     rule("queue-blocked", groups::blocked,
         "A member has stopped consuming a queue",
         "Its listener hangs in a message, or an orderly consumer cannot lock the queue.",
-        "`rmq group running-info <GROUP> --client <CLIENT> --stacks` shows what its threads are doing"),
+        "`rmq group running-info <GROUP> --client <CLIENT> --stacks` shows what its threads are doing; `rmq group unblock <GROUP>` moves the message to the dead letters"),
     rule("member-full", groups::full,
         "A member has stopped pulling because its cache is full",
         "It consumes messages more slowly than they arrive. The limit is pullThresholdForQueue (1000 by default).",

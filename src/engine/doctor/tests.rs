@@ -6,12 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::facts::{Broker, Facts, Figures, Group, Known, NameServer, Replica, Told};
 use super::rule::Severity::{self, Error, Note, Warning};
 use super::{RULES, findings};
+use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::messages::waiting::{Delay, Half};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::doctor::facts::Further;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::{QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
@@ -121,7 +124,10 @@ fn group(members: &[&str], queue: &str) -> Group {
 
 /// Returns code, severity and place of all findings.
 fn found(facts: &Facts) -> Vec<(&'static str, Severity, String)> {
-    findings(facts, |_| true).into_iter().map(|f| (f.code, f.severity, f.place)).collect()
+    findings(facts, &Further::default(), |_| true)
+        .into_iter()
+        .map(|f| (f.code, f.severity, f.place))
+        .collect()
 }
 
 #[track_caller]
@@ -147,12 +153,12 @@ fn the_worst_comes_first_and_has_its_names_in_the_fix() {
         server.known.as_mut().unwrap().topics.insert("Only".into());
     }
     told(&mut facts, 2).config.insert("brokerPermission".into(), "4".into());
-    let found = findings(&facts, |_| true);
+    let found = findings(&facts, &Further::default(), |_| true);
     let codes: Vec<&str> = found.iter().map(|f| f.code).collect();
     assert_eq!(codes, ["broker-not-writable", "topic-one-broker"]);
     assert!(found[0].fix.contains("rmq broker add-write b`"), "{}", found[0].fix);
     assert_eq!(found[1].fix, "`rmq topic create Only --update --cluster C`");
-    assert!(findings(&facts, |rule| rule.code == "disk").is_empty());
+    assert!(findings(&facts, &Further::default(), |rule| rule.code == "disk").is_empty());
 }
 
 #[test]
@@ -212,7 +218,7 @@ fn a_broker_that_is_being_emptied_says_what_it_still_holds() {
     let (next, max) = (QueueOffset(5), QueueOffset(9));
     told(&mut facts, 0).delays = vec![Delay { level: 3, next, max, due: None }];
     told(&mut facts, 0).figures.0.insert("timerMessages".into(), "2".into());
-    let mut all = findings(&facts, |_| true);
+    let mut all = findings(&facts, &Further::default(), |_| true);
     all.retain(|finding| finding.code == "broker-not-writable");
     let held: Vec<&str> = all.iter().map(|f| f.found.split_once("; ").unwrap().1).collect();
     let on_a = "it still holds messages: 4 with a delay level, 2 with a delivery time, 7 for g";
@@ -306,7 +312,7 @@ fn a_group_without_a_leader() {
         figure(&mut facts, place, "groupMembers", "n0,n1,n2");
     }
     let of_groups = |facts: &Facts| {
-        let mut all = findings(facts, |_| true);
+        let mut all = findings(facts, &Further::default(), |_| true);
         all.retain(|finding| finding.code.starts_with("group-no-"));
         all
     };
@@ -358,7 +364,7 @@ fn messages_that_stay() {
     finds(&delay(5, 9, Some(100_000)), "delay-stuck", Error, "a");
     finds(&delay(9, 5, None), "delay-stuck", Error, "a");
     assert_eq!(found(&delay(5, 9, Some(-10_000))), [], "it is not due");
-    let fix = findings(&delay(9, 5, None), |_| true).remove(0).fix;
+    let fix = findings(&delay(9, 5, None), &Further::default(), |_| true).remove(0).fix;
     assert!(fix.contains("scheduleMessageOffset_3 --broker 10.0.0.1:10911"), "{fix}");
 }
 
@@ -400,7 +406,9 @@ fn groups_that_do_not_consume() {
     let owns = owner(&format!(r#"{{"lastConsumeTimestamp":{}}}"#, i64::MAX / 2));
     assert_eq!(found(&with_group(&[&owns, "{}"], "T:1:9")), []);
     let hangs = owner(r#"{"cachedMsgCount":7,"lastConsumeTimestamp":1}"#);
-    finds(&with_group(&[&hangs, "{}"], "T:1:9"), "queue-blocked", Error, "g");
+    finds(&with_group(&[&hangs, "{}"], "Old:1:9"), "queue-blocked", Error, "g");
+    let shares = r#"{"properties":{"PROP_SHARES_QUEUES":"true"}}"#;
+    assert_eq!(found(&with_group(&[shares], "T:1:9")), []);
     let full =
         owner(&format!(r#"{{"cachedMsgCount":1000,"lastConsumeTimestamp":{}}}"#, i64::MAX / 2));
     finds(&with_group(&[&full, "{}"], "T:1:9"), "member-full", Warning, "g");
@@ -462,4 +470,98 @@ fn a_broker_that_checks_rights_is_advised_to_check_lists_too() {
     finds(&with("true", "false"), "lists-open", Severity::Note, "a:1");
     assert_eq!(found(&with("true", "true")), []);
     assert_eq!(found(&with("false", "false")), []);
+}
+
+/// The findings with the code `rule`, each as its severity and its details.
+fn details(facts: &Facts, further: &Further, rule: &str) -> Vec<String> {
+    let found = findings(facts, further, |own| own.code == rule);
+    found.iter().map(|own| format!("{} {}: {}", own.severity, own.place, own.found)).collect()
+}
+
+/// The group `g` with a lag, these further fields of its queue, and these losses.
+fn surveyed(queue: &str, losses: &[(&str, bool)]) -> Further {
+    let loss = |(cause, known): &(&str, bool)| {
+        format!(
+            r#"["T",5,{{"cause":"{cause}","offsets":{{"start":0,"end":7}},"messages":7,"time":1,"acknowledged":{known}}}]"#
+        )
+    };
+    let losses = losses.iter().map(loss).collect::<Vec<_>>().join(",");
+    let part = format!(
+        r#"{{"group":"g","topics":[{{"topic":"T","queues":[{{"next":1,"end":9{queue}}}]}}],"losses":[{losses}]}}"#
+    );
+    let parts = vec![(healthy().brokers.remove(0).at, serde_json::from_str(&part).unwrap())];
+    Further {
+        groups: [("g".into(), GroupState { parts, ..GroupState::default() })].into(),
+        ..Further::default()
+    }
+}
+
+#[test]
+fn losses_are_announced_and_stay_errors_until_they_are_acknowledged() {
+    let mut facts = healthy();
+    let lost = surveyed(
+        "",
+        &[("expired", false), ("expired", false), ("damaged", true), ("stranded", false)],
+    );
+    assert_eq!(
+        details(&facts, &lost, "group-lost"),
+        ["error g: 14 messages of T on a were deleted unread"]
+    );
+    assert!(
+        findings(&facts, &lost, |rule| rule.code == "queue-stranded")[0]
+            .fix
+            .contains("T --read-queues 6`")
+    );
+    let aged = |facts: &Facts, hours: i64| {
+        details(
+            facts,
+            &surveyed(&format!(r#","behindMs":{}"#, hours * 3_600_000), &[]),
+            "group-expiring",
+        )
+    };
+    assert!(aged(&facts, 47).is_empty());
+    assert_eq!(aged(&facts, 60), ["warning g: unread messages of T on a expire in 12 h"]);
+    figure(&mut facts, 0, "commitLogDiskRatio", "0.82");
+    assert!(aged(&facts, 1)[0].ends_with("85 % full; it is at 82 %"));
+}
+
+#[test]
+fn a_blocked_queue_is_found_by_the_broker_or_by_its_member() {
+    let blocked = |facts: &Facts, queue| details(facts, &surveyed(queue, &[]), "queue-blocked");
+    let named = ["error g: one has not finished offset 1 of T a:0 for 50 s"];
+    assert_eq!(blocked(&healthy(), r#","blockedMs":50000,"holder":"one""#), named);
+    assert!(blocked(&healthy(), r#","blockedMs":50000"#)[0].starts_with("warning"));
+    let in_order = r#"{"mqTable":{{"brokerName":"a","queueId":0,"topic":"T"}:{"locked":true,"transactionMsgCount":1,"lastConsumeTimestamp":1}}}"#;
+    let facts = with_group(&[in_order], "T:1:9");
+    assert_eq!(blocked(&facts, r#","behindMs":50000"#), named);
+    assert!(blocked(&facts, r#","behindMs":900"#).is_empty(), "the queue was quiet until now");
+}
+
+#[test]
+fn a_stopped_master_is_a_warning_and_a_vanished_one_an_error() {
+    let mut facts = healthy();
+    let BrokerAt { cluster, name, id, address } = facts.brokers.remove(0).at;
+    let absent = vec![AbsentBroker { cluster, name, id, address, since: TimestampMs(NOW) }];
+    let stopped = Further { stopped: absent.clone(), ..Further::default() };
+    assert_eq!(
+        details(&facts, &stopped, "broker-no-master"),
+        ["warning a: only slaves are registered"]
+    );
+    let further = Further {
+        vanished: absent,
+        gaps: ["refused".to_owned()].into(),
+        certificates: vec![("old".into(), TimestampMs(1)), ("new".into(), TimestampMs(i64::MAX))],
+        ..Further::default()
+    };
+    for (rule, start) in [
+        ("broker-no-master", "error a"),
+        ("broker-vanished", "error a: last seen at 10.0.0.1"),
+        ("not-checked", "warning"),
+        ("certificate-expires", "error old"),
+    ] {
+        assert!(
+            matches!(&details(&facts, &further, rule)[..], [only] if only.starts_with(start)),
+            "{rule}"
+        );
+    }
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::NameServer;
+use crate::engine::namesrv::absences::Leaving;
+use crate::engine::util::generics::spawn_blocking;
 
 /// Time between the start and the first check.
 const FIRST_LOOK: Duration = Duration::from_secs(5);
@@ -18,9 +20,14 @@ pub(super) async fn run(server: Arc<NameServer>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let silent = server.routes.write().expire(Instant::now().into_std());
+        let silent =
+            server.remove(Leaving::Vanished, |routes| routes.expire(Instant::now().into_std()));
         for connection in silent {
             server.close(connection);
+        }
+        if server.absences.is_unsaved() {
+            let server = server.clone();
+            spawn_blocking(move || server.absences.save_or_warn());
         }
     }
 }

@@ -8,6 +8,7 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::namesrv::NameServer;
+use crate::engine::namesrv::absences::Leaving;
 use crate::engine::namesrv::kv::ORDER_NAMESPACE;
 use crate::engine::namesrv::routes::{
     ConnectionId, Master, Registration, UnitTopics, WritePermission,
@@ -16,6 +17,7 @@ use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::bodies::register_broker::{RegisterBrokerBody, RegisterBrokerHead};
 use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
+use crate::engine::protocol::bodies::survey::NamesrvSurvey;
 use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
 use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::headers::register::{
@@ -33,6 +35,7 @@ use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::addresses::advertised::Advertised;
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::config_keys::ConfigValue;
 
 /// First broker version that registers with a [`RegisterBrokerBody`]: V3_0_11.
@@ -77,6 +80,7 @@ pub fn register_broker(
     };
     server.remember(connection);
     let master = register(server, &who, request, header.compressed)?;
+    server.absences.returned(&who, TimestampMs::now());
     if request.fields().get(IS_GROUP_ADDRESS)?.is_some() {
         server.routes.write().keep_for_group(&who.address);
     }
@@ -145,7 +149,31 @@ pub fn unregister_broker(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let header: BrokerIdentityHeader = request.header()?;
-    server.routes.write().unregister(&header.broker_addr);
+    server.remove(Leaving::Stopped, |routes| routes.unregister(&header.broker_addr));
+    // Its connection may have ended first.
+    server.absences.forget(|absent| absent.address == header.broker_addr);
+    Ok(Reply::success())
+}
+
+/// SURVEY_NAMESRV (51126).
+pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Reply {
+    let registered = server.routes.read().cluster_info().broker_addr_table.into_keys().collect();
+    let (vanished, stopped) = server.absences.at(TimestampMs::now());
+    let certificate_expires = server.certificate.0.get().and_then(|tls| tls.expires());
+    Reply::with_body(NamesrvSurvey { vanished, stopped, registered, certificate_expires }.encode())
+}
+
+/// FORGET_BROKER (51127). The name is that of a master, or `NAME:ID`.
+pub(super) fn forget_broker(
+    server: &NameServer,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let BrokerNameHeader { broker_name } = request.header()?;
+    server.absences.forget(|absent| absent.label() == *broker_name);
+    server.absences.save().map_err(|error| {
+        Reply::refuse(ResponseCode::SystemError, format!("the change is not saved: {error}"))
+    })?;
     Ok(Reply::success())
 }
 

@@ -5,6 +5,7 @@
 //! configuration and changed settings are persisted. Name servers do not communicate with each
 //! other.
 
+mod absences;
 mod answers;
 pub mod config;
 mod expiry;
@@ -18,14 +19,21 @@ use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use answers::Answers;
 use bytes::Bytes;
+use config::{AddedKeys, NamesrvConfig};
+use http::NamesrvHttp;
+use kv::KvConfig;
 use parking_lot::{Mutex, RwLock};
+use router::NamesrvRouter;
+use routes::{ConnectionId, Routes};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
+use crate::engine::namesrv::absences::{Absences, Leaving};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::names::TopicName;
@@ -34,15 +42,8 @@ use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::server::{Admission, Ending, Server};
 use crate::engine::remoting::tls::{ServerTls, TlsError};
 use crate::engine::util::addresses::Ends;
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::config_keys::running::RunningConfig;
-
-use answers::Answers;
-use config::{AddedKeys, NamesrvConfig};
-use http::NamesrvHttp;
-use kv::KvConfig;
-use router::NamesrvRouter;
-use routes::{ConnectionId, Routes};
-
 use crate::engine::util::generics::spawn;
 
 /// Maximum number of requests that access files at the same time. More are refused with
@@ -78,6 +79,9 @@ pub struct NameServer {
     /// With the brokers sorted by name, and in Apache's order.
     answers: [Answers; 2],
     kv: KvConfig,
+    /// Locked after `routes`.
+    absences: Absences,
+    certificate: Certificate,
     config: RunningConfig<NamesrvConfig>,
     added: RunningConfig<AddedKeys>,
     /// Number of registrations with long lists of topics.
@@ -85,6 +89,16 @@ pub struct NameServer {
     /// Connections on which brokers have registered.
     registered: Mutex<HashMap<ConnectionId, Weak<Connection>>>,
     admin: Arc<Semaphore>,
+}
+
+/// The TLS of the ports, once they are open.
+#[derive(Default)]
+struct Certificate(OnceLock<Arc<ServerTls>>);
+
+impl std::fmt::Debug for Certificate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Certificate").finish_non_exhaustive()
+    }
 }
 
 /// A name server that listens.
@@ -106,6 +120,8 @@ impl NameServer {
             routes: RwLock::default(),
             answers: Default::default(),
             added: RunningConfig::new(added),
+            absences: Absences::load(&config),
+            certificate: Certificate::default(),
             kv: KvConfig::load(config.kv_config_path.clone())?,
             config: RunningConfig::new(config),
             long_registrations: AtomicU64::new(0),
@@ -139,6 +155,7 @@ impl NameServer {
         let tls = ServerTls::open(config.tls.clone().with_file()?)?;
         let balancers = added.trusted_balancers.clone().map(Arc::new);
         let state = Self::with_keys(config, added).map_err(StartError::KvConfig)?;
+        drop(state.certificate.0.set(tls.clone()));
         let (router, admission) =
             (state.router(), Admission { idle_limit: Duration::from_secs(idle), tls, balancers });
         let mut servers = Vec::new();
@@ -194,8 +211,16 @@ impl NameServer {
     /// Removes all brokers that have registered on `connection`, which is closed.
     fn disconnected(&self, connection: ConnectionId) {
         if self.registered.lock().remove(&connection).is_some() {
-            self.routes.write().disconnected(connection);
+            self.remove(Leaving::Vanished, |routes| routes.disconnected(connection));
         }
+    }
+
+    /// Runs `removal`, and remembers the brokers that it takes out of the routes.
+    fn remove<T>(&self, how: Leaving, removal: impl FnOnce(&mut Routes) -> T) -> T {
+        let mut routes = self.routes.write();
+        let (before, result) = (routes.cluster_info(), removal(&mut routes));
+        self.absences.note(how, &before, &routes.cluster_info(), TimestampMs::now());
+        result
     }
 
     /// Closes a connection on which a broker has registered.
@@ -223,6 +248,8 @@ impl Running {
     /// Stops listening, sends all answers that are ready, and closes every connection.
     pub async fn stop(self) {
         self.expiry.abort();
+        // Before the connections of the brokers end.
+        self.state.absences.save_or_warn();
         for server in self.servers {
             server.stop().await;
         }

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use super::routes::ConnectionId;
 use super::{NameServer, config, handlers, kv};
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::and_added;
-use crate::engine::protocol::request::table::{Execution, RequestCode};
+use crate::engine::protocol::request::table::{Execution, RequestCode, and_added};
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::remoting::http::HttpService;
@@ -40,6 +39,7 @@ fn is_write(code: RequestCode) -> bool {
         code,
         RequestCode::RegisterBroker
             | RequestCode::UnregisterBroker
+            | RequestCode::ForgetBroker
             | RequestCode::QueryDataVersion
             | RequestCode::WipeWritePermOfBroker
             | RequestCode::AddWritePermOfBroker

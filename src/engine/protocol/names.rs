@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::engine::util::java_hash::string_hash;
+
 /// Longest name that a request may carry, in bytes.
 ///
 /// Names from requests become keys of tables and files. Apache's clients allow 127 characters in a
@@ -233,9 +235,16 @@ pub fn retry_topic(group: &str) -> TopicName {
     TopicName::from(format!("{RETRY_TOPIC_PREFIX}{group}"))
 }
 
-/// The dead-letter topic of a group.
+/// The dead-letter topic of a group. A name that is too long for a record ends with a hash instead.
 pub fn dead_letter_topic(group: &str) -> TopicName {
-    TopicName::from(format!("{DEAD_LETTER_TOPIC_PREFIX}{group}"))
+    const LONGEST: usize = 127;
+    let name = format!("{DEAD_LETTER_TOPIC_PREFIX}{group}");
+    if name.len() <= LONGEST {
+        return name.into();
+    }
+    let hash = format!("-{:08x}", string_hash(group));
+    let kept = (0..=LONGEST - hash.len()).rev().find_map(|len| name.get(..len));
+    format!("{}{hash}", kept.unwrap_or_default()).into()
 }
 
 /// The topics in which Apache 5 keeps the retries of a POP group for one topic, in both of its forms.

@@ -8,7 +8,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +23,7 @@ use super::connection::{CallError, Connection, NoRequests, Router};
 use super::frame::{Frame, Request};
 use super::tls::ClientTls;
 use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
+use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::util::generics::spawn;
 
 /// Time limit for connecting (`connectTimeoutMillis`).
@@ -112,6 +113,43 @@ impl Peer {
     }
 }
 
+/// Which servers have answered, and which have not.
+struct Hearing {
+    usual: Duration,
+    /// For a silent server, the time that it had.
+    servers: Mutex<HashMap<String, Option<Duration>>>,
+}
+
+impl Hearing {
+    fn new(usual: Duration) -> Self {
+        Self { usual, servers: Mutex::default() }
+    }
+
+    fn timeout_for(&self, address: &str, wanted: Duration) -> Result<Duration, CallError> {
+        match self.servers.lock().get(address) {
+            None => Ok(wanted.min(self.usual)),
+            Some(None) => Ok(wanted),
+            Some(Some(after)) => {
+                Err(CallError::Timeout { address: address.to_owned(), after: *after })
+            }
+        }
+    }
+
+    fn note(&self, address: &str, request: RequestCode, result: &Result<Frame, CallError>) {
+        let silence = match result {
+            Ok(_) => None,
+            // The broker waits for a consumer.
+            Err(_) if request == RequestCode::GetConsumerRunningInfo => return,
+            Err(CallError::Timeout { after, .. }) => Some(*after),
+            Err(CallError::Connect { source, .. }) if source.kind() == io::ErrorKind::TimedOut => {
+                Some(self.usual.min(CONNECT_TIMEOUT))
+            }
+            Err(_) => return,
+        };
+        self.servers.lock().insert(address.to_owned(), silence);
+    }
+}
+
 /// Sends requests to other nodes, and passes their own requests to a router.
 pub struct Client {
     peers: Mutex<HashMap<String, Arc<tokio::sync::Mutex<Peer>>>>,
@@ -121,6 +159,8 @@ pub struct Client {
     /// How to encrypt connections; `None` for plain connections.
     tls: Option<Arc<ClientTls>>,
     is_between_nodes: bool,
+    /// Set by [`Client::ask_silent_ones_once`].
+    heard: OnceLock<Hearing>,
     /// For each address: ends when the last request of [`Client::in_order`] is written or has failed.
     turns: Mutex<HashMap<String, oneshot::Receiver<()>>>,
 }
@@ -143,7 +183,15 @@ impl Client {
         tls: Option<Arc<ClientTls>>,
     ) -> Arc<Self> {
         let (peers, turns) = Default::default();
-        Arc::new(Self { peers, router, credentials, tls, is_between_nodes: false, turns })
+        Arc::new(Self {
+            peers,
+            router,
+            credentials,
+            tls,
+            is_between_nodes: false,
+            heard: OnceLock::new(),
+            turns,
+        })
     }
 
     /// A client that drops a silent connection. The next request resolves the name again, and does not
@@ -153,7 +201,15 @@ impl Client {
         tls: Option<Arc<ClientTls>>,
     ) -> Arc<Self> {
         let (router, (peers, turns)) = (Arc::new(NoRequests), Default::default());
-        Arc::new(Self { peers, router, credentials, tls, is_between_nodes: true, turns })
+        Arc::new(Self {
+            peers,
+            router,
+            credentials,
+            tls,
+            is_between_nodes: true,
+            heard: OnceLock::new(),
+            turns,
+        })
     }
 
     /// How connections are encrypted; `None` for plain connections.
@@ -192,7 +248,19 @@ impl Client {
         request: &Request,
         timeout: Duration,
     ) -> Result<Frame, CallError> {
-        self.call_with_slices(address, request, Vec::new(), timeout).await
+        let Some(heard) = self.heard.get() else {
+            return self.call_with_slices(address, request, Vec::new(), timeout).await;
+        };
+        let timeout = heard.timeout_for(address, timeout)?;
+        let result = self.call_with_slices(address, request, Vec::new(), timeout).await;
+        heard.note(address, request.code, &result);
+        result
+    }
+
+    /// From now on, a server that has let a call time out gets no further ones, and the first call to a
+    /// server waits no longer than `usual`.
+    pub(crate) fn ask_silent_ones_once(&self, usual: Duration) {
+        drop(self.heard.set(Hearing::new(usual)));
     }
 
     /// Like [`Client::call`], with `slices` of mapped files after the body.
@@ -421,5 +489,29 @@ mod tests {
         }
         tokio::time::resume();
         assert_ne!(connection().await, first);
+    }
+
+    #[tokio::test]
+    async fn an_inquiry_sends_a_silent_server_one_request() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, usual) =
+            (listener.local_addr().unwrap().to_string(), std::time::Duration::from_millis(50));
+        let client = Client::new(std::sync::Arc::new(super::NoRequests));
+        client.connection(&address, usual * 1000).await.unwrap();
+        client.ask_silent_ones_once(usual);
+        for _ in 0..3 {
+            let result =
+                client.call(&address, &Request::bare(RequestCode::HeartBeat), usual * 1000).await;
+            assert!(
+                matches!(result, Err(super::CallError::Timeout { after, .. }) if after == usual)
+            );
+        }
+        client.close().await;
+        let mut bytes = Vec::new();
+        tokio::io::AsyncReadExt::read_to_end(&mut listener.accept().await.unwrap().0, &mut bytes)
+            .await
+            .unwrap();
+        let mut bytes = bytes::BytesMut::from(&bytes[..]);
+        assert_eq!(std::iter::from_fn(|| super::Frame::take(&mut bytes).unwrap()).count(), 1);
     }
 }

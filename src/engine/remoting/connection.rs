@@ -34,7 +34,6 @@ use super::outbox::{Outbox, Writing};
 use super::socket::{self, SharedStream};
 use super::unread::{MOST_OF_ONE, STEP, Unread};
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::util::addresses::Ends;
 
 /// Smallest read buffer in bytes, for connections with little traffic.
@@ -151,9 +150,9 @@ enum Side {
     Client,
 }
 
-/// Is told how long requests have waited for their answers.
+/// Is told the answer to each request, and how long it has taken.
 pub(crate) trait AnswerLog: Send + Sync {
-    fn answered(&self, request: RequestCode, answer: ResponseCode, took: Duration);
+    fn answered(&self, connection: u64, request: &Frame, answer: ResponseCode, took: Duration);
 }
 
 /// A connection, shared by its task and all threads that send on it.
@@ -315,7 +314,7 @@ impl Connection {
     /// Tells the [`AnswerLog`], if there is one, that `request` is answered with `code`.
     pub(crate) fn log_answer(&self, request: &Frame, code: ResponseCode) {
         if let Some((log, arrived)) = self.answer_log.get().zip(request.arrived) {
-            log.answered(request.request_code(), code, arrived.elapsed());
+            log.answered(self.id(), request, code, arrived.elapsed());
         }
     }
 

@@ -65,6 +65,23 @@ impl Store {
         self.min_offset(topic, queue) <= first && !self.is_on_disk(topic, queue, first)
     }
 
+    /// The queues that `topic` has in the store, whatever its settings say.
+    pub(crate) fn queue_ids(&self, topic: &str) -> Vec<QueueId> {
+        self.queues.ids_of(topic)
+    }
+
+    /// The first offset that a queue will have when the log begins at `log_min`. Blocks.
+    pub(crate) fn min_offset_after(
+        &self,
+        topic: &str,
+        id: QueueId,
+        log_min: PhysicalOffset,
+    ) -> Result<QueueOffset, StoreError> {
+        let Some(queue) = self.find_queue(topic, id) else { return Ok(QueueOffset(0)) };
+        let files = queue.files.lock();
+        self.queues.files.first_held(&queue, files.first, log_min)
+    }
+
     /// Blocks until the queues have all messages that are in the log now. Fails if dispatch is stuck.
     pub(super) fn await_queues(&self) -> Result<(), StoreError> {
         let is_done = !self.is_damaged(self.dispatched_to())

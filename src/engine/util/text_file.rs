@@ -29,6 +29,26 @@ pub fn backup_path(path: &Path) -> PathBuf {
     with_suffix(path, ".bak")
 }
 
+/// Appends to a log. A file of `max_len` bytes gets the suffix `.1`, and older ones the next number, up to 4.
+pub(crate) fn append_rotating(path: &Path, lines: &[u8], max_len: u64) -> io::Result<()> {
+    const OLD_FILES: u32 = 4;
+    let open = || File::options().create(true).append(true).open(path);
+    let mut file = open()?;
+    // Another process can have replaced the file before the lock was free.
+    if file.metadata()?.len() >= max_len
+        && file.try_lock().is_ok()
+        && fs::metadata(path)?.len() >= max_len
+    {
+        let old = |number: u32| with_suffix(path, &format!(".{number}"));
+        for number in (1..OLD_FILES).rev().filter(|number| old(*number).exists()) {
+            fs::rename(old(number), old(number + 1))?;
+        }
+        fs::rename(path, old(1))?;
+        file = open()?;
+    }
+    file.write_all(lines)
+}
+
 /// Replaces the text of `path` and keeps its permissions. Creates the directory if it is missing.
 pub fn replace(path: &Path, text: &str) -> io::Result<()> {
     Replacement::begin(path)?.finish(text)

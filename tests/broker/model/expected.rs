@@ -50,6 +50,8 @@ pub struct Message {
     /// The unacknowledged messages with its key that the ordered group got before it in the same answer.
     behind: Vec<usize>,
     claims: BTreeMap<Group, Claim>,
+    /// The groups that had not got it when it was cleaned or skipped, each with its offset.
+    missed: BTreeMap<Group, QueueOffset>,
 }
 
 impl Message {
@@ -74,6 +76,7 @@ impl Message {
             is_deferred: false,
             repeats: 0,
             behind: Vec::new(),
+            missed: BTreeMap::new(),
             claims,
         }
     }
@@ -91,6 +94,16 @@ impl Message {
     /// Whether it is in its queue, or has no exact time and can arrive during the current step.
     fn may_be_stored(&self) -> bool {
         !self.copies.is_empty() || matches!(self.fate, Fate::Due(from, until) if from < until)
+    }
+
+    /// Notes that `group` will not get the message, if it is sure that it has not got it yet.
+    fn miss(&mut self, group: Group) {
+        if let ([(offset, _)], Some(Claim::Owed)) = (&self.copies[..], self.claims.get(&group))
+            && self.is_owed(group)
+            && self.repeats == 0
+        {
+            self.missed.insert(group, *offset);
+        }
     }
 
     fn set(&mut self, group: Group, claim: Claim) {
@@ -121,7 +134,10 @@ impl Expected {
         latest: TimestampMs,
     ) -> Result<(), Finding> {
         for (number, message) in self.0.iter_mut().enumerate() {
-            message.is_cleaned |= message.copies.iter().any(|(_, at)| *at < log_start);
+            if message.copies.iter().any(|(_, at)| *at < log_start) {
+                GROUPS.into_iter().for_each(|group| message.miss(group));
+                message.is_cleaned = true;
+            }
             message.copies = copies.remove(&number).unwrap_or_default();
         }
         self.find("stored too often", |m| m.copies.len() > 1 + m.repeats)?;
@@ -168,6 +184,32 @@ impl Expected {
         self.find(&format!("{group:?} never got"), |message| message.is_owed(group))
     }
 
+    /// Checks that the `survey` of a group has each message in its ledger that the group has passed without getting it.
+    pub fn accounted_for(&self, group: Group, survey: &serde_json::Value) -> Result<(), Finding> {
+        let list = |key: &str| survey[key].as_array().into_iter().flatten();
+        self.find(&format!("is not in the ledger {} of {group:?}", survey["losses"]), |message| {
+            let Some(offset) = message.missed.get(&group).filter(|_| message.fate != Fate::Never)
+            else {
+                return false;
+            };
+            let (offset, queue) = (Some(offset.0), message.queue.0);
+            let is_passed = list("topics").any(|own| {
+                own["topic"] == message.topic
+                    && own["queues"][queue as usize]["next"].as_i64() > offset
+            });
+            let mut losses = list("losses")
+                .filter(|own| own[0] == message.topic && own[1] == queue)
+                .map(|own| &own[2]["offsets"]);
+            is_passed
+                && !losses
+                    .any(|range| (range["start"].as_i64()..range["end"].as_i64()).contains(&offset))
+        })
+    }
+
+    pub fn forget_missed(&mut self, group: Group) {
+        self.0.iter_mut().for_each(|message| _ = message.missed.remove(&group));
+    }
+
     /// Checks and notes one answer to a consumer that acknowledges each message.
     pub fn received(
         &mut self,
@@ -202,6 +244,7 @@ impl Expected {
                 self.0[number].behind =
                     earlier.filter(|n| self.0[*n].is_ordered_with(&self.0[number])).collect();
             }
+            self.0[number].missed.remove(&group);
             if self.0[number].is_owed(group) {
                 self.0[number].set(group, Claim::Held(invisible_until));
             }
@@ -225,6 +268,7 @@ impl Expected {
         }
         let message = &mut self.0[number];
         // It is repeated if one of the earlier messages is, so that the consumer handles them in order.
+        message.missed.remove(&group);
         let waits = group == Group::Ordered && !message.behind.is_empty();
         // After a crash, another copy of a delayed message can still arrive.
         let claim = if waits || message.repeats > 0 { Claim::Free } else { Claim::Done };
@@ -238,10 +282,14 @@ impl Expected {
             message.claims.entry(Group::Mixed).and_modify(Claim::forget);
         }
         numbers.iter().for_each(|&number| self.0[number].set(Group::Mixed, Claim::Free));
+        numbers.iter().for_each(|&number| _ = self.0[number].missed.remove(&Group::Mixed));
     }
 
     pub fn reset(&mut self, group: Group, topic: &str, to_end: bool) {
         for message in self.of(topic).filter(|message| message.may_be_stored()) {
+            if to_end {
+                message.miss(group);
+            }
             let is_sure = message.repeats == 0 && !message.copies.is_empty();
             let skipped = if is_sure { Claim::Done } else { Claim::Free };
             message.set(group, if to_end { skipped } else { Claim::Owed });
@@ -253,6 +301,7 @@ impl Expected {
     }
 
     pub fn group_deleted(&mut self, group: Group) {
+        self.forget_missed(group);
         let stored = self.0.iter_mut().filter(|message| message.may_be_stored());
         stored.for_each(|message| message.set(group, Claim::Free));
     }

@@ -5,6 +5,7 @@ use std::mem;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::broker::losses::survey;
 use rmq::engine::namesrv::Running;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::stats::ConsumeStats;
@@ -174,6 +175,8 @@ impl History {
     async fn promote(&mut self) -> Result<(), Finding> {
         let Some(mut slave) = self.slave.take() else { return Ok(()) };
         caught_up(&self.machine.running, &slave.running).await;
+        // A slave copies the ledger every 10 s, which is longer than a history.
+        GROUPS.into_iter().for_each(|group| self.expected.forget_missed(group));
         slave.role.clear();
         // The slave ends first, so that it copies nothing that a stopping master writes.
         slave.restart(Stop::Kill).await;
@@ -360,6 +363,7 @@ impl History {
         }
         for group in GROUPS {
             self.check_offsets(group).await?;
+            self.expected.accounted_for(group, &survey(&self.machine.peer, &group.name()).await)?;
         }
         Ok(())
     }
@@ -580,7 +584,9 @@ impl History {
         self.expected.pulled(topic, queue_id, &numbers);
         let (consumer_group, topic) = (group.as_str().into(), topic.into());
         let commit = UpdateConsumerOffsetHeader { consumer_group, topic, queue_id, commit_offset };
-        self.confirmed(Request::new(RequestCode::UpdateConsumerOffset, &commit)).await.map(drop)
+        let mut commit = Request::new(RequestCode::UpdateConsumerOffset, &commit);
+        commit.fields.set("isProgress", "true");
+        self.confirmed(commit).await.map(drop)
     }
 
     async fn reset(&mut self, group: Group, topic: &str, to_end: bool) -> Result<(), Finding> {

@@ -6,6 +6,7 @@ pub mod config_set;
 pub mod consume_stats;
 pub(crate) mod damage;
 pub(crate) mod drain;
+pub(crate) mod forget;
 pub mod list;
 pub mod producers;
 pub mod status;

@@ -8,6 +8,7 @@ use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::protocol::headers::own::RMQ_VERSION;
 
 /// Show the runtime statistics of brokers
 ///
@@ -41,7 +42,7 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs, keys: &[String]) -> Rows<Ent
     let (mut rows, asked) = cli.with_admin(async |admin| {
         let brokers = target.brokers(&admin).await?;
         let (mut rows, mut asked) = (Vec::new(), Vec::new());
-        for (broker, figures) in admin.broker_figures(brokers).await {
+        for (broker, figures) in admin.figures_of_each(brokers, Some(RMQ_VERSION)).await {
             match figures {
                 Ok(figures) => {
                     rows.extend(figures.into_iter().map(|(key, value)| EntryRow {

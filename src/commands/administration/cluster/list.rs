@@ -7,7 +7,6 @@ use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
 use crate::engine::admin::view::{BrokerLoad, BrokerRow, GroupPlace};
 
 /// Show the brokers of a cluster and their load
@@ -41,8 +40,20 @@ impl Command for ClusterList {
 }
 
 pub(crate) fn fetch(cli: &Cli, cluster: Option<&str>) -> Rows<BrokerRow> {
-    let config = cli.client_config()?;
-    let mut rows = cli.block_on(async { Ok(Admin::with_config(config).cluster_list().await?) })?;
+    let mut rows = cli.inquire(async |admin| {
+        let rows = admin.cluster_list().await?;
+        // The rows of a group with failover name its missing members themselves.
+        admin
+            .note_vanished(&|absent| {
+                rows.iter().any(|row| {
+                    row.broker_name == absent.name
+                        && row.group.is_none()
+                        && cluster.is_none_or(|own| *row.cluster == *own)
+                })
+            })
+            .await;
+        Ok(rows)
+    })?;
     if let Some(wanted) = cluster {
         let known: Vec<String> = rows.iter().map(|row| row.cluster.to_string()).collect();
         rows.retain(|row| row.cluster.as_str() == wanted);

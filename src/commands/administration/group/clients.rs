@@ -17,8 +17,8 @@ use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// List the online members of a consumer group
 ///
-/// SUBSCRIPTIONS is the same in all rows, because all members of a group must have the same
-/// subscriptions. If no member is online, the table is empty and the exit code is 0.
+/// SUBSCRIPTIONS are those that each member reports. They must be the same in all rows, or the members drop
+/// messages for each other. If no member is online, the table is empty and the exit code is 0.
 #[derive(Debug, clap::Args)]
 pub struct GroupClients {
     /// Name of the consumer group
@@ -42,14 +42,39 @@ impl Command for GroupClients {
 
 pub(crate) fn fetch(cli: &Cli, group: &str, broker: Option<&str>) -> Rows<MemberRow> {
     let group = GroupName::from(group);
-    let online = cli.with_admin(async |admin| {
+    let rows = cli.with_admin(async |admin| {
         let online = match broker {
             Some(address) => admin.group_connections_at(&group, address).await,
             None => admin.group_connections(&group).await,
         };
-        online.map_err(|error| never_online(&group, error))
+        let mut rows =
+            online.map_err(|error| never_online(&group, error))?.map(rows).unwrap_or_default();
+        // A broker keeps only the subscriptions of the last heartbeat.
+        if rows.len() > 1 {
+            let infos = admin
+                .running_infos(
+                    &group,
+                    rows.iter().map(|row| row.client_id.clone()).collect(),
+                    false,
+                )
+                .await;
+            for (row, (client, info)) in rows.iter_mut().zip(infos) {
+                match info {
+                    Ok(info) => {
+                        row.subscriptions = info
+                            .subscription_set
+                            .into_iter()
+                            .map(|own| (own.topic, own.sub_string))
+                            .collect_sorted()
+                    }
+                    Err(error) => cli.out.warn(&format!(
+                        "{client} is shown with the subscriptions of its group: {error}"
+                    )),
+                }
+            }
+        }
+        Ok(rows)
     })?;
-    let rows = online.map(rows).unwrap_or_default();
     if rows.is_empty() {
         cli.out.note(&format!("Consumer group {group} has no members online"));
     }

@@ -1,18 +1,28 @@
-//! `rmq group describe`: show the settings of a consumer group on each broker.
+//! `rmq group describe`: show the settings and the state of a consumer group.
+
+use std::borrow::Borrow;
+
+use serde::Serialize;
 
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::or_dash;
+use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
-use crate::engine::admin::view::GroupConfigRow;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::names::GroupName;
-use crate::engine::util::text::escaping::quoted;
+use crate::engine::admin::Admin;
+use crate::engine::admin::groups::trouble::{BLOCKED_MS, Blocker, LossRow};
+use crate::engine::admin::view::{GroupConfigRow, GroupRow};
 
-/// Show the settings of a consumer group on each broker
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::names::{ClientId, GroupName};
+use crate::engine::util::text::escaping::{one_line, quoted};
+
+/// Show a consumer group: settings, lag, losses and blocked queues
+///
+/// The table has the settings on each broker. Below it are the members, the lag, the messages that the group has
+/// lost, and those that block a queue.
 ///
 /// RETRIES is the number of retries before a message becomes a dead-letter message. READ FROM
 /// contains two broker ids: the broker that members normally read from, and the one that they read
@@ -28,25 +38,109 @@ impl Command for GroupDescribe {
         &["rmq group describe my-group", "rmq group describe my-group -o yaml"];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
-    const JSON: &'static [JsonForm] = &[JsonForm::rows::<GroupConfigRow>("")];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<GroupOnOne>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        cli.out.report(fetch(cli, &self.group)?)
+        let Report { found, ending } = fetch(cli, &self.group)?;
+        cli.out.list(&found)?;
+        if cli.out.is_table() {
+            tell_state(cli, &self.group, &found);
+        }
+        ending
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, group: &str) -> Rows<GroupConfigRow> {
+pub(crate) fn fetch(cli: &Cli, group: &str) -> Rows<GroupOnOne> {
     let group = GroupName::from(group);
-    let rows = cli.with_admin(async |admin| Ok(admin.group_configs(&group).await?))?;
+    let rows = cli.inquire(async |admin| describe(&admin, &group).await)?;
     if rows.is_empty() {
         return Err(unknown(&group));
     }
 
     let ending = conclude(
         "brokers did not return the settings of the consumer group",
-        rows.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
+        rows.iter().map(|row| (row.settings.address.as_str(), row.settings.error.as_ref())),
     );
     Ok(Report { found: rows, ending })
+}
+
+/// A consumer group on one broker.
+#[derive(Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct GroupOnOne {
+    #[serde(flatten)]
+    pub(crate) settings: GroupConfigRow,
+    /// The figures of the group on all brokers.
+    total: GroupRow,
+    /// Client ids of the members.
+    members: Vec<ClientId>,
+    /// What the group has lost on this broker.
+    pub(crate) losses: Vec<LossRow>,
+    /// The messages that block queues of this broker.
+    pub(crate) blockers: Vec<Blocker>,
+}
+
+async fn describe(admin: &Admin, group: &GroupName) -> CommandResult<Vec<GroupOnOne>> {
+    let (settings, state) = tokio::try_join!(admin.group_configs(group), admin.group_state(group))?;
+    let members = admin.member_infos(group, &state).await;
+    let (mut losses, mut blockers) = (state.losses(), state.blockers(&members, BLOCKED_MS));
+    for blocker in &mut blockers {
+        admin.identify(&state, blocker).await;
+    }
+    let rows = settings.into_iter().map(|settings| GroupOnOne {
+        total: state.row(group.clone(), &members),
+        members: members.keys().cloned().collect(),
+        losses: losses.extract_if(.., |loss| loss.broker_name == settings.broker_name).collect(),
+        blockers: blockers
+            .extract_if(.., |own| own.queue.broker_name == settings.broker_name)
+            .collect(),
+        settings,
+    });
+    Ok(rows.collect())
+}
+
+/// Prints what the table lacks as notes, so that scripts can read the table.
+fn tell_state(cli: &Cli, group: &str, rows: &[GroupOnOne]) {
+    let Some(GroupOnOne { total, members, .. }) = rows.first() else { return };
+    let members = members.iter().map(|client| one_line(client)).collect::<Vec<_>>().join(", ");
+    cli.out
+        .note(&format!("Members: {}", if members.is_empty() { "none online" } else { &members }));
+    let age =
+        total.behind_ms.map(|ms| format!(", the oldest {} s old", ms / 1000)).unwrap_or_default();
+    cli.out.note(&format!(
+        "Lag: {} messages{age}. Consumed: {:.2} messages per second",
+        total.diff_total, total.consume_tps
+    ));
+    let (losses, blockers) =
+        (|| rows.iter().flat_map(|row| &row.losses), || rows.iter().flat_map(|row| &row.blockers));
+    for LossRow { messages, topic, broker_name, cause, last, acknowledged, .. } in losses() {
+        let lead = if *acknowledged { "Not received" } else { "Lost" };
+        cli.out.note(&format!(
+            "{lead}: {messages} of {topic} on {broker_name}, {} ({})",
+            cause.name(),
+            local_time(*last)
+        ));
+    }
+    if losses().any(|loss| !loss.acknowledged) {
+        cli.out.note("hint: `rmq doctor` says what to do about the losses");
+    }
+    for own in blockers() {
+        let holder = own
+            .client_id
+            .as_ref()
+            .map(|client| format!(", held by {}", one_line(client)))
+            .unwrap_or_default();
+        let id = or_dash(own.msg_id.as_deref().map(one_line));
+        cli.out.note(&format!(
+            "Blocked for {} s: {} on {}, message {id}{holder}",
+            own.blocked_ms / 1000,
+            own.place(),
+            own.queue.broker_name
+        ));
+    }
+    if blockers().next().is_some() {
+        cli.out.note(&format!("hint: rmq group unblock {}", quoted(group)));
+    }
 }
 
 /// Creates the error for a group that does not exist on any broker.
@@ -67,27 +161,57 @@ impl View for GroupConfigRow {
     const SPARE: &'static [&'static str] = &["CLUSTER", "ADDRESS", "RETRY QUEUES", "READ FROM"];
 
     fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("CLUSTER", |r: &Self| r.cluster.to_string()),
-            Column::text("BROKER", |r| r.broker_name.to_string()),
-            Column::text("ADDRESS", |r| r.address.clone()),
-            Column::text("ENABLED", |r| setting(r, |c| yes_or_no(c.consume_enable))),
-            Column::text("BROADCASTING", |r| setting(r, |c| yes_or_no(c.consume_broadcast_enable))),
-            Column::number("RETRIES", |r| setting(r, |c| c.retry_max_times.to_string())),
-            Column::number("RETRY QUEUES", |r| setting(r, |c| c.retry_queue_nums.to_string())),
-            Column::text("IN ORDER", |r| setting(r, |c| yes_or_no(c.consume_message_orderly)))
-                .wide(),
-            Column::text("READ FROM", |r| {
-                setting(r, |c| format!("{},{}", c.broker_id, c.which_broker_when_consume_slowly))
-            }),
-            Column::text("NOTIFY MEMBERS", |r: &Self| {
-                setting(r, |c| yes_or_no(c.notify_consumer_ids_changed_enable))
-            })
-            .wide(),
-        ]
+        columns()
     }
 
     fn name(&self) -> String {
         self.broker_name.to_string()
     }
+}
+
+impl Borrow<GroupConfigRow> for GroupOnOne {
+    fn borrow(&self) -> &GroupConfigRow {
+        &self.settings
+    }
+}
+
+impl View for GroupOnOne {
+    const SPARE: &'static [&'static str] = GroupConfigRow::SPARE;
+
+    fn columns() -> Vec<Column<Self>> {
+        columns()
+    }
+
+    fn name(&self) -> String {
+        self.settings.name()
+    }
+}
+
+fn columns<R: Borrow<GroupConfigRow>>() -> Vec<Column<R>> {
+    vec![
+        Column::text("CLUSTER", |r: &R| r.borrow().cluster.to_string()),
+        Column::text("BROKER", |r: &R| r.borrow().broker_name.to_string()),
+        Column::text("ADDRESS", |r: &R| r.borrow().address.clone()),
+        Column::text("ENABLED", |r: &R| setting(r.borrow(), |c| yes_or_no(c.consume_enable))),
+        Column::text("BROADCASTING", |r: &R| {
+            setting(r.borrow(), |c| yes_or_no(c.consume_broadcast_enable))
+        }),
+        Column::number("RETRIES", |r: &R| setting(r.borrow(), |c| c.retry_max_times.to_string())),
+        Column::number("RETRY QUEUES", |r: &R| {
+            setting(r.borrow(), |c| c.retry_queue_nums.to_string())
+        }),
+        Column::text("IN ORDER", |r: &R| {
+            setting(r.borrow(), |c| yes_or_no(c.consume_message_orderly))
+        })
+        .wide(),
+        Column::text("READ FROM", |r: &R| {
+            setting(r.borrow(), |c| {
+                format!("{},{}", c.broker_id, c.which_broker_when_consume_slowly)
+            })
+        }),
+        Column::text("NOTIFY MEMBERS", |r: &R| {
+            setting(r.borrow(), |c| yes_or_no(c.notify_consumer_ids_changed_enable))
+        })
+        .wide(),
+    ]
 }

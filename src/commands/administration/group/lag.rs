@@ -12,8 +12,8 @@ use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
 /// Show how far consumer groups are behind, and when they catch up
 ///
 /// Compares the rate at which each group consumes with the rate of its topics, both over the last
-/// minute. A group is up to date if it consumes its lag within 10 s. For a group that filters by tag,
-/// the estimate is too pessimistic, because brokers do not count the skipped messages.
+/// minute. A group is up to date if it consumes its lag within 10 s. CONSUMED/s counts the messages
+/// that members have finished, and those that the filter of the group has rejected.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GroupLag {
     /// Only this consumer group
@@ -35,9 +35,8 @@ impl Command for GroupLag {
 }
 
 pub(crate) fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<GroupOutlook> {
-    let mut rows = cli.with_admin(async |admin| {
-        Ok(admin.group_outlook(with_internal || only.is_some()).await?)
-    })?;
+    let mut rows = cli
+        .inquire(async |admin| Ok(admin.group_outlook(with_internal || only.is_some()).await?))?;
     if let Some(group) = only {
         let names = || rows.iter().map(|own| own.row.group.as_str());
         if names().all(|name| name != group) {

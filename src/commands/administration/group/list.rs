@@ -13,7 +13,7 @@ use crate::engine::protocol::version::version_name;
 /// List consumer groups with their members and kinds of client
 ///
 /// Lists the consumer groups that brokers know. LAG is the number of messages
-/// that a group has not consumed yet, and BEHIND is the age of the last message that it has consumed.
+/// that a group has not consumed yet, and BEHIND is the age of the oldest of them.
 /// -o wide also shows the lowest client version among the
 /// members.
 #[derive(Debug, clap::Args)]
@@ -30,7 +30,7 @@ impl Command for GroupList {
 }
 
 pub(crate) fn fetch(cli: &Cli) -> Rows<GroupRow> {
-    let rows = cli.with_admin(async |admin| Ok(admin.group_list().await?))?;
+    let rows = cli.inquire(async |admin| Ok(admin.group_list().await?))?;
     if rows.is_empty() {
         cli.out.note("No consumer groups");
     }

@@ -6,8 +6,10 @@ pub mod delete;
 pub mod describe;
 pub(crate) mod lag;
 pub mod list;
+pub(crate) mod losses;
 pub mod progress;
 pub mod running_info;
+pub(crate) mod unblock;
 
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 

@@ -8,6 +8,7 @@ use crate::commands::output::changes::{conclude, results};
 use crate::commands::output::report::Report;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
+use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::view::{GroupProgress as Progress, ProgressRow};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::names::{GroupName, TopicName};
@@ -51,7 +52,23 @@ pub(crate) fn fetch(
     topic: Option<&str>,
 ) -> CommandResult<Report<Progress>> {
     let (group, topic) = (GroupName::from(group), topic.map(TopicName::from));
-    let progress = cli.with_admin(async |admin| progress(&admin, &group, topic.as_ref()).await)?;
+    let progress = cli.inquire(async |admin| {
+        let (progress, survey) =
+            tokio::join!(progress(&admin, &group, topic.as_ref()), admin.survey(Some(&group)));
+        let (progress, survey) = (progress?, survey?);
+        let topics = survey
+            .groups
+            .values()
+            .flat_map(GroupState::topics)
+            .filter(|(_, own)| topic.as_ref().is_none_or(|only| *only == own.topic));
+        let is_on_apache = survey.groups.values().any(|state| state.is_on_apache);
+        let consume_tps = if is_on_apache {
+            progress.consume_tps
+        } else {
+            topics.fold(0.0, |sum, (_, own)| sum + own.finished_tps)
+        };
+        Ok(Progress { consume_tps, ..progress })
+    })?;
     let answered = progress.queues.iter().map(|queue| (queue.broker_name.as_str(), None));
     let ending = conclude("results are missing", answered.chain(results(&progress.failures)));
     Ok(Report { found: progress, ending })

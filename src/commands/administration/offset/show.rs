@@ -35,7 +35,7 @@ impl Command for OffsetShow {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let (group, topic) = (GroupName::from(self.group), TopicName::from(self.topic));
-        let places = cli.with_admin(async |admin| Ok(admin.places(&group, &topic).await?))?;
+        let places = cli.inquire(async |admin| Ok(admin.places(&group, &topic).await?))?;
         let nothing = |row: &OffsetRow| row.offset.is_none() && row.failure.is_none();
         let rows: Vec<OffsetRow> = places
             .into_iter()

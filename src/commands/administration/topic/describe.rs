@@ -48,7 +48,7 @@ impl Command for TopicDescribe {
 
 pub(crate) fn fetch(cli: &Cli, topic: &str) -> CommandResult<Report<Description>> {
     let topic = TopicName::from(topic);
-    let (description, status) = cli.with_admin(async |admin| {
+    let (description, status) = cli.inquire(async |admin| {
         let route = admin.topic_route(&topic).await?;
         let status = admin.topic_status(&topic).await?;
         let groups = admin.groups_of(&topic).await?;

@@ -7,7 +7,6 @@ use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
 use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::topics::usage::TopicUsage;
 use crate::engine::admin::view::TopicRow;
@@ -45,17 +44,17 @@ impl Command for TopicList {
         if self.usage {
             return cli.out.report(usage(cli, self.internal)?);
         }
-        let admin = Admin::with_config(cli.client_config()?);
+
         if self.groups {
-            let rows = cli.block_on(async { Ok(admin.topic_list_with_groups().await?) })?;
+            let rows = cli.inquire(async |admin| Ok(admin.topic_list_with_groups().await?))?;
             cli.out.list(&rows)?;
             return conclude(
                 "topics could not be looked up",
                 rows.iter().map(|row| (row.topic.as_str(), row.error.as_ref())),
             );
         }
-        let (names, brokers) =
-            cli.block_on(async { Ok((admin.topic_names().await?, admin.all_brokers().await?)) })?;
+        let (names, brokers) = cli
+            .inquire(async |admin| Ok((admin.topic_names().await?, admin.all_brokers().await?)))?;
         let rows: Vec<NameRow> = names
             .iter()
             .map(|topic| NameRow {
@@ -68,7 +67,7 @@ impl Command for TopicList {
 }
 
 pub(crate) fn usage(cli: &Cli, with_internal: bool) -> Rows<TopicUsage> {
-    let found = cli.with_admin(async |admin| Ok(admin.topic_usage(with_internal).await?))?;
+    let found = cli.inquire(async |admin| Ok(admin.topic_usage(with_internal).await?))?;
     let asked = found.iter().map(|row| (row.topic.as_str(), row.error.as_ref()));
     Ok(Report { ending: conclude("topics have incomplete data", asked), found })
 }

@@ -7,7 +7,6 @@ use crate::commands::cli::values::local_time;
 use crate::commands::output::changes::{conclude, results};
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
 use crate::engine::admin::view::QueueRow;
 use crate::engine::protocol::names::TopicName;
 
@@ -33,9 +32,8 @@ impl Command for TopicStatus {
 }
 
 pub(crate) fn fetch(cli: &Cli, topic: &str) -> Rows<QueueRow> {
-    let admin = Admin::with_config(cli.client_config()?);
     let topic = TopicName::from(topic);
-    let status = cli.block_on(async { Ok(admin.topic_status(&topic).await?) })?;
+    let status = cli.inquire(async |admin| Ok(admin.topic_status(&topic).await?))?;
 
     let brokers: std::collections::BTreeSet<_> =
         status.queues.iter().map(|queue| queue.broker_name.as_str()).collect();

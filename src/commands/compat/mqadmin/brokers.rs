@@ -14,6 +14,7 @@ use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::admin::view::BrokerLoad;
 use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::five::reports::FIELDS_OF_5;
 use crate::engine::util::clock::TimestampMs;
 
 /// Default timeout of `brokerConsumeStats` in milliseconds, as in Apache's command.
@@ -28,7 +29,7 @@ pub fn clusters(call: &Call<'_>) -> CommandResult {
                 Some(cluster) => admin.brokers_of(&Target::Cluster(cluster.into())).await?,
                 None => admin.all_brokers().await?,
             };
-            let rows = admin.figures_of_each(brokers, call.is_5()).await;
+            let rows = admin.figures_of_each(brokers, call.is_5().then_some(FIELDS_OF_5)).await;
             match (call.has('m'), call.is_5()) {
                 (true, _) => print_totals(call, &rows),
                 (false, false) => print_loads(call, &rows),
@@ -174,7 +175,9 @@ fn print_totals(call: &Call<'_>, rows: &[Figures]) {
 pub fn status(call: &Call<'_>) -> CommandResult {
     let target = call.target()?;
     call.with_admin(async |admin| {
-        let rows = admin.figures_of_each(admin.brokers_of(&target).await?, call.is_5()).await;
+        let rows = admin
+            .figures_of_each(admin.brokers_of(&target).await?, call.is_5().then_some(FIELDS_OF_5))
+            .await;
         for (broker, figures) in &rows {
             let prefix = match target {
                 Target::Broker(_) => String::new(),

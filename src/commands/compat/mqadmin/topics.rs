@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::call::Call;
 use super::succeeded;
 use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::java_text::{double, front, map, pretty_json_5, time_ms};
+use crate::commands::compat::java_text::{double, front, half_up, map, pretty_json_5, time_ms};
 use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::Admin;
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
@@ -364,9 +364,9 @@ pub fn traffic(call: &Call<'_>) -> CommandResult {
 }
 
 fn print_traffic(call: &Call<'_>, traffic: &TopicTraffic, active_only: bool) {
-    let TopicTraffic { in_tps, in_day, .. } = traffic;
+    let (in_tps, in_day) = (half_up(traffic.in_tps), traffic.in_day);
     let topic = front(&traffic.topic, 64);
-    if traffic.groups.is_empty() && (!active_only || *in_day > 0) {
+    if traffic.groups.is_empty() && (!active_only || in_day > 0) {
         let (none, no_consumer) = ("", "NO_CONSUMER");
         call.line(format_args!(
             "{topic:<64}  {none:<64} {:>12} {in_tps:>11.2} {none:>11} {in_day:>14} {no_consumer:>14}",
@@ -374,8 +374,8 @@ fn print_traffic(call: &Call<'_>, traffic: &TopicTraffic, active_only: bool) {
         ));
     }
     for group in &traffic.groups {
-        let (behind, out_tps, out_day) = (group.behind, group.out_tps, group.out_day);
-        if active_only && *in_day <= 0 && out_day <= 0 {
+        let (behind, out_tps, out_day) = (group.behind, half_up(group.out_tps), group.out_day);
+        if active_only && in_day <= 0 && out_day <= 0 {
             continue;
         }
         let name = front(&group.group, 64);

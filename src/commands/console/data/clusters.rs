@@ -9,6 +9,8 @@ use parking_lot::Mutex;
 use super::history::History;
 use crate::commands::administration::context::{Context, Contexts};
 use crate::commands::cli::common_args::GlobalArgs;
+use crate::commands::console::data::lookout::Lookout;
+use crate::commands::diagnosis::doctor::seen::cluster_file;
 
 /// Most contexts with a history, besides the console's own cluster.
 const MOST_RECORDED: usize = 8;
@@ -21,6 +23,7 @@ pub struct Cluster {
     pub name_servers: String,
     pub global: GlobalArgs,
     pub history: History,
+    pub lookout: Lookout,
 }
 
 /// Which contexts a user can switch to.
@@ -42,8 +45,14 @@ pub struct Clusters {
 
 impl Clusters {
     pub fn new(global: GlobalArgs, name_servers: String, directory: PathBuf) -> Self {
-        let history = History::open(directory.join(file_name(&name_servers)));
-        let own = Arc::new(Cluster { context: None, name_servers, global, history });
+        let history = History::open(directory.join(cluster_file("history", &name_servers)));
+        let own = Arc::new(Cluster {
+            context: None,
+            name_servers,
+            global,
+            history,
+            lookout: Lookout::default(),
+        });
         Self { own, directory, others: Mutex::default() }
     }
 
@@ -72,7 +81,8 @@ impl Clusters {
             context: Some(name.to_owned()),
             name_servers: context.namesrv.clone(),
             global,
-            history: History::open(self.directory.join(file_name(&context.namesrv))),
+            lookout: Lookout::default(),
+            history: History::open(self.directory.join(cluster_file("history", &context.namesrv))),
         });
         if others.len() >= MOST_RECORDED && !others.contains_key(name) {
             others.pop_first();
@@ -80,11 +90,6 @@ impl Clusters {
         others.insert(name.to_owned(), (context.clone(), cluster.clone()));
         cluster
     }
-}
-
-fn file_name(name_servers: &str) -> String {
-    let plain = |c: char| if c.is_alphanumeric() { c } else { '-' };
-    format!("history-{}.json", name_servers.chars().map(plain).take(100).collect::<String>())
 }
 
 /// Reads the contexts that are within `reach`.

@@ -14,6 +14,7 @@ use crate::commands::messages::dlq;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
 use crate::commands::output::report::Rows;
+use crate::engine::admin::cluster::log_end;
 use crate::engine::admin::view::BrokerRow;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
@@ -40,7 +41,10 @@ pub fn node_line(broker: &str, node: &str) -> String {
 
 /// Figures of one moment, by line.
 #[derive(Default)]
-pub struct Sample(BTreeMap<String, f32>);
+pub struct Sample(BTreeMap<String, f32>, LogEnds);
+
+/// The end of the commit log of each master. Logs only grow, so they tell a cluster from a new one at its address.
+type LogEnds = BTreeMap<String, i64>;
 
 impl Sample {
     fn add(&mut self, line: &str, figure: Option<f64>) {
@@ -56,6 +60,17 @@ impl Sample {
         }
         let cli = cli_of(&User::anonymous(global.clone(), false), Format::Json, Asked::default());
         let mut sample = Self::default();
+        let masters = cli
+            .with_admin(async |admin| Ok(admin.broker_figures(admin.all_masters().await?).await));
+        for (master, figures) in masters.into_iter().flatten() {
+            sample.1.extend(
+                figures
+                    .ok()
+                    .as_ref()
+                    .and_then(log_end)
+                    .map(|end| (format!("{} {}", master.cluster, master.name), end)),
+            );
+        }
         for row in rows(cluster::list::fetch(&cli, None)) {
             let Some(load) = &row.load else { continue };
             // Slaves count what they copy from their masters.
@@ -63,7 +78,10 @@ impl Sample {
             sample.add("out", load.out_tps);
             sample.0.insert(node_line(&row.broker_name, &node_name(&row)), 1.0);
         }
-        for row in rows(group::list::fetch(&cli)) {
+        for row in rows(group::list::fetch(&cli))
+            .iter()
+            .filter(|row| row.error.is_none() || row.diff_total > 0)
+        {
             sample.0.insert(format!("lag of {}", row.group), row.diff_total as f32);
         }
         for row in rows(stats::fetch(&cli, None, false)).iter().filter(|row| row.is_active()) {
@@ -81,6 +99,8 @@ impl Sample {
 struct Samples {
     times: VecDeque<TimestampMs>,
     lines: BTreeMap<String, VecDeque<f32>>,
+    #[serde(default)]
+    logs: LogEnds,
 }
 
 /// Values of a line with their times.
@@ -108,7 +128,15 @@ impl History {
     /// Adds a sample.
     pub fn add(&self, time: TimestampMs, mut sample: Sample) {
         let mut samples = self.samples.write();
-        let Samples { times, lines } = &mut *samples;
+        // A crash can cut off the end of a log.
+        let continues = |(name, end): (&String, &i64)| {
+            samples.logs.get(name).is_some_and(|known| *end >= known / 2)
+        };
+        if !samples.logs.is_empty() && !sample.1.is_empty() && !sample.1.iter().any(continues) {
+            *samples = Samples::default();
+        }
+        let Samples { times, lines, logs } = &mut *samples;
+        logs.append(&mut sample.1);
         times.push_back(time);
         for (name, line) in lines.iter_mut() {
             line.push_back(sample.0.remove(name).unwrap_or(MISSING));
@@ -205,7 +233,7 @@ mod tests {
         let add = |time, figures: &[(&str, f32)]| {
             let figures = figures.iter().map(|(name, figure)| ((*name).to_owned(), *figure));
             let idle = (0..MOST_LINES).map(|group| (format!("lag of {group}"), 0.0));
-            history.add(TimestampMs(time), Sample(idle.chain(figures).collect()));
+            history.add(TimestampMs(time), Sample(idle.chain(figures).collect(), [].into()));
         };
         add(1, &[("in", 0.0), ("out", 0.0)]);
         add(2, &[]);
@@ -237,5 +265,22 @@ mod tests {
         // Its only figure is too old.
         assert_eq!(history.line("in"), []);
         assert_eq!(history.newest().len(), MOST_LINES);
+    }
+
+    #[test]
+    fn a_new_cluster_at_the_same_address_begins_a_new_history() {
+        let folder = tempfile::tempdir().unwrap();
+        let history = History::open(folder.path().join("history.json"));
+        let lengths = [Some(5000), None, Some(4900), Some(10)].map(|end| {
+            history.add(
+                TimestampMs(1),
+                Sample(
+                    [("in".to_owned(), 1.0)].into(),
+                    end.map(|end| ("C a".to_owned(), end)).into_iter().collect(),
+                ),
+            );
+            history.line("in").len()
+        });
+        assert_eq!(lengths, [1, 2, 3, 1]);
     }
 }

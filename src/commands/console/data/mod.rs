@@ -5,6 +5,7 @@ pub mod clusters;
 pub mod command;
 mod expression;
 pub mod history;
+pub mod lookout;
 pub mod nodes;
 pub mod page;
 pub mod source;

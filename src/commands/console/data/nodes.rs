@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 
 use super::history::{History, node_line, node_name};
 use crate::engine::admin::view::BrokerRow;
+use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
-
-/// A slave that has left counts as missing for this time. Nothing shows whether it should return.
-const REMEMBERED_MS: i64 = 3_600_000;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// A master or a slave, or a member of a group with failover.
 pub struct Node<'r> {
@@ -29,7 +27,7 @@ impl Node<'_> {
 
 /// The nodes with one broker name.
 pub struct Broker<'r> {
-    pub name: &'r str,
+    pub name: String,
     pub has_failover: bool,
     pub nodes: Vec<Node<'r>>,
 }
@@ -46,15 +44,25 @@ pub fn answers(row: &BrokerRow) -> bool {
     row.error.as_ref().is_none_or(|error| !error.unreachable)
 }
 
-pub fn brokers<'r>(rows: &'r [BrokerRow], history: &History) -> Vec<Broker<'r>> {
-    let mut by_name: BTreeMap<&str, Vec<&BrokerRow>> = BTreeMap::new();
+pub fn brokers<'r>(
+    rows: &'r [BrokerRow],
+    history: &History,
+    vanished: &[AbsentBroker],
+) -> Vec<Broker<'r>> {
+    let mut by_name: BTreeMap<&str, Vec<&BrokerRow>> =
+        vanished.iter().map(|absent| (absent.name.as_str(), Vec::new())).collect_sorted();
     for row in rows {
         by_name.entry(&row.broker_name).or_default().push(row);
     }
-    by_name.into_iter().map(|(name, rows)| broker(name, &rows, history)).collect()
+    by_name.into_iter().map(|(name, rows)| broker(name, &rows, history, vanished)).collect()
 }
 
-fn broker<'r>(name: &'r str, rows: &[&'r BrokerRow], history: &History) -> Broker<'r> {
+fn broker<'r>(
+    name: &str,
+    rows: &[&'r BrokerRow],
+    history: &History,
+    vanished: &[AbsentBroker],
+) -> Broker<'r> {
     let members: Vec<&str> = rows
         .iter()
         .flat_map(|row| &row.group)
@@ -62,7 +70,7 @@ fn broker<'r>(name: &'r str, rows: &[&'r BrokerRow], history: &History) -> Broke
         .map(String::as_str)
         .collect();
     let has_failover = !members.is_empty();
-    let is_shown = rows.iter().any(|row| row.load.is_some());
+    let is_shown = rows.is_empty() || rows.iter().any(|row| row.load.is_some());
     let seen = if is_shown { history.last_seen(&node_line(name, "")) } else { Vec::new() };
     let node = |name: String, row: Option<&'r BrokerRow>| Node {
         is_up: row.is_some_and(answers),
@@ -73,15 +81,20 @@ fn broker<'r>(name: &'r str, rows: &[&'r BrokerRow], history: &History) -> Broke
     // A member that does not answer cannot name itself. It is added below.
     let named = rows.iter().filter(|row| !has_failover || row.group.is_some());
     let mut nodes: Vec<Node> = named.map(|row| node(node_name(row), Some(row))).collect();
-    let recent = seen.iter().filter(|(_, time)| TimestampMs::now().since(*time) < REMEMBERED_MS);
-    let ids = recent.map(|(id, _)| id.as_str()).filter(|id| id.parse::<i64>().is_ok());
-    for expected in if has_failover { members } else { ids.chain(["0"]).collect() } {
+    let ids: Vec<_> = vanished
+        .iter()
+        .filter(|absent| *absent.name == *name)
+        .map(|absent| absent.id.to_string())
+        .collect();
+    for expected in
+        if has_failover { members } else { ids.iter().map(String::as_str).chain(["0"]).collect() }
+    {
         if nodes.iter().all(|node| node.name != expected) {
             nodes.push(node(expected.to_owned(), None));
         }
     }
     nodes.order_by_key(|node| (!node.is_master(), node.name.clone()));
-    Broker { name, has_failover, nodes }
+    Broker { name: name.to_owned(), has_failover, nodes }
 }
 
 #[cfg(test)]
@@ -118,9 +131,16 @@ mod tests {
             BrokerRow { load: None, error, ..row("a", 1) },
             row("b", 1),
         ];
-        let all = brokers(&rows, &history);
+        let all = brokers(
+            &rows,
+            &history,
+            &[super::AbsentBroker { name: "c".into(), ..Default::default() }],
+        );
         let nodes = all.iter().flat_map(|broker| &broker.nodes);
         let states: Vec<_> = nodes.map(|node| (node.name.as_str(), node.is_up)).collect();
-        assert_eq!(states, [("n1", true), ("n0", false), ("n2", true), ("0", false), ("1", true)]);
+        assert_eq!(
+            states,
+            [("n1", true), ("n0", false), ("n2", true), ("0", false), ("1", true), ("0", false)]
+        );
     }
 }

@@ -70,11 +70,11 @@ impl AnySource {
                 Answer {
                     bytes: json.map_or(0, |json| json.len()),
                     result: Some(found),
-                    error: ending.err(),
+                    error: cli.out.ending_with_gaps(ending).err(),
                     ..answer
                 }
             }
-            Err(error) => Answer { error: Some(error), ..answer },
+            Err(error) => Answer { error: cli.out.ending_with_gaps(Err(error)).err(), ..answer },
         }
     }
 }

@@ -25,9 +25,7 @@ use crate::commands::output::report::{Report, Rows};
 use crate::engine::admin::groups::outlook::GroupOutlook;
 use crate::engine::admin::messages::timeline::Step;
 use crate::engine::admin::topics::usage::TopicUsage;
-use crate::engine::admin::view::{
-    BrokerRow, ClientRow, Found, GroupConfigRow, ProgressRow, QueueRow,
-};
+use crate::engine::admin::view::{BrokerRow, ClientRow, Found, ProgressRow, QueueRow};
 use crate::engine::doctor::finding::Finding;
 use crate::engine::protocol::name_rules::TRACE_TOPIC;
 use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
@@ -63,8 +61,8 @@ macro_rules! browse {
 }
 
 sources! {
-    FINDINGS: Vec<Finding>, 60, "doctor",
-        |cli, _| Ok(Report::whole(doctor::fetch(cli, &|_| true)?.findings));
+    FINDINGS: Vec<Finding>, 10, "doctor",
+        |cli, _| Ok(Report::whole(doctor::fetch(cli, &|_| true)?.examination.findings));
     BROKERS: Vec<BrokerRow>, 5, "cluster list",
         |cli, _| cluster::list::fetch(cli, None);
     BROKER_STATE: Vec<EntryRow>, 5, "broker status --broker={broker}",
@@ -101,10 +99,10 @@ sources! {
         |cli, given| trace::fetch(cli, TRACE_TOPIC, given.text("id")?);
     GROUPS: Vec<GroupOutlook>, 10, "group lag --internal{internal!}",
         |cli, given| group::lag::fetch(cli, None, given.optional("internal").is_some());
-    GROUP: Vec<GroupConfigRow>, 30, "group describe -- {group}",
+    GROUP: Vec<group::describe::GroupOnOne>, 10, "group describe -- {group}",
         |cli, given| group::describe::fetch(cli, given.text("group")?);
     PROGRESS: Vec<ProgressRow>, 5, "group progress -- {group}",
-        |cli, given| group::progress::fetch(cli, given.text("group")?, None).map(|all| Report { found: all.found.queues, ending: all.ending });
+        |cli, given| group::progress::fetch(cli, given.text("group")?, None).map(|all| all.map(|progress| progress.queues));
     MEMBERS: Vec<group::clients::MemberRow>, 10, "group clients -- {group}",
         |cli, given| group::clients::fetch(cli, given.text("group")?, None);
     ASSIGNMENT: Vec<group::running_info::HeldRow>, 10, "group running-info -- {group}",

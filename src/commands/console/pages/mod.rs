@@ -12,7 +12,9 @@ use super::views::{
 #[rustfmt::skip]
 pub const PAGES: &[(Content, Page)] = &[
     (overview::page, page("/", "Overview", &[])),
-    (brokers::list, page("/brokers", "Brokers", &[])),
+    (brokers::list, page("/brokers", "Brokers", &[
+        change("Forget a vanished broker", "broker forget -- {broker}"),
+    ])),
     (brokers::page, page("/brokers/{broker}", "Broker", &[
         change("Change a setting",       "broker config set --broker={broker} -- {setting}"),
         change("Stop sends",             "broker wipe-write -- {broker}"),
@@ -44,6 +46,8 @@ pub const PAGES: &[(Content, Page)] = &[
         change("Resend all dead letters", "dlq resend --all -- {group}"),
         change("Resend one dead letter", "dlq resend --id={id} -- {group}"),
         change("Delete the group",       "group delete --offsets -- {group}").named().leading_to("/groups"),
+        change("Acknowledge the losses", "group acknowledge -- {group}"),
+        change("Move to the dead letters", "group unblock --topic={topic} --broker={broker} --queue={queue} --offset={offset} -- {group}"),
     ])),
     (undelivered::groups, page("/dead-letters", "Dead letters", &[])),
     (undelivered::letters, page("/dead-letters/{group}", "Dead letters", &[

@@ -68,7 +68,8 @@ pub fn page(s: &Scene, is_live: bool, content: &Markup) -> Markup {
 
 fn side_bar(s: &Scene) -> Markup {
     let (listed, letters) = (s.peek(BROKERS), s.peek(DEAD_LETTERS));
-    let all = brokers(listed.rows(), &s.viewer.cluster.history);
+    let all =
+        brokers(listed.rows(), &s.viewer.cluster.history, &s.viewer.cluster.lookout.vanished());
     let down: usize = all.iter().map(|broker| broker.down()).sum();
     let letters = sum(letters.rows().iter().map(|row| row.messages)).unwrap_or_default();
     let tone = match () {

@@ -1,16 +1,21 @@
 //! Small components: figures, badges, cards, empty states, errors and links.
 
+use std::time::Duration;
+
 use maud::{Markup, Render, html};
 
 use crate::commands::cli::error::{CommandError, Kind};
-
 use crate::commands::console::data::template::typed;
 use crate::commands::console::scene::{Fetched, Scene, address};
+use crate::commands::console::ui::numbers::period;
 use crate::commands::output::html::{encoded, note};
 use crate::engine::util::text::escaping::one_line;
 
 /// Most lines of the cause of an error. It can have a line for each topic.
 const MOST_CAUSES: usize = 5;
+
+/// Older results are shown with their age.
+const NOTABLE_AGE: Duration = Duration::from_secs(15);
 
 /// How good a state is; the worst one is the largest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,6 +104,9 @@ pub fn command(s: &Scene, data: &Fetched) -> Markup {
     html! {
         footer.command {
             code { (typed(&data.words)) }
+            @if let Some(age) = data.answer.as_ref().map(|own| own.ended.elapsed()).filter(|age| *age >= NOTABLE_AGE) {
+                span.dim { (s.fill("As of {0} ago", &[&period(s, age.as_millis() as i64)])) }
+            }
             @for format in ["csv", "json"] {
                 a href=(s.with(&[("source", &source), ("as", format)])) { (format.to_uppercase()) }
             }

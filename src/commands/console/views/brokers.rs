@@ -49,7 +49,10 @@ pub fn fullest(rows: &[BrokerRow]) -> (Option<f64>, Option<&str>) {
 
 /// The brokers as rows of boxes, those with missing nodes first.
 pub fn picture(s: &Scene, rows: &[BrokerRow]) -> Markup {
-    let mut all = brokers(rows, &s.viewer.cluster.history);
+    let mut all = brokers(rows, &s.viewer.cluster.history, &s.viewer.cluster.lookout.vanished());
+    all.retain(|broker| {
+        s.get("broker").is_empty() || broker.nodes.iter().any(|node| node.row.is_some())
+    });
     all.order_by_key(|broker| broker.down() == 0);
     let most = if s.page.path == "/" { MOST_PICTURED } else { all.len() };
     html! {
@@ -67,7 +70,7 @@ fn boxes(s: &Scene, broker: &Broker) -> Markup {
     };
     html! {
         div.broker {
-            p { (link("/brokers", broker.name)) " " span.dim { (s.say(kind)) } }
+            p { (link("/brokers", &broker.name)) " " span.dim { (s.say(kind)) } }
             div.nodes { @for node in &broker.nodes { (node_box(s, broker, node)) } }
         }
     }
@@ -154,7 +157,7 @@ fn state(s: &Scene, all: &[Broker]) -> Markup {
 pub fn list(s: &Scene) -> Markup {
     let nodes = s.ask(BROKERS);
     html! {
-        (head(s, state(s, &brokers(nodes.rows(), &s.viewer.cluster.history)), ""))
+        (head(s, state(s, &brokers(nodes.rows(), &s.viewer.cluster.history, &s.viewer.cluster.lookout.vanished())), ""))
         @if nodes.is_known() { (card(s.say("Replication"), "", picture(s, nodes.rows()))) }
         (results(s, s.say("Nodes"), &nodes, || table(s, nodes.rows())))
     }
@@ -168,7 +171,9 @@ pub fn page(s: &Scene) -> Markup {
     if nodes.is_known() && rows.is_empty() {
         return missing(s, s.say("No broker with this name is registered"));
     }
-    let own = brokers(&rows, &s.viewer.cluster.history);
+    let mut vanished = s.viewer.cluster.lookout.vanished();
+    vanished.retain(|absent| *absent.name == *name);
+    let own = brokers(&rows, &s.viewer.cluster.history, &vanished);
     let has_failover = own.iter().any(|broker| broker.has_failover);
     let (links, tab) = tabs(
         s,

@@ -83,7 +83,7 @@ fn subject(finding: &Finding) -> (&'static str, &str) {
     match finding.code {
         "dead-letters" => ("/groups", place.trim_start_matches(DEAD_LETTER_TOPIC_PREFIX)),
         "topic-queues-differ" => ("/topics", place),
-        "no-broker" => ("", place),
+        "no-broker" | "not-checked" | "certificate-expires" => ("", place),
         "member-gone" | "member-abstains" | "group-no-leader" | "group-no-majority" => {
             ("/brokers", place)
         }
@@ -108,6 +108,9 @@ fn remedy(s: &Scene, finding: &Finding) -> Markup {
             }
         }
         "topic-queues-differ" if may_change => (dialog(&page, 1, &[]), "Change the queues"),
+        "broker-vanished" if may_change => {
+            (dialog("/brokers", 0, &[("broker", &finding.place)]), "Forget it")
+        }
         "dead-letters" => (page_of("/dead-letters", name), "Review"),
         "delay-stuck" | "transaction-stuck" | "transaction-undecided" => {
             ("/waiting".to_owned(), "Review")

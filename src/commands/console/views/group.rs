@@ -6,21 +6,28 @@ use maud::{Markup, html};
 
 use super::{findings, lists};
 use crate::commands::administration::group::clients::MemberRow;
+use crate::commands::administration::group::describe::GroupOnOne;
 use crate::commands::console::data::sources::{
     ASSIGNMENT, DEAD_LETTERS, FINDINGS, GROUP, GROUPS, MEMBERS, PROGRESS, STACKS,
 };
 use crate::commands::console::scene::{Data, Scene, address};
 use crate::commands::console::ui::chart::{bar, chart};
-use crate::commands::console::ui::frame::{actions, head, missing, tabs};
-use crate::commands::console::ui::numbers::{DASH, count, counted, rate, relative, sum};
+use crate::commands::console::ui::frame::{actions, dialog, head, missing, tabs};
+use crate::commands::console::ui::numbers::{DASH, count, counted, period, rate, relative, sum};
 use crate::commands::console::ui::parts::{
-    Tone, badge, card, empty, figure, link, page_of, results,
+    Tone, badge, card, empty, figure, link, message_page, page_of, results,
 };
 use crate::commands::console::ui::table::Table;
 use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
-use crate::engine::admin::view::{GroupConfigRow, ProgressRow};
+use crate::engine::admin::groups::trouble::{Blocker, LossRow};
+use crate::engine::admin::view::ProgressRow;
+use crate::engine::protocol::bodies::survey::LossCause;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::escaping::{one_line, printable};
+
+/// Most rows with blocked queues, and with losses.
+const MOST_TROUBLES: usize = 100;
 
 pub fn page(s: &Scene) -> Markup {
     let (name, settings) = (s.get("group"), s.require(GROUP));
@@ -47,6 +54,8 @@ pub fn page(s: &Scene) -> Markup {
         (head(s, state, actions(s, &[0], &[1, 2, 5])))
         (figures(s, own, &progress))
         @if let Some(own) = own { (reason(s, own, &progress)) }
+        (blockers(s, settings.rows()))
+        (losses(s, settings.rows()))
         (findings::about(s, &s.peek(FINDINGS), "/groups", name))
         (links)
         @match tab {
@@ -104,6 +113,70 @@ fn reason(s: &Scene, own: &GroupOutlook, progress: &Data<Vec<ProgressRow>>) -> M
         )
     });
     html! { p.notice.warning { (text) " " (worst.unwrap_or_default()) } }
+}
+
+fn blockers(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
+    let rows: Vec<_> = brokers.iter().flat_map(|own| &own.blockers).collect();
+    if rows.is_empty() {
+        return Markup::default();
+    }
+    let message = |row: &Blocker| {
+        html! { @if let Some(id) = &row.msg_id { a href=(message_page(&row.queue.topic, id)) { (count(row.offset.0)) } } @else { (count(row.offset.0)) } }
+    };
+    let button = |Blocker { queue, offset, .. }: &Blocker| {
+        let [id, offset] = [queue.queue_id.to_string(), offset.to_string()];
+        let target = address(
+            &s.path(),
+            [
+                ("change", "7"),
+                ("topic", &queue.topic),
+                ("broker", &queue.broker_name),
+                ("queue", &id),
+                ("offset", &offset),
+            ],
+        );
+        html! { @if s.viewer.user.may_change { a.button.small data-dialog href=(target) { (s.say("Move to the dead letters")) } } }
+    };
+    let table = Table::new(s, rows)
+        .column("Topic", |row| link("/topics", &row.queue.topic))
+        .column("Queue", |row| format!("{} / {}", row.queue.broker_name, row.queue.queue_id))
+        .number("Message", message)
+        .number("Blocked for", |row| period(s, row.blocked_ms))
+        .column("Member", |row| one_line(row.client_id.as_deref().unwrap_or(DASH)).into_owned())
+        .column("Fix", button);
+    card(s.say("Blocked queues"), "", table.top(MOST_TROUBLES))
+}
+
+fn losses(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
+    let mut rows: Vec<_> = brokers.iter().flat_map(|own| &own.losses).collect();
+    rows.order_by_key(|row| row.acknowledged);
+    let Some(first) = rows.first() else { return Markup::default() };
+    let button = html! {
+        @if !first.acknowledged && s.viewer.user.may_change {
+            a.button.small data-dialog href=(dialog(&s.path(), 6, &[])) { (s.say("Acknowledge the losses")) }
+        }
+    };
+    let cause = |row: &LossRow| {
+        badge(
+            Tone::Bad.when(!row.acknowledged),
+            s.say(match row.cause {
+                LossCause::Expired => "Expired unread",
+                LossCause::Stranded => "In a removed queue",
+                LossCause::Damaged => "Damaged",
+                LossCause::Skipped => "Skipped by an operator",
+                LossCause::Deleted => "Deleted with the topic",
+                LossCause::Unblocked => "Became a dead letter",
+                LossCause::Other => "State unknown",
+            }),
+        )
+    };
+    let table = Table::new(s, rows)
+        .column("Topic", |row| link("/topics", &row.topic))
+        .column("Broker", |row| link("/brokers", &row.broker_name))
+        .column("Cause", cause)
+        .number("Messages", |row| count(row.messages))
+        .number("Last counted", |row| relative(s, Some(row.last)));
+    card(s.say("Messages that the group has not got"), button, table.top(MOST_TROUBLES))
 }
 
 fn queues(s: &Scene, progress: &Data<Vec<ProgressRow>>, is_online: bool) -> Markup {
@@ -193,7 +266,8 @@ fn stacks(s: &Scene) -> Markup {
     })
 }
 
-fn setting_list(s: &Scene, rows: &[GroupConfigRow]) -> Markup {
+fn setting_list(s: &Scene, rows: &[GroupOnOne]) -> Markup {
+    let rows = rows.iter().map(|row| &row.settings);
     let switch = |is_on| s.say(if is_on { "Yes" } else { "No" });
     Table::new(s, rows)
         .link("Broker", "brokerName", "/brokers", |row| &row.broker_name)

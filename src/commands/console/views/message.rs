@@ -148,6 +148,10 @@ fn timeline(s: &Scene, steps: &[Step]) -> Markup {
             StepKind::Consumed => (Tone::Good, s.say("Consumed it").to_owned()),
             StepKind::Filtered => (Tone::Plain, s.say("Skipped it because of its tag").to_owned()),
             StepKind::Pending => (Tone::Plain, s.say("Has not reached it").to_owned()),
+            StepKind::Recalled => (Tone::Plain, s.say("Recalled before its time").to_owned()),
+            StepKind::Skipped => (Tone::Warning, s.say("Was moved past it").to_owned()),
+            StepKind::Stranded => (Tone::Bad, s.say("Does not read its queue").to_owned()),
+            StepKind::Broadcast => (Tone::Plain, s.say("Gets it by broadcast").to_owned()),
             StepKind::Unknown => (Tone::Plain, s.say("State unknown").to_owned()),
         }
     };

@@ -1,5 +1,7 @@
 //! The overview, which shows on one screen whether the cluster is well.
 
+use std::time::Duration;
+
 use maud::{Markup, html};
 
 use super::{brokers, findings, lists};
@@ -11,6 +13,7 @@ use crate::commands::console::ui::numbers::{DASH, count, percent, period, relati
 use crate::commands::console::ui::parts::{
     Tone, badge, card, command, empty, figure, link, loaded, results,
 };
+use crate::commands::diagnosis::doctor::NOT_CHECKED;
 use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
 use crate::engine::admin::view::BrokerRow;
 use crate::engine::doctor::finding::Finding;
@@ -20,6 +23,9 @@ use crate::engine::doctor::rule::Severity;
 const MOST_GROUPS: usize = 5;
 /// Groups that fall behind count as a warning from this delay on.
 const NOTABLE_DELAY_MS: i64 = 60_000;
+
+/// Older findings do not show that all is well now.
+const OUTDATED: Duration = Duration::from_secs(20);
 
 pub fn page(s: &Scene) -> Markup {
     let (nodes, found, groups) = (s.ask(BROKERS), s.ask(FINDINGS), s.ask(GROUPS));
@@ -57,6 +63,20 @@ fn state(s: &Scene, found: &Data<Vec<Finding>>, groups: &Data<Vec<GroupOutlook>>
     match (kinds(Severity::Error), kinds(Severity::Warning) + slow) {
         _ if found.is_late() => badge(Tone::Plain, s.say("Checking…")),
         _ if !found.is_known() => badge(Tone::Bad, s.say("No answer")),
+        (0, _)
+            if found.rows().iter().any(|finding| finding.code == NOT_CHECKED)
+                || groups.error().is_some() =>
+        {
+            badge(Tone::Warning, s.say("Not fully checked"))
+        }
+        (0, 0)
+            if found
+                .answer
+                .as_ref()
+                .is_some_and(|own| own.ended.elapsed() > OUTDATED + own.took * 4) =>
+        {
+            badge(Tone::Plain, s.say("Checking…"))
+        }
         (0, 0) => badge(Tone::Good, s.say("All is well")),
         (0, 1) => badge(Tone::Warning, s.say("Serving, 1 warning")),
         (0, warnings) => badge(Tone::Warning, s.fill("Serving, {0} warnings", &[&warnings])),

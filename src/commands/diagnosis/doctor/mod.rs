@@ -2,6 +2,7 @@
 
 pub mod config;
 pub mod route;
+pub(crate) mod seen;
 
 use serde::Serialize;
 
@@ -9,11 +10,15 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::counted;
+use crate::commands::diagnosis::doctor::seen::SeenBrokers;
 use crate::commands::output::view::{Column, View};
 use crate::engine::doctor::finding::Finding;
 use crate::engine::doctor::rule::{Rule, Severity};
 use crate::engine::doctor::rules::{self, RULES};
-use crate::engine::doctor::{Examination, examine};
+use crate::engine::doctor::{Checkup, check_up};
+
+/// The rule whose findings mean neither that the cluster is well nor that it has a problem.
+pub(crate) const NOT_CHECKED: &str = "not-checked";
 
 /// Diagnose a running cluster and suggest fixes
 ///
@@ -35,18 +40,22 @@ impl Command for Doctor {
     const EXAMPLES: &'static [&'static str] =
         &["rmq doctor", "rmq doctor -n localhost:9876 -o json", "rmq doctor --rule clock-skew"];
     const EXITS: &'static [Kind] =
-        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] =
         &[JsonForm::rows::<Finding>(""), JsonForm::rows::<RuleRow>("with --list-rules")];
-    const MORE_HELP: &'static str = "The exit code is 1 if there are errors, and 0 if there are only warnings, notes or no problems.";
+    const MORE_HELP: &'static str = "The exit code is 1 if there are errors, else 4 if a part could not be checked, and else 0.";
 
     fn run(self, cli: &Cli) -> CommandResult {
         let chosen = self.chosen()?;
         if self.list_rules {
             return cli.out.list(&chosen.into_iter().map(RuleRow::new).collect::<Vec<_>>());
         }
-        let wanted = |rule: &Rule| chosen.iter().any(|chosen| chosen.code == rule.code);
-        let found = fetch(cli, &wanted)?;
+        let is_chosen = |code| chosen.iter().any(|rule| rule.code == code);
+        let mut found =
+            fetch(cli, &|rule| rule.code == NOT_CHECKED || is_chosen(rule.code))?.examination;
+        let gap =
+            found.findings.iter().find(|own| own.code == NOT_CHECKED).map(|own| own.found.clone());
+        found.findings.retain(|own| is_chosen(own.code));
         cli.out.list(&found.findings)?;
         if !self.rules.is_empty() && cli.out.is_table() {
             chosen.iter().for_each(|rule| cli.out.note(&explanation(rule)));
@@ -59,8 +68,17 @@ impl Command for Doctor {
             counted(groups, "group"),
         ];
         let errors = found.findings.iter().filter(|f| f.severity == Severity::Error).count();
-        if found.findings.is_empty() {
+        if found.findings.is_empty() && gap.is_none() {
             cli.out.note(&format!("No problems found (checked {})", looked_at.join(", ")));
+        }
+        if errors == 0
+            && let Some(gap) = gap
+        {
+            return Err(CommandError::new(
+                Kind::Partial,
+                "it is not known whether the cluster is well",
+            )
+            .because(gap));
         }
         if errors == 0 {
             return Ok(());
@@ -74,8 +92,13 @@ impl Command for Doctor {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, wanted: &dyn Fn(&Rule) -> bool) -> CommandResult<Examination> {
-    cli.with_admin(async |admin| Ok(examine(&admin, wanted).await?))
+pub(crate) fn fetch(cli: &Cli, wanted: &dyn Fn(&Rule) -> bool) -> CommandResult<Checkup> {
+    let config = cli.client_config()?;
+    let seen = SeenBrokers::of(&config.namesrv.to_string()).load().unwrap_or_else(|error| {
+        cli.out.warn(&error.to_string());
+        Vec::new()
+    });
+    cli.block_on(async { Ok(check_up(config, wanted, &seen).await?) })
 }
 
 impl Doctor {

@@ -55,7 +55,7 @@ impl Command for DlqList {
             return cli.out.report(groups(cli, self.handled)?);
         };
         let content = self.content.compile(cli)?;
-        let found = cli.with_admin(async |admin| {
+        let found = cli.inquire(async |admin| {
             let marks = Marks::load(&admin, &group).await?;
             let is_wanted = |queue: &_, message: &mut _| {
                 (self.handled || marks.is_pending(queue, message)) && content.accept(message, queue)
@@ -77,7 +77,7 @@ impl Command for DlqList {
 }
 
 pub(crate) fn groups(cli: &Cli, with_handled: bool) -> Rows<DeadRow> {
-    let rows = cli.with_admin(async |admin| {
+    let rows = cli.inquire(async |admin| {
         let mut rows = Vec::new();
         for topic in admin.topic_names().await? {
             let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) else { continue };

@@ -36,8 +36,8 @@ use crate::engine::util::clock::TimestampMs;
 const LONGEST_SEARCH: Duration = Duration::from_secs(5);
 /// A page ends early when its bodies have this number of bytes.
 const LARGEST_PAGE: usize = 8 << 20;
-/// Messages with a key that a broker returns (`maxMsgsNumBatch`).
-const MOST_WITH_KEY: i32 = 64;
+/// Most messages with a key from each broker.
+const MOST_WITH_KEY: i32 = 2000;
 /// Usual and largest number of messages on a page.
 pub(crate) const USUAL_COUNT: u16 = 25;
 pub(crate) const MOST_COUNT: u16 = 1000;
@@ -123,7 +123,7 @@ pub(crate) fn fetch(cli: &Cli, options: &MessageBrowse) -> CommandResult<Report<
     })?;
     let mut search = Search::new(options, options.filter.compile()?, sql);
     let topic = TopicName::from(options.topic.as_deref().unwrap_or_default());
-    cli.with_admin(async |admin| {
+    cli.inquire(async |admin| {
         let group = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX).filter(|_| options.pending);
         if let Some(group) = group {
             search.marks = Some(Marks::load(&admin, &group.into()).await?);
@@ -271,8 +271,7 @@ impl<'o> Search<'o> {
             key: key.to_owned(),
             unique: false,
             max: MOST_WITH_KEY,
-            // The index keeps times in whole seconds.
-            begin: TimestampMs(self.lower.as_ref().map_or(0, |at| at.time.0.max(1000) - 1000)),
+            begin: self.lower.as_ref().map_or(TimestampMs(0), |at| at.time),
             end: self.upper.as_ref().map_or(TimestampMs(i64::MAX), |at| at.time),
         };
         let finder = Finder::new(admin).await?;

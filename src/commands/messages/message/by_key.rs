@@ -40,7 +40,7 @@ impl Command for MessageByKey {
         "rmq message by-key TopicTest order-17 --from 1h -o jsonl",
     ];
     const EXITS: &'static [Kind] =
-        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<MessageView>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
@@ -52,7 +52,7 @@ impl Command for MessageByKey {
             begin: self.from.unwrap_or(TimestampMs(0)),
             end: self.until.unwrap_or(TimestampMs(i64::MAX)),
         };
-        let views = cli.with_admin(async |admin| {
+        let views = cli.inquire(async |admin| {
             let finder = Finder::new(&admin).await?;
             let mut messages = admin.messages_by_key(&query).await?;
             messages.order_by_key(|message| (message.store_timestamp, message.physical_offset));

@@ -74,7 +74,9 @@ pub(crate) fn fetch(
         let message = finder.find(named).await?;
         let tracks = match !with_tracks || waits_for(&message).is_some() {
             true => Vec::new(),
-            false => admin.message_states(&message).await?,
+            false => {
+                admin.message_states(&message).await?.into_iter().map(|state| state.track).collect()
+            }
         };
         let queue = finder.queue_of(&message);
         Ok((message, queue, tracks))

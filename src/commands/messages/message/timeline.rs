@@ -25,7 +25,7 @@ impl Command for MessageTimeline {
         "rmq message timeline 7F00000100002A9F0000000000000000 -o json",
     ];
     const EXITS: &'static [Kind] =
-        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<Step>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
@@ -34,7 +34,7 @@ impl Command for MessageTimeline {
 }
 
 pub(crate) fn fetch(cli: &Cli, message: &Named) -> Rows<Step> {
-    let steps = cli.with_admin(async |admin| {
+    let steps = cli.inquire(async |admin| {
         let message = Finder::new(&admin).await?.find(message).await?;
         Ok(admin.message_timeline(&message).await?)
     })?;
@@ -64,6 +64,10 @@ impl View for Step {
             StepKind::Consumed => "consumed",
             StepKind::Filtered => "filtered",
             StepKind::Pending => "not consumed yet",
+            StepKind::Recalled => "recalled",
+            StepKind::Skipped => "skipped",
+            StepKind::Stranded => "stranded",
+            StepKind::Broadcast => "broadcast",
             StepKind::Unknown => "unknown",
         };
         name.to_owned()

@@ -35,7 +35,7 @@ impl Command for MessageTrace {
         "rmq message trace order-17 -o json",
     ];
     const EXITS: &'static [Kind] =
-        &[Kind::Failed, Kind::NotFound, Kind::Unreachable, Kind::Refused];
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<StepRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
@@ -46,7 +46,7 @@ impl Command for MessageTrace {
 pub(crate) fn fetch(cli: &Cli, topic: &str, wanted: &str) -> Rows<StepRow> {
     let topic = TopicName::from(topic);
 
-    let steps = cli.with_admin(async |admin| Ok(admin.message_trace(&topic, wanted).await?))?;
+    let steps = cli.inquire(async |admin| Ok(admin.message_trace(&topic, wanted).await?))?;
     if steps.is_empty() {
         return Err(CommandError::not_found(format!(
             "topic `{topic}` has no trace of message `{wanted}`"

@@ -64,7 +64,7 @@ impl Command for MessageWaiting {
 }
 
 pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<WaitingRow> {
-    let (rows, asked) = cli.with_admin(async |admin| {
+    let (rows, asked) = cli.inquire(async |admin| {
         let (mut rows, mut asked) = (Vec::new(), Vec::new());
         for broker in target.masters(&admin).await? {
             let waiting = waiting_on(&admin, &broker).await;
@@ -73,7 +73,7 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<WaitingRow> {
         }
         Ok((rows, asked))
     })?;
-    if rows.is_empty() {
+    if rows.is_empty() && asked.iter().all(|(_, failure)| failure.is_none()) {
         cli.out.note("No messages are waiting");
     }
 
@@ -85,7 +85,7 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<WaitingRow> {
 impl MessageWaiting {
     fn list(&self, cli: &Cli) -> CommandResult {
         let (mut first, mut total) = (BTreeMap::new(), 0);
-        cli.with_admin(async |admin| {
+        cli.inquire(async |admin| {
             for_each(&admin, &self.target, |mut waiting| {
                 if self.topic.as_deref().is_none_or(|topic| *topic == *waiting.queue.topic) {
                     // The record shares its memory with many others.

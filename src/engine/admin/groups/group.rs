@@ -54,6 +54,11 @@ impl Admin {
         let mut parts = self.progress_parts(group, route.as_ref().ok()).await?;
         let has_offsets = parts.iter().flatten().any(|stats| !stats.offset_table.is_empty());
         if !has_offsets {
+            parts
+                .iter()
+                .filter_map(|part| part.as_ref().err()?.error.as_ref())
+                .filter(|_| route.is_err())
+                .for_each(|failure| self.note_gap(&failure.message));
             route?;
         }
         if let Some(topic) = topic {
@@ -81,7 +86,11 @@ impl Admin {
         };
         parts
             .retain(|part| part.as_ref().err().is_none_or(|failed| has_group(&failed.broker_name)));
-        let online = self.members_on(group, &asked).await.ok().flatten().map(|(online, _)| online);
+        let online = self.members_on(group, &asked).await;
+        // A broker that fails here has usually failed above.
+        let online = if parts.iter().all(Part::is_ok) { self.or_gap(online) } else { online.ok() }
+            .flatten()
+            .map(|(online, _)| online);
         let reported = parts.iter().flatten().flat_map(|stats| stats.offset_table.keys().cloned());
         for part in missing.of(group, &reported.collect::<Vec<_>>(), online.as_ref()).await {
             let address = |part: &Part| part.as_ref().err().map(|failed| failed.address.clone());

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::engine::admin::Admin;
 use crate::engine::admin::topics::reports::Part;
+use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
@@ -63,8 +64,10 @@ impl MissingQueues {
         if let Some(brokers) = self.routes.lock().get(topic) {
             return brokers.clone();
         }
-        let route = self.admin.topic_route(topic).await;
-        let brokers = route.map(|route| route.broker_datas).unwrap_or_default();
+        let brokers = match self.admin.topic_route(topic).await {
+            Err(ClientError::NoRoute { .. }) => Vec::new(),
+            route => self.admin.or_gap(route).map(|route| route.broker_datas).unwrap_or_default(),
+        };
         self.routes.lock().insert(topic.clone(), brokers.clone());
         brokers
     }

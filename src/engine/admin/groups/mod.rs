@@ -11,3 +11,5 @@ pub mod offset;
 pub(crate) mod outlook;
 pub mod reset;
 pub(crate) mod retries;
+pub(crate) mod survey;
+pub(crate) mod trouble;

@@ -37,11 +37,11 @@ impl Admin {
             .collect())
     }
 
-    /// Returns the groups of users on all masters that answer.
+    /// Returns the groups of users on all masters. One that fails is a gap.
     async fn groups_of_masters(&self) -> Result<BTreeSet<GroupName>> {
         let tables = for_all(self.all_masters().await?, |master| {
             let admin = self.clone();
-            async move { admin.user_groups(&master.address).await.unwrap_or_default() }
+            async move { admin.or_gap(admin.user_groups(&master.address).await).unwrap_or_default() }
         });
         let tables = tables.await.into_iter();
         Ok(tables.flat_map(|table| table.subscription_group_table.into_keys()).collect_sorted())

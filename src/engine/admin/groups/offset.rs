@@ -192,7 +192,7 @@ impl Admin {
         let stored = for_all(offsets.to_vec(), |(queue, offset)| {
             let (admin, group) = (self.clone(), group.clone());
             async move {
-                let stored = admin.session().commit_offset(&group, &queue, offset).await;
+                let stored = admin.session().move_offset(&group, &queue, offset).await;
                 stored.err().as_ref().map(Failure::from)
             }
         });

@@ -1,16 +1,11 @@
 //! Estimates when consumer groups catch up, from the message rates of the last minute.
 
-use std::collections::BTreeSet;
-
 use serde::Serialize;
 
+use crate::engine::admin::Admin;
 use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::admin::traffic::TOPIC_PUT_NUMS;
 use crate::engine::admin::view::GroupRow;
-use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
-use crate::engine::protocol::names::GroupName;
-use crate::engine::util::generics::CollectSorted;
 
 /// A group counts as up to date if it consumes its lag within this number of seconds. Members commit
 /// their offsets every 5 s, so a busy group always has some lag.
@@ -52,14 +47,13 @@ impl Admin {
     /// Returns the groups of users and, if `with_internal` is true, all others.
     pub(crate) async fn group_outlook(&self, with_internal: bool) -> Result<Vec<GroupOutlook>> {
         let rows = self.groups_with(with_internal).await?.into_iter();
-        let rows = for_all(rows.filter(|row| with_internal || is_user_group(&row.group)), |row| {
-            let admin = self.clone();
-            async move {
-                let is_behind = row.diff_total as f64 > row.consume_tps * UP_TO_DATE_S;
-                let in_tps = match is_behind && row.members > 0 {
-                    true => admin.rate_into(&row.group).await.ok(),
-                    false => None,
-                };
+        let rows = rows.filter(|(row, _)| with_internal || is_user_group(&row.group)).map(
+            |(row, state)| {
+                let is_recent = row.behind_ms.is_some_and(|ms| ms as f64 <= UP_TO_DATE_S * 1000.0);
+                let is_behind =
+                    row.diff_total as f64 > row.consume_tps * UP_TO_DATE_S && !is_recent;
+                let in_tps = (is_behind && row.members > 0)
+                    .then(|| state.topics().map(|(_, topic)| topic.in_tps).sum());
                 let (pace, catch_up_ms) = match in_tps {
                     _ if row.members == 0 && row.diff_total > 0 => (Pace::Offline, None),
                     _ if row.error.is_some() => (Pace::Unknown, None),
@@ -74,20 +68,9 @@ impl Admin {
                     in_tps,
                     catch_up_ms,
                 }
-            }
-        });
-        Ok(rows.await)
-    }
-
-    /// Returns the messages that are stored per second in all topics of `group`.
-    async fn rate_into(&self, group: &GroupName) -> Result<f64> {
-        let queues = self.group_progress(group, None).await?.queues;
-        let topics: BTreeSet<_> = queues.into_iter().map(|queue| queue.topic).collect_sorted();
-        let mut rate = 0.0;
-        for topic in &topics {
-            rate += self.sum_of_masters(topic, TOPIC_PUT_NUMS, topic).await?.0;
-        }
-        Ok(rate)
+            },
+        );
+        Ok(rows.collect())
     }
 }
 

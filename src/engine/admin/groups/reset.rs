@@ -166,7 +166,7 @@ impl Admin {
         let asked = self.offset_at(queue, reset.time).await?;
         let goes = reset.force || asked <= offsets.consumer_offset;
         if goes {
-            self.session().commit_offset(&reset.group, queue, asked).await?;
+            self.session().move_offset(&reset.group, queue, asked).await?;
         }
         Ok(RollbackRow {
             broker_name: queue.broker_name.clone(),

@@ -13,6 +13,7 @@ use crate::engine::protocol::bodies::groups::running_info::DirectConsumeResult;
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::headers::clients::ConsumeMessageDirectlyHeader;
 use crate::engine::protocol::headers::messages::query::{QueryMessageHeader, ViewMessageHeader};
+use crate::engine::protocol::headers::own::HAS_MORE;
 use crate::engine::protocol::message::received::{
     MAX_LISTED_LEN, ReceivedMessage, decode_records, decode_some,
 };
@@ -22,6 +23,9 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
+
+/// Most messages with a key that Apache returns by default (`maxMsgsNumBatch`).
+const MOST_OF_APACHE: i32 = 64;
 
 /// A search in the index of the brokers.
 #[derive(Clone, Debug)]
@@ -52,7 +56,7 @@ impl Admin {
     }
 
     /// Like [`Admin::message_at`], for an address as a broker has registered it.
-    pub(super) async fn message_on(
+    pub(in crate::engine::admin) async fn message_on(
         &self,
         address: &str,
         offset: PhysicalOffset,
@@ -108,14 +112,18 @@ impl Admin {
                 Err(error) => errors.push(error),
             }
         }
-        messages.retain(|message| message.topic == query.topic && is_wanted(message));
+        messages.retain(|message| {
+            message.topic == query.topic
+                && (query.begin..=query.end).contains(&message.store_timestamp)
+                && is_wanted(message)
+        });
         if messages.is_empty()
             && let Some(error) = errors.pop()
         {
             return Err(error);
         }
         for error in errors {
-            tracing::error!(%error, "the messages of a broker are missing");
+            self.note_gap(&error);
         }
         Ok(messages)
     }
@@ -131,11 +139,15 @@ impl Admin {
             topic: query.topic.clone(),
             key: query.key.clone(),
             max_num: query.max,
-            begin_timestamp: query.begin,
+            // The index rounds times down to whole seconds.
+            begin_timestamp: TimestampMs(query.begin.0.saturating_sub(999).max(0)),
             end_timestamp: query.end,
             unique_key: Some(query.unique),
         };
-        let request = Request::new(code, &header);
+        let mut request = Request::new(code, &header);
+        if self.gaps.is_some() {
+            request.fields.set(HAS_MORE, true.to_string());
+        }
         // The broker reads its commit log for the answer. Apache's tools also wait three times as
         // long as usual.
         let timeout = self.timeout() * 3;
@@ -149,6 +161,14 @@ impl Admin {
         };
         let mut records = answer.body_bytes();
         let (messages, error) = decode_some(&mut records, MAX_LISTED_LEN);
+        let has_more = match answer.fields().get(HAS_MORE) {
+            Ok(Some(text)) => text == "true",
+            _ => messages.len() as i64 >= query.max.min(MOST_OF_APACHE).into(),
+        };
+        if let Some(gaps) = self.gaps.as_ref().filter(|_| has_more) {
+            let (count, topic, name) = (messages.len(), &query.topic, &broker.broker_name);
+            gaps.lock().cut.insert(format!("the search in {topic} on {name} has stopped at {count} messages; older ones can be missing"));
+        }
         match error {
             None if !records.is_empty() => {
                 let limit = MAX_LISTED_LEN >> 20;
@@ -161,7 +181,7 @@ impl Admin {
                 Err(ClientError::bad_answer(code, address, error))
             }
             Some(error) => {
-                tracing::error!(address, %error, "messages cannot be read and are missing");
+                self.note_gap(&ClientError::bad_answer(code, address, error));
                 Ok(messages)
             }
             None => Ok(messages),
@@ -188,9 +208,7 @@ impl Admin {
         for answer in answers {
             match answer {
                 Ok(found) => groups.extend(found),
-                Err(error) => {
-                    tracing::error!(%error, "the consumer groups of a broker are missing");
-                }
+                Err(error) => self.note_gap(&error),
             }
         }
         let mut seen = HashSet::new();
@@ -235,29 +253,12 @@ impl Admin {
         })
     }
 
-    /// Like [`Admin::message_tracks`], but judges groups that are offline, or that pull, by their
-    /// committed offsets.
-    pub(crate) async fn message_states(
+    /// Whether the committed offset of `group` is after `message`; `None` if it is not known.
+    pub(super) async fn is_past(
         &self,
         message: &ReceivedMessage,
-    ) -> Result<Vec<MessageTrack>> {
-        let mut tracks = self.message_tracks(message).await?;
-        for row in &mut tracks {
-            let remark = match row.track {
-                TrackType::NotOnline | TrackType::Unknown => "offline; by its committed offset",
-                TrackType::Pull => "by its committed offset",
-                _ => continue,
-            };
-            if let Ok(Some(is_past)) = self.is_past(message, &row.group).await {
-                row.track = if is_past { TrackType::Consumed } else { TrackType::NotConsumedYet };
-                row.remark = Some(remark.to_owned());
-            }
-        }
-        Ok(tracks)
-    }
-
-    /// Whether the committed offset of `group` is after `message`; `None` if it is not known.
-    async fn is_past(&self, message: &ReceivedMessage, group: &GroupName) -> Result<Option<bool>> {
+        group: &GroupName,
+    ) -> Result<Option<bool>> {
         let progress = self.group_progress(group, None).await?;
         let brokers = resolved(&self.all_brokers().await?).await;
         let broker = broker_at(&brokers, message.store_host);
@@ -301,6 +302,6 @@ impl Admin {
     }
 }
 
-fn takes(tags: &[String], tag: Option<&str>) -> bool {
+pub(super) fn takes(tags: &[String], tag: Option<&str>) -> bool {
     tags.is_empty() || tags.iter().any(|wanted| wanted == "*" || Some(wanted.as_str()) == tag)
 }

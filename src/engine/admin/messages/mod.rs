@@ -3,6 +3,7 @@
 pub(crate) mod by_id;
 pub(crate) mod cursor;
 pub(crate) mod dead_letters;
+pub(crate) mod fate;
 pub mod find;
 pub mod message;
 pub(crate) mod store_host;

@@ -4,15 +4,18 @@ use serde::Serialize;
 
 use super::by_id::waits_for;
 use crate::engine::admin::Admin;
+use crate::engine::admin::messages::fate::StateInGroup;
+use crate::engine::admin::messages::message::KeyQuery;
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::admin::view::{MessageTrack, TrackType};
 use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::survey::LossCause;
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
 use crate::engine::protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, GroupName, RETRY_TOPIC_PREFIX, TopicName, dead_letter_topic,
-    retry_topic,
+    pop_retry_topics, retry_topic,
 };
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
@@ -41,6 +44,14 @@ pub(crate) enum StepKind {
     Filtered,
     /// The consumer group has not consumed the message yet.
     Pending,
+    /// The producer or an operator took the message back before its delivery time.
+    Recalled,
+    /// An operator has moved the consumer group past the message.
+    Skipped,
+    /// The message is in a queue that consumers do not read.
+    Stranded,
+    /// Each member of the consumer group gets the message, and keeps its progress to itself.
+    Broadcast,
     /// The state in the consumer group is not known.
     Unknown,
 }
@@ -63,12 +74,18 @@ pub(crate) struct Step {
 
 impl Step {
     /// The step that `copy` of a message proves.
-    fn of(copy: &ReceivedMessage) -> Self {
+    fn of(copy: &ReceivedMessage, first_topic: &str) -> Self {
         let (topic, is_held) =
             waits_for(copy).map_or((copy.topic.as_str(), false), |to| (to, true));
-        let retry = topic.strip_prefix(RETRY_TOPIC_PREFIX);
+        // Apache 5 has a retry topic for each topic of a group that pops, and marks the copies.
+        let of_pop = topic.strip_suffix(first_topic).and_then(|rest| rest.strip_suffix(['_', '+']));
+        let retry = of_pop
+            .filter(|_| copy.property("1ST_POP_TIME").is_some())
+            .unwrap_or(topic)
+            .strip_prefix(RETRY_TOPIC_PREFIX);
         let dead = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX);
         let step = match (retry, dead, is_held) {
+            _ if copy.property(property::TIMER_DELETED_KEY).is_some() => StepKind::Recalled,
             (_, Some(_), _) => StepKind::DeadLetter,
             (Some(_), _, true) => StepKind::Failed,
             (Some(_), _, false) => StepKind::Retried,
@@ -82,8 +99,23 @@ impl Step {
         Self { step, time, group, attempts, host }
     }
 
-    fn state(MessageTrack { group, track, .. }: MessageTrack) -> Self {
+    /// The deliveries that the broker has repeated without storing a copy.
+    fn repeats(state: &StateInGroup) -> impl Iterator<Item = Self> {
+        state.fate.retries.iter().map(|(time, attempts)| Self {
+            step: StepKind::Retried,
+            time: Some(*time),
+            group: Some(state.track.group.clone()),
+            attempts: Some(*attempts),
+            host: None,
+        })
+    }
+
+    fn state(state: StateInGroup) -> Self {
+        let MessageTrack { group, track, .. } = state.track;
         let step = match track {
+            _ if state.is_broadcast => StepKind::Broadcast,
+            _ if state.fate.loss == Some(LossCause::Skipped) => StepKind::Skipped,
+            _ if state.fate.loss == Some(LossCause::Stranded) => StepKind::Stranded,
             TrackType::Consumed => StepKind::Consumed,
             TrackType::ConsumedButFiltered => StepKind::Filtered,
             TrackType::NotConsumedYet => StepKind::Pending,
@@ -102,19 +134,27 @@ impl Admin {
         let topic = TopicName::from(topic.unwrap_or(&message.topic));
         let original = match topic == message.topic {
             true => Some(message.clone()),
-            false => self.with_unique_id(vec![topic], &id).await.0.into_iter().next(),
+            false => self.copies_in(vec![topic.clone()], &id).await.into_iter().next(),
         };
         let mut states = match &original {
             Some(original) => self.message_states(original).await?,
             None => Vec::new(),
         };
         // Tools keep offsets in dead-letter topics, without consuming them.
-        states.retain(|state| is_user_group(&state.group));
-        let own = Step::of(message).group;
-        let groups = states.iter().map(|state| &state.group).chain(&own);
-        let topics = groups.flat_map(|group| [retry_topic(group), dead_letter_topic(group)]);
+        states.retain(|state| is_user_group(&state.track.group));
+        let step_of = |copy: &ReceivedMessage| Step::of(copy, &topic);
+        let own = step_of(message).group;
+        let groups = states.iter().map(|state| &state.track.group).chain(&own);
+        let topics = groups.flat_map(|group| {
+            [retry_topic(group), dead_letter_topic(group)]
+                .into_iter()
+                .chain(pop_retry_topics(group, &topic).map(TopicName::from))
+        });
         let topics = topics.chain([SCHEDULE_TOPIC, TIMER_TOPIC, HALF_TOPIC].map(TopicName::from));
-        let (mut copies, _) = self.with_unique_id(topics.collect(), &id).await;
+        let mut copies = self.copies_in(topics.collect(), &id).await;
+        if original.is_none() {
+            copies.extend(self.recalls_of(&id).await);
+        }
         let first = original.as_ref().unwrap_or(message);
         let (time, host) = (Some(first.born_timestamp), Some(first.born_host.to_string()));
         let mut steps =
@@ -122,20 +162,51 @@ impl Admin {
         copies.extend(original.into_iter().chain([message.clone()]));
         copies.order_by_key(|copy| (copy.store_timestamp, copy.store_host, copy.physical_offset));
         copies.dedup_by_key(|copy| (copy.store_host, copy.physical_offset));
-        steps.extend(copies.iter().map(Step::of));
+        steps.extend(copies.iter().map(step_of));
+        steps.extend(states.iter().flat_map(Step::repeats));
+        steps[1..].order_by_key(|step| step.time);
         for state in states {
             // After a failure, the offset of a group is past the message too. Its last copy decides.
             let is_own =
-                |copy: &&ReceivedMessage| Step::of(copy).group.as_ref() == Some(&state.group);
+                |copy: &&ReceivedMessage| step_of(copy).group.as_ref() == Some(&state.track.group);
             match copies.iter().rfind(is_own) {
                 None => steps.push(Step::state(state)),
-                Some(copy) if Step::of(copy).step == StepKind::Retried => {
+                Some(copy) if step_of(copy).step == StepKind::Retried => {
                     let states = self.message_states(copy).await?.into_iter();
-                    steps.extend(states.filter(|own| own.group == state.group).map(Step::state));
+                    steps.extend(
+                        states.filter(|own| own.track.group == state.track.group).map(Step::state),
+                    );
                 }
                 Some(_) => {}
             }
         }
         Ok(steps)
+    }
+
+    async fn copies_in(&self, topics: Vec<TopicName>, id: &str) -> Vec<ReceivedMessage> {
+        let (copies, problem) = self.with_unique_id(topics, id).await;
+        problem
+            .iter()
+            .filter(|error| error.is_unreachable())
+            .for_each(|error| self.note_gap(error));
+        copies
+    }
+
+    async fn recalls_of(&self, id: &str) -> Vec<ReceivedMessage> {
+        let query = KeyQuery {
+            topic: TIMER_TOPIC.into(),
+            key: id.to_owned(),
+            unique: false,
+            max: 32,
+            begin: TimestampMs(0),
+            end: TimestampMs(i64::MAX),
+        };
+        let is_note = |note: &ReceivedMessage| {
+            note.property(property::TIMER_DELETED_KEY).is_some_and(|key| key.ends_with(id))
+        };
+        match self.indexed_messages(&query, is_note).await {
+            Err(error) if error.is_refused() => Vec::new(),
+            notes => self.or_gap(notes).unwrap_or_default(),
+        }
     }
 }

@@ -11,8 +11,8 @@ use crate::engine::protocol::names::{GroupName, TopicName};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
-/// Maximum number of messages from each broker (`QueryMsgTraceByIdSubCommand`).
-const MOST: i32 = 64;
+/// Maximum number of messages from each broker.
+const MOST: i32 = 1000;
 /// Separator after each step in the body of a trace.
 const STEP_END: char = '\u{2}';
 /// Separator between the fields of a step.

@@ -51,10 +51,10 @@ impl Admin {
     /// Returns the half message that the broker at `address` checks next.
     pub async fn half_messages(&self, address: &str) -> Option<Half> {
         let group = GroupName::from(CHECKING_GROUP);
-        let progress = self.group_stats_at(address, &group).await.ok()?;
+        let progress = self.or_gap(self.group_stats_at(address, &group).await)?;
         let (waiting, queue, next) = furthest_behind(&progress)?;
         let unit = self.unit(address, &queue.topic, queue.queue_id, next).await?;
-        let message = self.message_at(address.parse().ok()?, unit.physical_offset).await.ok()??;
+        let message = self.or_gap(self.message_on(address, unit.physical_offset).await)??;
         let checks = message.property(property::TRANSACTION_CHECK_TIMES);
         Some(Half {
             waiting,
@@ -68,7 +68,8 @@ impl Admin {
     /// information of the broker at `address`.
     pub async fn delays(&self, address: &str, figures: &BTreeMap<String, String>) -> Vec<Delay> {
         let topic = TopicName::from(SCHEDULE_TOPIC);
-        let ends = self.topic_ends_at(address, &topic).await.ok().flatten().unwrap_or_default();
+        let ends =
+            self.or_gap(self.topic_ends_at(address, &topic).await).flatten().unwrap_or_default();
         // A level has no figure before its first delivery.
         let mut levels: BTreeMap<i32, (QueueOffset, QueueOffset)> = ends
             .offset_table
@@ -120,7 +121,7 @@ impl Admin {
     }
 
     /// Returns the entry at `index` of a queue on the broker at `address`.
-    async fn unit(
+    pub(in crate::engine::admin) async fn unit(
         &self,
         address: &str,
         topic: &TopicName,
@@ -129,7 +130,7 @@ impl Admin {
     ) -> Option<ConsumeQueueData> {
         let (topic, count, consumer_group) = (topic.clone(), 1, None);
         let header = QueryConsumeQueueHeader { topic, queue_id, index, count, consumer_group };
-        let body = self.consume_queue_units(address, &header).await.ok().flatten()?;
+        let body = self.or_gap(self.consume_queue_units(address, &header).await)??;
         body.queue_data?.into_iter().next()
     }
 }

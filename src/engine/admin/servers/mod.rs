@@ -1,6 +1,7 @@
 //! Selects the servers for an operation, and sends them a request.
 
 mod controller;
+mod inquiry;
 pub(crate) mod maintenance;
 pub mod one_server;
 pub mod outcome;
@@ -62,6 +63,13 @@ pub fn brokers_in(info: &ClusterInfo) -> Vec<BrokerAt> {
         }
     }
     brokers.order();
+    brokers
+}
+
+/// The master of each broker name, or a slave in its place.
+pub(crate) fn one_of_each_name(mut brokers: Vec<BrokerAt>) -> Vec<BrokerAt> {
+    brokers.order_by_key(|broker| (broker.name.clone(), broker.id));
+    brokers.dedup_by(|next, first| next.name == first.name);
     brokers
 }
 

@@ -4,7 +4,7 @@ use super::change::TopicSpec;
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
+use crate::engine::protocol::bodies::topic_config::{PERM_READ, TopicType};
 
 /// Sentences about the harm that changes of topics can do.
 #[derive(Default)]
@@ -36,6 +36,16 @@ impl Stranding {
         };
         if new.read_queues < queues {
             self.losses.extend(describe(new.read_queues..queues).await);
+        }
+        let kind = async || admin.topic_type(&new.topic, &master.address).await;
+        if new.write_queues > queues
+            && matches!(kind().await, None | Some(TopicType::Fifo))
+            && site
+                .unconsumed(&master.name, &new.topic, 0..queues)
+                .await
+                .map_or_else(|error| !error.is_refused(), |count| count > 0)
+        {
+            self.risks.push(format!("with more queues, new messages of {place} can overtake unconsumed ones with the same key; to keep their order, stop the producers until `rmq group lag` shows no lag"));
         }
         // To withdraw the permission is the way to pause all consumers.
         if perm & !new.perm & PERM_READ != 0 {

@@ -1,12 +1,22 @@
 //! Summarizes each topic: its size, its rate, and the lag of its consumer groups.
 
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
 use serde::Serialize;
 
+use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
 use crate::engine::admin::topics::kind::TopicKind;
+use crate::engine::admin::traffic::TOPIC_PUT_NUMS;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::survey::{ConsumedQueue, TopicOnBroker};
 use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::CollectSorted;
 
 /// Size, rate and lag of a topic.
 #[derive(Clone, Debug, Default, Serialize, schemars::JsonSchema)]
@@ -42,29 +52,83 @@ impl Admin {
             topic,
             ..TopicUsage::default()
         });
-        let rows = for_all(rows.filter(|row| with_internal || !row.internal), |mut row| {
-            let admin = self.clone();
-            async move {
-                if let Err(error) = admin.fill_usage(&mut row).await {
-                    row.error = Some(Failure::from(&error));
-                }
-                row
-            }
+        let mut rows: BTreeMap<_, _> = rows
+            .filter(|row| with_internal || !row.internal)
+            .map(|row| (row.topic.clone(), row))
+            .collect_sorted();
+        let wanted: Arc<[TopicName]> = rows.keys().cloned().collect();
+        let parts = for_all(one_of_each_name(brokers.clone()), |broker| {
+            let (admin, wanted) = (self.clone(), wanted.clone());
+            async move { admin.topics_on(&broker, &wanted).await }
         });
-        Ok(rows.await)
+        let (parts, mut survey) = tokio::join!(parts, self.survey_on(brokers, None));
+        let mut error = survey.failures.pop().map(|(_, failure)| failure);
+        for topic in parts
+            .into_iter()
+            .flat_map(|part| part.map_err(|own| error = Some(Failure::from(&own))))
+            .flatten()
+        {
+            if let Some(row) = rows.get_mut(&topic.topic) {
+                row.queues = row.queues.saturating_add(topic.queues);
+                row.messages = row.messages.saturating_add(topic.messages);
+                row.in_tps += topic.in_tps;
+            }
+        }
+        survey.groups.iter().for_each(|(group, state)| add_group(&mut rows, group, state));
+        Ok(rows
+            .into_values()
+            .map(|row| TopicUsage { error: error.clone().or(row.error), ..row })
+            .collect())
     }
 
-    async fn fill_usage(&self, row: &mut TopicUsage) -> Result<()> {
-        let status = self.topic_status(&row.topic).await?;
-        let sizes = status.queues.iter().map(|queue| queue.max_offset.since(queue.min_offset));
-        (row.queues, row.messages) = (status.queues.len(), sizes.fold(0, i64::saturating_add));
-        row.error = status.failures.into_iter().find_map(|outcome| outcome.error);
-        let traffic = self.topic_traffic(&row.topic).await?;
-        (row.in_tps, row.groups) = (traffic.in_tps, traffic.groups.len());
-        let behind = traffic.groups.into_iter().filter(|group| group.behind > 0);
-        if let Some(slowest) = behind.max_by_key(|group| group.behind) {
-            (row.largest_lag, row.slowest_group) = (slowest.behind, Some(slowest.group));
+    /// Those of `wanted` that `broker` has, and possibly others.
+    async fn topics_on(
+        &self,
+        broker: &BrokerAt,
+        wanted: &[TopicName],
+    ) -> Result<Vec<TopicOnBroker>> {
+        if let Some(topics) =
+            self.survey_of(broker, Request::bare(RequestCode::SurveyTopics)).await?
+        {
+            return Ok(topics);
         }
-        Ok(())
+        let topics = for_all(wanted.to_vec(), |topic| {
+            let (admin, address) = (self.clone(), broker.address.clone());
+            async move {
+                let Some(ends) = admin.topic_ends_at(&address, &topic).await? else {
+                    return Ok(None);
+                };
+                let sizes = ends
+                    .offset_table
+                    .values()
+                    .map(|queue| queue.max_offset.since(queue.min_offset));
+                let (queues, messages) =
+                    (ends.offset_table.len(), sizes.fold(0, i64::saturating_add));
+                let in_tps = admin
+                    .statistic(&address, TOPIC_PUT_NUMS, &topic)
+                    .await?
+                    .map_or(0.0, |puts| puts.stats_minute.tps);
+                Ok(Some(TopicOnBroker { topic, queues, messages, in_tps }))
+            }
+        });
+        topics.await.into_iter().filter_map(Result::transpose).collect()
+    }
+}
+
+fn add_group(rows: &mut BTreeMap<TopicName, TopicUsage>, group: &GroupName, state: &GroupState) {
+    let subscribed =
+        state.online().into_iter().flat_map(|(online, _)| online.subscription_table.keys());
+    let mut lags: HashMap<_, i64> = subscribed.map(|topic| (topic, 0)).collect();
+    for (_, own) in state.topics() {
+        let lag = lags.entry(&own.topic).or_default();
+        *lag = own.queues.iter().map(ConsumedQueue::lag).fold(*lag, i64::saturating_add);
+    }
+    for (topic, lag) in lags {
+        let Some(row) = rows.get_mut(topic) else { continue };
+        row.groups += 1;
+        row.error = row.error.take().or(state.failure.clone());
+        if lag > row.largest_lag {
+            (row.largest_lag, row.slowest_group) = (lag, Some(group.clone()));
+        }
     }
 }

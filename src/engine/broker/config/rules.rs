@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use super::{BrokerConfig, BrokerRole, FlushDiskType};
 use crate::engine::protocol::delay_level::{DelayLevelError, DelayLevels};
+use crate::engine::remoting::frame::MAX_FRAME_LEN;
 use crate::engine::store::{CleaningRules, FlushMode, StoreConfig, share_of_memory};
 use crate::engine::util::addresses::listening::bindable;
+use crate::engine::util::text::INPUT_LOG;
 
 /// A value that has no effect because of another key. The broker starts anyway.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -224,6 +226,18 @@ impl BrokerConfig {
     /// The delays of `messageDelayLevel`.
     pub fn delay_levels(&self) -> Result<DelayLevels, ConfigError> {
         Ok(DelayLevels::parse(&self.message_delay_level)?)
+    }
+
+    /// `maxMessageSize`, as far as such a message fits into the answer to a pull.
+    pub(crate) fn longest_body(&self) -> i32 {
+        const ROOM_FOR_REST: usize = 128 << 10;
+        self.max_message_size.min((MAX_FRAME_LEN - ROOM_FOR_REST) as i32)
+    }
+
+    pub(crate) fn warn_of_long_bodies(&self) {
+        if self.longest_body() < self.max_message_size {
+            tracing::warn!(target: INPUT_LOG, "maxMessageSize counts as {}: consumers cannot read longer messages", self.longest_body());
+        }
     }
 
     /// The settings of the store.

@@ -32,6 +32,7 @@ pub(crate) fn check_files(config: &BrokerConfig) -> Result<(), StartError> {
         ClientTls::open(&tls)?;
     }
     ServerTls::open(tls)?;
+    config.warn_of_long_bodies();
     Ok(())
 }
 

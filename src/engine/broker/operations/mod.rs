@@ -4,8 +4,10 @@
 pub mod blocking;
 pub mod caller;
 pub mod lifecycle;
+pub mod losses;
 pub mod pop;
 pub mod presence;
+pub mod progress;
 pub mod read_checks;
 pub mod rescue;
 pub mod retry;

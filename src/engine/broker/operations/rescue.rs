@@ -86,7 +86,7 @@ impl Census<'_> {
         offsets: &Offsets,
         end: PhysicalOffset,
     ) -> Result<Vec<Unit>, StoreError> {
-        let levels = delay.levels().iter().map(|(level, _)| queue_of(level));
+        let levels = delay.levels_in(self.store).into_iter().map(|(level, _)| queue_of(level));
         let queues = levels.map(|queue| (SCHEDULE_TOPIC, queue, self.next_in(queue))).chain([
             (TIMER_TOPIC, QueueId(0), QueueOffset(0)),
             (HALF_TOPIC, HALF_QUEUE, check_progress(self.store, offsets, HALF_TOPIC)),
@@ -204,7 +204,11 @@ impl Rescue<'_> {
 
     /// Whether the store has ever had a timer, delayed or half message.
     pub fn hides_any(&self) -> bool {
-        let levels = self.delay.levels().iter().map(|(level, _)| (SCHEDULE_TOPIC, queue_of(level)));
+        let levels = self
+            .delay
+            .levels_in(&self.appender.store)
+            .into_iter()
+            .map(|(level, _)| (SCHEDULE_TOPIC, queue_of(level)));
         let mut queues = levels.chain([(TIMER_TOPIC, QueueId(0)), (HALF_TOPIC, HALF_QUEUE)]);
         queues.any(|(topic, queue)| self.appender.store.find_queue(topic, queue).is_some())
     }

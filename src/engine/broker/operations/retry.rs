@@ -10,9 +10,12 @@ use crate::engine::broker::parts::appends::{NotPut, Outcome};
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::message::properties::{property, property_value, with_properties};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, topic_of_pop_retries};
+use crate::engine::protocol::message::record::{
+    MAX_PROPERTIES_LEN, MAX_TOPIC_LEN, Record, RecordLimit,
+};
+use crate::engine::protocol::names::{
+    DEAD_LETTER_TOPIC_PREFIX, PhysicalOffset, QueueId, topic_of_pop_retries,
+};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::store::Kind;
 
@@ -56,6 +59,10 @@ pub fn put_again(
     place: (&str, QueueId),
     level: i32,
 ) -> Result<Outcome, NotPut> {
+    // The delivery of a delayed copy would fail.
+    if place.0.len() > MAX_TOPIC_LEN {
+        return Err(RecordLimit::Topic(place.0.len()).into());
+    }
     let known = |name| property_value(record.properties, name);
     let origin_id = known(property::ORIGIN_MESSAGE_ID).map(str::to_owned);
     let origin_id = origin_id.unwrap_or_else(|| record.offset_message_id());
@@ -71,8 +78,13 @@ pub fn put_again(
     let is_queued = Kind::of_sys_flag(record.sys_flag).is_queued();
     let detour = broker.delay.detour(level, place, &properties).filter(|_| is_queued);
     let (topic, queue_id, properties) = match &detour {
-        Some(detour) => (detour.topic, detour.queue_id, &detour.properties),
-        None => (place.0, place.1, &properties),
+        Some(detour) => (detour.topic, detour.queue_id, &*detour.properties),
+        None if properties.len() > MAX_PROPERTIES_LEN
+            && place.0.starts_with(DEAD_LETTER_TOPIC_PREFIX) =>
+        {
+            (place.0, place.1, &*fewest_properties(record))
+        }
+        None => (place.0, place.1, &*properties),
     };
     let mut puts = broker.appender.flushed().for_client(Class::Send.patience(&broker.config()));
     puts.add(&Record {
@@ -91,4 +103,13 @@ pub fn put_again(
             .dead_letter(known(property::RETRY_TOPIC).unwrap_or(record.topic), group);
     }
     Ok(submitted)
+}
+
+/// The properties for a dead letter that has no room for the usual ones. Those of the producer are all kept.
+fn fewest_properties(record: &Record<'_>) -> String {
+    let topic = property_value(record.properties, property::RETRY_TOPIC).or(Some(record.topic));
+    let changes =
+        [(property::CLUSTER, None), (property::MSG_REGION, None), (property::RETRY_TOPIC, topic)];
+    let with_topic = with_properties(record.properties, &changes);
+    if with_topic.len() <= MAX_PROPERTIES_LEN { with_topic } else { record.properties.to_owned() }
 }

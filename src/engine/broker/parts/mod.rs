@@ -1,6 +1,7 @@
 //! The state of a broker. Each part owns its data and its locks, and none of them knows the `Broker`.
 
 pub mod appends;
+pub mod audit;
 pub mod catalog;
 pub mod failover;
 pub mod pop;

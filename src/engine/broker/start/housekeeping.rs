@@ -10,6 +10,7 @@ use tokio::time::MissedTickBehavior;
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::clients;
 use crate::engine::broker::doors::failover::shared;
+use crate::engine::broker::operations::progress::sample_paces;
 use crate::engine::util::generics::spawn_blocking;
 
 /// Period of the counters.
@@ -18,6 +19,9 @@ const SECOND: Duration = Duration::from_secs(1);
 const EXPIRY_PERIOD_S: u64 = 10;
 /// Seconds between two checks whether filters must be saved.
 const FILTER_PERIOD_S: u64 = 10;
+
+/// Seconds between two looks at the progress of all consumer groups.
+const PROGRESS_PERIOD_S: u64 = 5;
 
 /// Runs until `stop` is true.
 pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
@@ -39,6 +43,11 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
             broker.announcer().expire_routes();
         }
         shared::note_clients(&broker, now, seconds.is_multiple_of(EXPIRY_PERIOD_S));
+        let is_due = seconds.is_multiple_of(PROGRESS_PERIOD_S);
+        if is_due || broker.offsets.losses.has_news() {
+            let broker = broker.clone();
+            drop(spawn_blocking(move || keep_books(&broker, now)).await);
+        }
         let date = jiff::Zoned::now().date();
         // Setting the clock back to the previous day does not count as midnight.
         if std::mem::replace(&mut today, date) < date {
@@ -70,4 +79,17 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
             drop(spawn_blocking(move || saver.save_filters()).await);
         }
     }
+}
+
+/// Blocks.
+fn keep_books(broker: &Broker, now: Instant) {
+    if broker.config().is_slave() {
+        broker.paces.forget_older(now);
+    } else {
+        sample_paces(broker, now);
+        broker.bookkeeper().check_queues();
+        broker.offsets.losses.remove_old(broker.store.now());
+    }
+    broker.bookkeeper().publish();
+    broker.audit.write();
 }

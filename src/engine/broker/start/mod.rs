@@ -22,7 +22,6 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-pub use super::config::startable::check;
 use crate::engine::broker::acl::Users;
 use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::broker::config::live::LiveConfig;
@@ -46,6 +45,7 @@ use crate::engine::broker::filter::filters::Filters;
 use crate::engine::broker::operations::lifecycle::{self, tables};
 use crate::engine::broker::operations::{pop::receive_modes, timers};
 use crate::engine::broker::parts::appends::Appender;
+use crate::engine::broker::parts::audit::Audit;
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::catalog::new_topics::NewTopics;
@@ -64,6 +64,7 @@ use crate::engine::broker::parts::transactions::Transactions;
 use crate::engine::broker::parts::waiting::lanes::BlockingLanes;
 use crate::engine::broker::parts::waiting::long_poll::{HeldPull, LongPolls, Wakeups};
 use crate::engine::broker::stats::Stats;
+use crate::engine::broker::stats::paces::Paces;
 use crate::engine::broker::{Broker, Phase, acl};
 use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
@@ -81,6 +82,8 @@ use crate::engine::store::{
 };
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::boxed;
+
+pub use super::config::startable::check;
 
 /// Time for which a stopping broker refuses pulls before it resets its connections. A busy consumer
 /// always has a pull on its way, and pauses only after a refusal.
@@ -125,7 +128,11 @@ impl ArrivalListener for Listener {
     }
 
     fn removing(&self, end: PhysicalOffset) -> bool {
-        self.timers.keep_before(end)
+        let may_go = self.timers.keep_before(end);
+        if may_go && let Some(broker) = self.broker.get().and_then(Weak::upgrade) {
+            broker.bookkeeper().before_cleaning(end);
+        }
+        may_go
     }
 
     fn expects_slave(&self) -> bool {
@@ -214,6 +221,7 @@ impl Broker {
         config.tls = config.tls.clone().with_file()?;
         config.use_tls |= config.tls.is_client();
         let tls = ServerTls::open(config.tls.clone())?;
+        config.warn_of_long_bodies();
         let long_polls = Arc::new(LongPolls::default());
         let (wakeups, woken) = Wakeups::new(long_polls.clone());
         let group = config.group_member().ok().flatten();
@@ -221,8 +229,8 @@ impl Broker {
         if let Some(group) = group {
             live_config.set_role(BrokerRole::Slave, group.follower_id());
         }
-        let broker = Self::open(disk, live_config, wakeups, long_polls)?;
-        if let Err(error) = broker.serve(woken, tls, share).await {
+        let broker = Self::open(disk, live_config, wakeups, long_polls, tls)?;
+        if let Err(error) = broker.serve(woken, share).await {
             // Without the port behind `groupAddress`, everything else has started.
             broker.stop().await;
             broker.close_store();
@@ -237,6 +245,7 @@ impl Broker {
         live_config: LiveConfig,
         wakeups: Wakeups,
         long_polls: Arc<LongPolls>,
+        server_tls: Arc<ServerTls>,
     ) -> Result<Arc<Self>, StartError> {
         let config = live_config.current();
         let store_host = advertised(&config)?;
@@ -282,6 +291,9 @@ impl Broker {
             appender: Appender::new(store.clone(), stats.clone(), store_host),
             store,
             stats,
+            paces: Paces::default(),
+            audit: Audit::new(config.root()),
+            tls: server_tls,
             registration: Registration::new(&config, wake, tls),
             acknowledged: Arc::default(),
             live_config,
@@ -293,20 +305,24 @@ impl Broker {
             phase: watch::Sender::new(Phase::Serving),
             stopping: Mutex::new(None),
         });
-        tables::check(&broker);
-        if !config.is_slave() {
-            lifecycle::become_master(&broker);
-        }
-        drop(owner.set(Arc::downgrade(&broker)));
-        broker.timers.belong_to(&broker);
+        broker.take_up_state(&owner);
         Ok(broker)
+    }
+
+    /// Checks the loaded state, and then lets the store, which knows the broker as `owner`, delete old files.
+    fn take_up_state(self: &Arc<Self>, owner: &OnceLock<Weak<Self>>) {
+        tables::check(self);
+        if !self.config().is_slave() {
+            lifecycle::become_master(self);
+        }
+        drop(owner.set(Arc::downgrade(self)));
+        self.timers.belong_to(self);
     }
 
     /// Opens the ports, and starts the periodic tasks and the registration with the name servers.
     async fn serve(
         self: &Arc<Self>,
         woken: UnboundedReceiver<Vec<HeldPull>>,
-        tls: Arc<ServerTls>,
         share: Option<SharePort<'_>>,
     ) -> Result<(), StartError> {
         let config = self.config();
@@ -314,7 +330,7 @@ impl Broker {
             config.server_channel_max_idle_time_seconds.max(1).unsigned_abs().into(),
         );
         let balancers = self.live_config.added().trusted_balancers.clone().map(Arc::new);
-        let admission = Admission { idle_limit, tls: tls.clone(), balancers };
+        let admission = Admission { idle_limit, tls: self.tls.clone(), balancers };
         let sessions = grpc::sessions(self);
         let http = Arc::new(BrokerHttp::new(self, sessions.clone()));
         let main: Arc<dyn Router> = BrokerRouter::with_http(self.clone(), http.clone());
@@ -348,7 +364,7 @@ impl Broker {
             Some(group) => {
                 let clients =
                     PassedOn::to(BrokerRouter::new(self.clone(), Port::Group), self.clone());
-                let member = Membership::start(self, group, &tls, clients).await?;
+                let member = Membership::start(self, group, &self.tls, clients).await?;
                 Role::OfGroup(Box::new(member))
             }
         };
@@ -446,6 +462,8 @@ impl Broker {
         if let Some(replication) = replication_port {
             replication.stop().await;
         }
+        self.audit.write();
+        self.bookkeeper().publish();
         self.offsets.save_behind(&self.store);
         self.save_filters();
         self.save_tables();

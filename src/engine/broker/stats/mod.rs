@@ -10,6 +10,7 @@ pub mod by_topic;
 pub mod counter;
 pub(super) mod events;
 pub mod latency;
+pub(super) mod paces;
 pub(super) mod requests;
 
 use std::sync::Arc;

@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 use crate::engine::protocol::grpc::definition::Code;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
-use crate::engine::remoting::connection::AnswerLog;
 use crate::engine::util::monitor::histogram::Histogram;
 
 /// Bounds of the buckets in ms, as in Apache.
@@ -48,11 +47,5 @@ impl RequestTimes {
 
     pub fn all(&self) -> Vec<(Exchange, Histogram)> {
         self.0.lock().clone()
-    }
-}
-
-impl AnswerLog for RequestTimes {
-    fn answered(&self, request: RequestCode, answer: ResponseCode, took: Duration) {
-        self.add(Exchange::Remoting(request, answer), took, 1);
     }
 }

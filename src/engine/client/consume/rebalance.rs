@@ -98,8 +98,8 @@ impl Rebalance {
             // Another member still holds the locks of the other queues and will release them.
             is_complete &= new.len() == before;
         }
-        for queue in new {
-            match self.offsets.first_offset(&queue).await {
+        for (queue, first) in self.offsets.begin(new).await {
+            match first {
                 Ok(offset) => {
                     tracing::info!(queue = %queue.short(), group = %self.queues.group, %offset, "queue taken over");
                     let (pull_loops, subscription) =

@@ -24,6 +24,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Frame;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::java_hash::string_hash;
+use crate::engine::util::text::INPUT_LOG;
 
 /// Settings of a producer.
 #[derive(Clone, Debug)]
@@ -338,7 +339,7 @@ pub fn start_tracer(
         let producer = producer.clone();
         async move {
             if let Err(error) = producer.send(&message).await {
-                tracing::warn!(%error, "traces not sent");
+                tracing::warn!(target: INPUT_LOG, %error, "traces not sent");
             }
         }
     })

@@ -6,6 +6,7 @@ use crate::engine::protocol::headers::offsets::{
     EarliestStoreTimeReply, OffsetReply, QueryConsumerOffsetHeader, SearchOffsetHeader,
     TopicQueueHeader, UpdateConsumerOffsetHeader,
 };
+use crate::engine::protocol::headers::own::IS_PROGRESS;
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
@@ -86,13 +87,19 @@ impl Session {
         queue: &MessageQueue,
         offset: QueueOffset,
     ) -> Result<()> {
-        let header = UpdateConsumerOffsetHeader {
-            consumer_group: group.clone(),
-            topic: queue.topic.clone(),
-            queue_id: queue.queue_id,
-            commit_offset: offset,
-        };
-        let request = Request::new(RequestCode::UpdateConsumerOffset, &header);
+        let mut request = offset_update(group, queue, offset);
+        request.fields.set(IS_PROGRESS, true.to_string());
+        self.ask_broker_of(queue, &request).await.map(drop)
+    }
+
+    /// Like [`Session::commit_offset`] for an operator: messages that the group passes count as skipped.
+    pub(crate) async fn move_offset(
+        &self,
+        group: &GroupName,
+        queue: &MessageQueue,
+        offset: QueueOffset,
+    ) -> Result<()> {
+        let request = offset_update(group, queue, offset);
         self.ask_broker_of(queue, &request).await.map(drop)
     }
 
@@ -131,4 +138,14 @@ impl Session {
 
 fn queue_header(queue: &MessageQueue) -> TopicQueueHeader {
     TopicQueueHeader { topic: queue.topic.clone(), queue_id: queue.queue_id }
+}
+
+fn offset_update(group: &GroupName, queue: &MessageQueue, offset: QueueOffset) -> Request {
+    let header = UpdateConsumerOffsetHeader {
+        consumer_group: group.clone(),
+        topic: queue.topic.clone(),
+        queue_id: queue.queue_id,
+        commit_offset: offset,
+    };
+    Request::new(RequestCode::UpdateConsumerOffset, &header)
 }

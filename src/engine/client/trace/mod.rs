@@ -6,14 +6,15 @@ pub mod encode;
 mod gather;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use encode::{Consumed, Line, Published, Subject, TransactionEnd};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-pub use self::gather::Batch;
 use super::session::identity::unique_id;
 use super::session::namespace::without_namespace;
 use crate::engine::protocol::headers::messages::send::SendMessageReply;
@@ -21,12 +22,13 @@ use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{GroupName, TopicName};
 use crate::engine::util::clock::TimestampMs;
-use encode::{Consumed, Line, Published, Subject, TransactionEnd};
-
 use crate::engine::util::generics::spawn;
+use crate::engine::util::text::INPUT_LOG;
+
+pub use self::gather::Batch;
 
 /// Maximum number of events that wait to be sent.
-const WAITING: usize = 1024;
+const WAITING: usize = 1 << 16;
 /// Timeout for sending a batch, and for the last batches when a client shuts down.
 pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Region of a broker that reports none (`MixAll.DEFAULT_TRACE_REGION_ID`).
@@ -42,6 +44,7 @@ pub struct Tracer {
     topic: TopicName,
     lines: Mutex<Option<mpsc::Sender<Line>>>,
     task: Mutex<Option<JoinHandle<()>>>,
+    left_out: AtomicU64,
 }
 
 /// A sent message, with the data for its event.
@@ -101,6 +104,7 @@ impl Tracer {
             topic,
             lines: Mutex::new(Some(sender)),
             task: Mutex::new(Some(task)),
+            left_out: AtomicU64::new(0),
         })
     }
 
@@ -111,15 +115,19 @@ impl Tracer {
         if let Some(task) = task
             && tokio::time::timeout(SEND_TIMEOUT, task).await.is_err()
         {
-            tracing::warn!("the last traces were not sent");
+            tracing::warn!(target: INPUT_LOG, "the last traces were not sent");
+        }
+        if let count @ 1.. = self.left_out.load(Ordering::Relaxed) {
+            tracing::warn!(target: INPUT_LOG, "{count} steps are missing in the traces");
         }
     }
 
     fn note(&self, line: Line) {
         if let Some(lines) = &*self.lines.lock()
             && lines.try_send(line).is_err()
+            && self.left_out.fetch_add(1, Ordering::Relaxed) == 0
         {
-            tracing::debug!("a trace is left out");
+            tracing::warn!(target: INPUT_LOG, "traces are left out, because they arise faster than they are sent");
         }
     }
 

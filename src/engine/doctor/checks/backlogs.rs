@@ -72,7 +72,7 @@ pub(in crate::engine::doctor) fn undecided(facts: &Facts) -> Vec<Hit> {
         let Some(half) = &told.half else { continue };
         let now = broker_time(told);
         let (age_ms, patience_ms) = (now.since(half.born), check_patience_ms(told));
-        if half.checks > 0 && age_ms > patience_ms && now.since(half.stored) <= patience_ms {
+        if age_ms > patience_ms && now.since(half.stored) <= patience_ms {
             let found = format!(
                 "a half message sent {} ago was checked {} times without a decision",
                 span(age_ms),

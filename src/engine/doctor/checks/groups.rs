@@ -60,6 +60,7 @@ pub(in crate::engine::doctor) fn subscriptions_differ(facts: &Facts) -> Vec<Hit>
 fn subscriptions_of(group: &Group) -> Option<Hit> {
     let is_push = |info: &ConsumerRunningInfo| {
         info.properties.get(property::CONSUME_TYPE).is_some_and(|kind| kind == "CONSUME_PASSIVELY")
+            || shares_queues(info)
     };
     let mut kinds: BTreeMap<BTreeSet<String>, Vec<&ClientId>> = BTreeMap::new();
     for (client, info) in group.told().filter(|(_, info)| is_push(info)) {
@@ -81,6 +82,10 @@ fn subscriptions_of(group: &Group) -> Option<Hit> {
     Some(group.hit(Severity::Error, parts.join("; ")))
 }
 
+fn shares_queues(info: &ConsumerRunningInfo) -> bool {
+    info.properties.contains_key(property::SHARES_QUEUES)
+}
+
 /// Describes a subscription. The order of the tags does not matter.
 fn wanted(data: &SubscriptionData) -> String {
     if !data.is_tag() {
@@ -100,7 +105,10 @@ pub(in crate::engine::doctor) fn unowned(facts: &Facts) -> Vec<Hit> {
         let Some(online) = &group.online else { continue };
         // A member that does not answer may own any queue, and broadcasting members own all queues.
         let all_told = !group.members.is_empty() && group.members.values().all(Result::is_ok);
-        if !all_told || online.message_model == MessageModel::Broadcasting {
+        if !all_told
+            || group.told().any(|(_, info)| shares_queues(info))
+            || online.message_model == MessageModel::Broadcasting
+        {
             continue;
         }
         let owned: BTreeSet<&MessageQueue> =
@@ -132,6 +140,8 @@ pub(in crate::engine::doctor) fn blocked(facts: &Facts) -> Vec<Hit> {
             for (queue, trouble) in troubles(info, now) {
                 let place = format!("{} {}:{}", queue.topic, queue.broker_name, queue.queue_id);
                 let (severity, found) = match trouble {
+                    // The progress on the broker shows that more exactly.
+                    Trouble::Blocked(_) if group.queues.contains_key(queue) => continue,
                     Trouble::Blocked(ms) => {
                         let what = format!("no message of {place} was consumed for {}", span(ms));
                         (Severity::Error, what)

@@ -1,10 +1,12 @@
 //! Contains one check for each rule of `rmq doctor`. Every check is a pure function of the
 //! collected facts.
 
+pub(super) mod absences;
 pub(super) mod backlogs;
 pub(super) mod brokers;
 pub(super) mod damage;
 pub(super) mod groups;
+pub(super) mod losses;
 pub(super) mod name_servers;
 pub(super) mod replication;
 pub(super) mod topics;

@@ -86,6 +86,15 @@ impl Brokers {
         Err(problem)
     }
 
+    /// Why the proxy can use none of the brokers, if that is so.
+    pub async fn problem(&self) -> Option<String> {
+        let mut problem = "the name servers know no broker".to_owned();
+        for place in self.directory.of_cluster(0).await {
+            problem = format!("{}: {}", place.broker, self.check(&place.address).await.err()?);
+        }
+        Some(problem)
+    }
+
     /// A switch of access control that the proxy has, and the broker at `address` has not.
     pub async fn missing_switch(&self, address: &str) -> Result<Option<&'static str>, String> {
         let (client, request) = (self.client(), Request::bare(RequestCode::GetBrokerConfig));

@@ -15,12 +15,12 @@ mod requests;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use hyper::Request;
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use self::brokers::{Brokers, OwnAccount, PATIENCE};
@@ -71,7 +71,9 @@ pub(crate) enum StartError {
 struct State {
     cluster: String,
     calls: Calls,
-    knows_brokers: AtomicBool,
+    /// Why no client can be served.
+    problem: Mutex<Option<String>>,
+    tls: Arc<ServerTls>,
 }
 
 /// A running proxy.
@@ -96,7 +98,9 @@ impl Proxy {
         let directory = Directory::new(name_servers, cluster.clone());
         let brokers = Arc::new(Brokers::new(config, directory, outgoing, account));
         let calls = Calls::new(brokers.clone());
-        let state = Arc::new(State { cluster, calls, knows_brokers: AtomicBool::new(false) });
+        let (problem, tls) =
+            (Mutex::new(Some("the proxy is starting".to_owned())), ServerTls::open(tls)?);
+        let state = Arc::new(State { cluster, calls, problem, tls: tls.clone() });
         let http = Arc::new(Http { monitor: Arc::new(Monitor::new(&state)), state: state.clone() });
         let requests =
             Requests::new(brokers.clone(), http.clone(), config.remoting_access_addr.clone());
@@ -107,7 +111,7 @@ impl Proxy {
         let ip = config.bind_address.parse::<IpAddr>();
         let ip = bindable(ip.map_err(|_| StartError::BindAddress(config.bind_address.clone()))?);
         let balancers = added.trusted_balancers.map(Arc::new);
-        let admission = Admission { idle_limit: IDLE, tls: ServerTls::open(tls)?, balancers };
+        let admission = Admission { idle_limit: IDLE, tls, balancers };
         let mut servers = Vec::new();
         for (key, port, router) in ports.into_iter().filter(|(_, port, _)| *port != 0) {
             let address = SocketAddr::new(ip, port);
@@ -167,8 +171,8 @@ fn name_servers(config: &ProxyConfig) -> Result<NamesrvAddrs, StartError> {
 
 async fn upkeep(state: Arc<State>, brokers: Arc<Brokers>) {
     loop {
-        let knows_brokers = !brokers.directory.of_cluster(0).await.is_empty();
-        state.knows_brokers.store(knows_brokers, Ordering::Relaxed);
+        let problem = brokers.problem().await;
+        *state.problem.lock() = problem;
         state.calls.expire();
         brokers.directory.expire();
         tokio::time::sleep(UPKEEP).await;
@@ -187,11 +191,16 @@ impl Monitored for State {
     fn collect(&self, metrics: &mut Metrics) {
         metrics.gauge("rocketmq_proxy_up", "1 while the proxy runs", 1.0);
         metrics.gauge("rmq_proxy_grpc_clients", "gRPC clients", self.calls.clients() as f64);
+        let expires = self.tls.expires().map(|time| (Labels::new(), time.0 as f64 / 1000.0));
+        metrics.gauges(
+            "rmq_proxy_certificate_expiry_seconds",
+            "Unix time at which the certificate expires",
+            expires,
+        );
     }
 
     fn problem(&self) -> Option<String> {
-        let is_alone = !self.knows_brokers.load(Ordering::Relaxed);
-        is_alone.then(|| "the name servers know no broker".to_owned())
+        self.problem.lock().clone()
     }
 }
 

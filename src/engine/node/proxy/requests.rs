@@ -220,7 +220,16 @@ impl Client {
         let mut places = Vec::new();
         if is_heartbeat {
             self.groups.clear();
-            for group in HeartbeatData::decode(frame.body())?.consumer_data_set {
+            let heartbeat = HeartbeatData::decode(frame.body())?;
+            // Any broker can have an open transaction of a producer. Each consumer also names an inner one.
+            if heartbeat
+                .producer_data_set
+                .iter()
+                .any(|own| *own.group_name != *"CLIENT_INNER_PRODUCER")
+            {
+                places.extend(directory.of_cluster(0).await);
+            }
+            for group in heartbeat.consumer_data_set {
                 let first = places.len();
                 for subscription in &group.subscription_data_set {
                     places.extend(directory.of_topic(&subscription.topic, 0).await);

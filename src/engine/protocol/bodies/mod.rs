@@ -16,6 +16,7 @@ pub mod lists;
 pub mod register_broker;
 pub mod route;
 pub mod stats;
+pub(crate) mod survey;
 pub mod topic_config;
 pub(crate) mod users;
 

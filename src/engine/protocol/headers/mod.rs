@@ -13,9 +13,10 @@ pub mod kv;
 pub mod members;
 pub mod messages;
 pub mod offsets;
+pub(crate) mod own;
 pub mod register;
-pub(crate) mod repair;
 pub mod route;
+
 pub mod topics;
 #[doc(hidden)]
 pub mod users;

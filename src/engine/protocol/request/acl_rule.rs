@@ -70,6 +70,10 @@ const OPEN: &[RequestCode] = &[
     RequestCode::GetReplicationStatus,
     RequestCode::GetTimerCheckpoint,
     RequestCode::GetTimerMetrics,
+    RequestCode::SurveyGroups,
+    RequestCode::SurveyTopics,
+    RequestCode::SurveyGroup,
+    RequestCode::SurveyMessage,
 ];
 
 impl RequestCode {
@@ -100,15 +104,15 @@ impl RequestCode {
             | Self::Notification
             | Self::AckMessage
             | Self::ChangeInvisibleTime => subscribe(Some("topic"), Some("consumerGroup")),
-            Self::InvokeBrokerToResetOffset | Self::InvokeBrokerToGetConsumerStatus => {
-                subscribe(Some("topic"), Some("group"))
-            }
+            Self::InvokeBrokerToResetOffset
+            | Self::UnblockQueue
+            | Self::InvokeBrokerToGetConsumerStatus => subscribe(Some("topic"), Some("group")),
             Self::QueryMessage => subscribe(Some("topic"), None),
             // The handlers of 33, 36, 37 and 309 also check the right to the topic of the stored
             // message that the request names. The topic is known only after the message has been
             // read.
             Self::ViewMessageById | Self::EndTransaction => AclRule::Signed,
-            Self::ConsumerSendMsgBack => subscribe(None, Some("group")),
+            Self::ConsumerSendMsgBack | Self::AcknowledgeLosses => subscribe(None, Some("group")),
             Self::UnregisterClient
             | Self::GetConsumerListByGroup
             | Self::GetConsumerRunningInfo

@@ -167,6 +167,14 @@ macro_rules! and_added {
             51110 ReadLog "READ_LOG" query namesrv [-] broker [repair::requests::read_log] client [-];
             51111 ScrubStore "SCRUB_STORE" now namesrv [-] broker [repair::requests::scrub] client [-];
             51112 SkipDamaged "SKIP_DAMAGED" admin namesrv [-] broker [repair::requests::skip] client [-];
+            51128 SurveyGroups "SURVEY_GROUPS" query namesrv [-] broker [admin::survey::groups] client [-];
+            51121 SurveyTopics "SURVEY_TOPICS" query namesrv [-] broker [admin::survey::topics] client [-];
+            51122 SurveyGroup "SURVEY_GROUP" query namesrv [-] broker [admin::survey::group] client [-];
+            51123 SurveyMessage "SURVEY_MESSAGE" now namesrv [-] broker [admin::survey::message] client [-];
+            51124 AcknowledgeLosses "ACKNOWLEDGE_LOSSES" admin namesrv [-] broker [offsets::trouble::acknowledge] client [-];
+            51125 UnblockQueue "UNBLOCK_QUEUE" admin namesrv [-] broker [offsets::trouble::unblock] client [-];
+            51126 SurveyNamesrv "SURVEY_NAMESRV" admin namesrv [handlers::survey] broker [-] client [-];
+            51127 ForgetBroker "FORGET_BROKER" admin namesrv [handlers::forget_broker] broker [-] client [-];
         }
     };
 }

@@ -4,7 +4,6 @@
 //! In test mode, the certificate is created when the first client connects with TLS.
 
 use std::io;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +13,6 @@ use rustls::server::{ClientHello, NoClientAuth, ResolvesServerCert, WebPkiClient
 use rustls::sign::CertifiedKey;
 use rustls::{RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
-
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -22,6 +20,7 @@ use super::renewal::Renewed;
 use super::settings::{ClientAuth, Files, Mode, TlsSettings};
 use super::trust::Anyone;
 use super::{HANDSHAKE, TlsError, pem, provider, test_certificate};
+use crate::engine::util::clock::TimestampMs;
 
 /// Time limit for a handshake (Netty's `SslHandler`).
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,7 +59,8 @@ pub enum Refusal {
 /// TLS configuration of a server.
 pub struct ServerTls {
     mode: Mode,
-    config: Arc<Renewed<ServerConfig>>,
+    config: Arc<Renewed<InForce>>,
+    has_files: bool,
 }
 
 /// Presents the same certificate to every client.
@@ -73,7 +73,17 @@ impl ResolvesServerCert for Only {
     }
 }
 
+struct InForce {
+    config: Arc<ServerConfig>,
+    expires: Option<TimestampMs>,
+}
+
 impl ServerTls {
+    /// When the configured certificate that clients get expires. Blocks.
+    pub(crate) fn expires(&self) -> Option<TimestampMs> {
+        self.has_files.then(|| self.config.refresh().ok()?.expires)?
+    }
+
     /// A configuration that rejects TLS.
     pub fn disabled() -> Arc<Self> {
         Arc::new(Self::new(Mode::Disabled, TlsSettings::default()))
@@ -105,7 +115,11 @@ impl ServerTls {
     fn new(mode: Mode, settings: TlsSettings) -> Self {
         let files =
             if settings.is_test_mode() { Files::default() } else { settings.server_files() };
-        Self { mode, config: Renewed::new(files, move || Self::build(&settings)) }
+        Self {
+            mode,
+            has_files: files.certificates.is_some(),
+            config: Renewed::new(files, move || Self::build(&settings)),
+        }
     }
 
     /// Checks the first byte of a connection, and performs a handshake if it starts one. Waits for
@@ -126,7 +140,7 @@ impl ServerTls {
             (true, Mode::Disabled) => Err(Refusal::Tls),
             (false, _) => Ok(Accepted::Plain(stream)),
             (true, _) => {
-                let acceptor = TlsAcceptor::from(self.config.current().await?);
+                let acceptor = TlsAcceptor::from(self.config.current().await?.config.clone());
                 // Boxed, so that the many connections without TLS need no memory for it.
                 let shake = Box::pin(acceptor.accept(stream));
                 let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, shake).await;
@@ -136,8 +150,8 @@ impl ServerTls {
         }
     }
 
-    fn build(settings: &TlsSettings) -> Result<ServerConfig, TlsError> {
-        let provider = provider();
+    fn build(settings: &TlsSettings) -> Result<InForce, TlsError> {
+        let (provider, mut expires) = (provider(), None);
         let (pair, clients) = if settings.is_test_mode() {
             let clients: Arc<dyn ClientCertVerifier> = Arc::new(NoClientAuth);
             (test_certificate::make(&provider)?, clients)
@@ -149,6 +163,8 @@ impl ServerTls {
                 return Err(TlsError::Missing { key, because: "tls.test.mode.enable=false" });
             };
             let pair = pem::certified_key(&files, key, certificates, &provider)?;
+            expires =
+                pair.cert.first().and_then(|own| super::expiry::check(own, &certificates.path));
             (pair, Self::clients(settings, &files, &provider)?)
         };
         let mut config = ServerConfig::builder_with_provider(provider)
@@ -157,7 +173,7 @@ impl ServerTls {
             .with_cert_resolver(Arc::new(Only(pair)));
         // Clients that send frames ask for no protocol.
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(config)
+        Ok(InForce { config: Arc::new(config), expires })
     }
 
     /// How the certificates of clients are verified.

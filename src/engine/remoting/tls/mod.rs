@@ -7,6 +7,7 @@
 
 mod accept;
 mod dial;
+mod expiry;
 mod pem;
 mod renewal;
 mod settings;
@@ -21,6 +22,7 @@ use rustls::crypto::CryptoProvider;
 
 pub use accept::{Accepted, Refusal, ServerTls};
 pub use dial::{ClientTls, Dialling};
+pub(crate) use expiry::EXPIRY_NOTICE_MS;
 pub use pem::certificates;
 pub use settings::{Files, Mode, Named, Secret, TlsSettings};
 pub use trust::ServerTrust;

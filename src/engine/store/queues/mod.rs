@@ -128,6 +128,10 @@ impl Queues {
         self.table.read().values().flat_map(|queues| queues.values().cloned()).collect()
     }
 
+    pub fn ids_of(&self, topic: &str) -> Vec<QueueId> {
+        self.table.read().get(topic).map(|ids| ids.keys().copied().collect()).unwrap_or_default()
+    }
+
     /// All topics that have queues, with their queue ids.
     pub fn topics(&self) -> Vec<(TopicName, Vec<QueueId>)> {
         let table = self.table.read();

@@ -91,6 +91,8 @@ pub trait Wanted {
     fn by_record(&self, _record: &[u8]) -> bool {
         true
     }
+    /// Is called when the read passes the message at `offset`, because no intact copy of it exists.
+    fn misses(&self, _offset: QueueOffset) {}
 }
 
 impl<F: Fn(i64) -> bool> Wanted for F {

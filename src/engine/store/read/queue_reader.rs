@@ -334,7 +334,10 @@ impl Progress<'_> {
                 self.result.records.push(record);
             }
             Target::Message(_) => self.pass(ReadStatus::NoMatchedMessage),
-            Target::Lost => self.pass(ReadStatus::MessageWasRemoving),
+            Target::Lost => {
+                wanted.misses(offset);
+                self.pass(ReadStatus::MessageWasRemoving);
+            }
             Target::Damaged => return Err(Obstacle::Damaged(unit.physical_offset)),
             Target::Misfit => {
                 reader.expect_cleaned(offset, unit, &mut self.held_from)?;

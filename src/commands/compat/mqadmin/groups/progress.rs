@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use crate::commands::cli::error::CommandResult;
-use crate::commands::compat::java_text::{front, time};
+use crate::commands::compat::java_text::{front, half_up, time};
 use crate::commands::compat::mqadmin::call::Call;
 use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::Admin;
@@ -72,7 +72,7 @@ fn progress_of_queues(call: &Call<'_>, group: &GroupName) -> CommandResult {
             &if at.last_timestamp.0 > 0 { time(at.last_timestamp) } else { "N/A".to_owned() },
         ]);
     }
-    call.line(format_args!("\nConsume TPS: {:.2}", progress.consume_tps));
+    call.line(format_args!("\nConsume TPS: {:.2}", half_up(progress.consume_tps)));
     if call.is_5() {
         call.line(format_args!("Consume Diff Total: {lag}\nConsume Inflight Total: {in_flight}"));
     } else {

@@ -122,10 +122,11 @@ fn if_strict(code: RequestCode) -> Option<(Actions, &'static [Named])> {
 
 /// Whether the answer is about the whole broker, and not about the topics and groups that a request names.
 pub(in crate::engine::broker::acl) fn is_about_others(code: RequestCode) -> bool {
-    matches!(
-        if_strict(code).or_else(|| of_apache(code)),
-        Some((_, [Named::All(_) | Named::Cluster, ..]))
-    )
+    matches!(code, RequestCode::SurveyGroups | RequestCode::SurveyTopics)
+        || matches!(
+            if_strict(code).or_else(|| of_apache(code)),
+            Some((_, [Named::All(_) | Named::Cluster, ..]))
+        )
 }
 
 /// The rule for any other request.
@@ -133,6 +134,11 @@ fn stricter(code: RequestCode) -> (Actions, &'static [Named]) {
     use RequestCode as R;
     match code {
         R::LitePullMessage => (SUB, &[TOPIC, CONSUMER]),
+        R::SurveyGroups | R::SurveyTopics => (GET, &[Named::Cluster]),
+        R::SurveyGroup => (GET, &[CONSUMER]),
+        R::SurveyMessage => (GET, &[GROUP, TOPIC]),
+        R::AcknowledgeLosses => (UPDATE, &[GROUP]),
+        R::UnblockQueue => (UPDATE, &[GROUP, TOPIC]),
         R::BatchAckMessage => (SUB, &[Named::Body]),
         R::SendReplyMessage | R::SendReplyMessageV2 => (PUB, &[Named::Destination]),
         R::UpdateAndCreateTopicList => (CREATE, &[Named::Body]),

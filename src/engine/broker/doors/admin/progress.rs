@@ -106,6 +106,7 @@ pub fn clone_offsets(
             continue;
         }
         for (queue, offset) in broker.offsets.of_group(&header.src_group, topic) {
+            broker.bookkeeper().before_move((&header.dest_group, topic, queue), offset);
             commit(broker, &header.dest_group, topic, queue, offset)?;
             broker.pops.move_group(&broker.offsets, (&header.dest_group, topic, queue), offset);
         }

@@ -1,6 +1,7 @@
 //! Returns runtime information about the broker (request code 28).
 
 use std::collections::BTreeMap;
+use std::env;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use crate::engine::broker::stats::Stats;
 use crate::engine::broker::stats::broker_rates::java_double;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::lists::KvTable;
+use crate::engine::protocol::headers::own::RMQ_VERSION;
 use crate::engine::protocol::version::{CURRENT_VERSION, CURRENT_VERSION_NAME};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
@@ -29,6 +31,12 @@ pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
     store(broker, &mut table);
     damaged_tables(&broker.table_files(), &mut table);
     table.0.extend(repair::requests::figures(&broker.store.mender().health(), request));
+    if matches!(request.fields().get(RMQ_VERSION), Ok(Some(_))) {
+        table.put(RMQ_VERSION, env!("CARGO_PKG_VERSION"));
+    }
+    if let Some(time) = broker.tls.expires() {
+        table.put("certificateExpires", time);
+    }
     if reads_fields_of_5(request) {
         keys_of_version_5(broker, &mut table);
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::doors::pull::query::await_dispatch;
+use crate::engine::broker::operations::progress::waiting_offsets;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::reports::{
     FIELDS_OF_5, GroupStats, QueueProgress, TopicStats,
@@ -120,10 +121,9 @@ pub fn consume_stats(
             return Err(too_many_rows());
         }
         for queue in queues_of(&broker.config(), topic, settings.read_queue_nums) {
-            let stored = broker.offsets.get(group, topic, queue.queue_id);
-            let oldest = || broker.store.min_offset(topic, queue.queue_id);
-            let consumer_offset = stored.unwrap_or_else(oldest).max(QueueOffset(0));
-            let broker_offset = broker.store.max_offset(topic, queue.queue_id).max(QueueOffset(0));
+            let waiting =
+                waiting_offsets(&broker.offsets, &broker.store, (group, topic, queue.queue_id));
+            let (consumer_offset, broker_offset) = (waiting.start, waiting.end);
             let last_timestamp = last_store_time(&broker.store, &queue, consumer_offset);
             let progress = OffsetWrapper { broker_offset, consumer_offset, last_timestamp };
             stats.offset_table.insert(queue, progress);

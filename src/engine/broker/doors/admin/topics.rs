@@ -51,13 +51,7 @@ pub fn update(
     let changes = header.attributes.as_deref().unwrap_or_default().split(',');
     let topic = checked(&broker.topics, topic, changes)?;
     tracing::info!(topic = %topic.topic_name, from = %connection.peer(), "topic created or changed");
-    let changed = broker
-        .topics
-        .table()
-        .try_put(vec![(topic.topic_name.clone(), topic)])
-        .map_err(not_saved)?;
-    confirm(broker)?;
-    broker.announcer().announce(&changed, Duration::MAX);
+    put(broker, vec![(topic.topic_name.clone(), topic)])?;
     // Apache answers with this initial remark, because it never sets another one.
     Ok(Reply::refuse(ResponseCode::Success, NO_REMARK))
 }
@@ -82,10 +76,19 @@ pub(in crate::engine::broker) fn update_all(
         topics.push((topic.topic_name.clone(), topic));
     }
     tracing::info!(topics = topics.len(), from = %connection.peer(), "topics created or changed");
+    put(broker, topics).map(|()| Reply::success())
+}
+
+fn put(broker: &Broker, topics: Vec<(TopicName, TopicConfig)>) -> Result<(), Reply> {
+    let added = topics.iter().filter_map(|(name, new)| {
+        Some((name.clone(), broker.topics.get(name)?.read_queue_nums.max(0)..new.read_queue_nums))
+    });
+    let added: Vec<_> = added.filter(|(_, ids)| !ids.is_empty()).collect();
     let changed = broker.topics.table().try_put(topics).map_err(not_saved)?;
+    added.into_iter().for_each(|(topic, ids)| lifecycle::begin_queues(broker, &topic, ids));
     confirm(broker)?;
     broker.announcer().announce(&changed, Duration::MAX);
-    Ok(Reply::success())
+    Ok(())
 }
 
 /// Checks the settings in a request. The result has the current attributes with `changes`.

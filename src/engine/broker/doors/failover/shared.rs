@@ -1,5 +1,6 @@
 //! What a new leader needs besides settings and messages: the owners of queue locks, the online
-//! consumers, the offsets that an operator has set, the ends of queues, and the users of ACL 2.0.
+//! consumers, the offsets that an operator has set, the ledger of losses, the ends of queues, and
+//! the users of ACL 2.0.
 //!
 //! The leader appends this state as JSON to the settings in a Raft entry. Members of earlier releases
 //! ignore the JSON. Locks and consumers are kept in memory only, so the leader sends all of them again
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::presence;
+use crate::engine::broker::parts::catalog::losses::LossList;
 use crate::engine::broker::parts::catalog::offsets::{Offsets, key_of};
 use crate::engine::broker::parts::catalog::resets::ResetList;
 use crate::engine::broker::parts::failover::changes::{ChangedProgress, Changes};
@@ -36,6 +38,8 @@ pub struct Shared {
     offsets: ConsumerOffsetTable,
     /// Those of `offsets` that the members of their consumer group have not followed yet.
     resets: ResetList,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    losses: Option<LossList>,
     /// For members whose log begins after the last message of a queue.
     queue_ends: Vec<(TopicName, QueueId, QueueOffset)>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,6 +67,7 @@ impl Shared {
         });
         Self {
             resets,
+            losses: (is_whole || changed.losses).then(|| broker.offsets.losses.to_list()),
             is_whole,
             locks: broker.order_locks.owners((!is_whole).then_some(&changed.locks)),
             consumers,
@@ -85,8 +90,10 @@ impl Shared {
         }
         self.consumers.into_iter().for_each(|(name, group)| replace(&mut known, name, group));
         drop(known);
-        if !self.offsets.offset_table.is_empty() {
+        let losses = self.losses.filter(|losses| *losses != broker.offsets.losses.to_list());
+        if !self.offsets.offset_table.is_empty() || losses.is_some() {
             adopt_offsets(&broker.offsets, changes, self.offsets, self.resets);
+            losses.into_iter().for_each(|losses| broker.offsets.adopt_losses(losses));
             broker.offsets.save_behind(&broker.store);
         }
         if let Some((own, users)) = broker.users.as_ref().zip(self.users) {

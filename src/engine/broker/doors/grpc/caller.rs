@@ -62,10 +62,7 @@ pub fn identify(
     let missing = || status(Code::ClientIdRequired, "the header x-mq-client-id is missing");
     let client = client.ok_or_else(missing)?;
     let checks = broker.acl.as_ref().map_or(Checks::ALL, |acl| acl.checks(&|| request_of(name)));
-    let access_key = match &broker.acl {
-        Some(acl) => verify(acl, checks, headers)?,
-        None => None,
-    };
+
     let by_admin = broker.acl.as_deref().map(|acl| {
         |account: &str, text: &[u8], signature: &str| {
             acl.is_signed_by_admin(account, text, signature)
@@ -76,10 +73,21 @@ pub fn identify(
         if broker.config().grpc_server_port == 0 { Entrance::Broker } else { Entrance::LocalProxy };
     let origin = origin.unwrap_or(Origin { ends: connection, hops: 0, is_placed: false, entrance });
     let Ends { peer, local } = origin.ends;
+    let audited = |status: &Status| {
+        broker.audit.refused(name, claimed_account(headers), peer, &status.message)
+    };
+    let access_key = match &broker.acl {
+        Some(acl) => verify(acl, checks, headers).inspect_err(audited)?,
+        None => None,
+    };
     let caller = Caller::new(&broker.acl, access_key.clone(), peer, checks);
+    let known = caller
+        .check_known()
+        .map_err(|refusal| Status { code: Code::Unauthorized.into(), ..refused(refusal) })
+        .inspect_err(audited);
+    // With ACL 1.0, each call refuses an unknown caller in its own way.
     if broker.acl.as_ref().is_some_and(|acl| acl.has_users()) {
-        let unknown = |refusal| Status { code: Code::Unauthorized.into(), ..refused(refusal) };
-        caller.check_known().map_err(unknown)?;
+        known?;
     }
     // Anybody can claim a client id, and white lists give rights to addresses.
     let identity: Identity = (client.into(), broker.acl.as_ref().map(|_| peer.ip().to_canonical()));
@@ -116,20 +124,27 @@ fn request_of(call: &str) -> String {
 /// Verifies the signature of a call. Returns the account; `None` without a signature.
 fn verify(acl: &Acl, checks: Checks, headers: &HeaderMap) -> Result<Option<String>, Status> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    let Some(authorization) = text("authorization") else { return Ok(None) };
-    let part = |name: &str| {
-        let mut parts = authorization.split([' ', ',']);
-        parts.find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
-    };
-    // Some clients add a region after the name of the account.
-    let account = part("Credential").and_then(|account| account.split('/').next());
-    let (date, signature) = (text("x-mq-date-time"), part("Signature"));
+    if text("authorization").is_none() {
+        return Ok(None);
+    }
+    let account = claimed_account(headers);
+    let (date, signature) = (text("x-mq-date-time"), of_authorization(headers, "Signature"));
     let (Some(account), Some(date), Some(signature)) = (account, date, signature) else {
         return Err(status(Code::Unauthorized, "the header authorization is incomplete"));
     };
     acl.verify_with(checks, account, date, signature)
         .map_err(|reason| status(Code::Unauthorized, reason))?;
     Ok(Some(account.to_owned()))
+}
+
+fn of_authorization<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
+    let mut parts = headers.get("authorization")?.to_str().ok()?.split([' ', ',']);
+    parts.find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Some clients add a region after the name of the account.
+fn claimed_account(headers: &HeaderMap) -> Option<&str> {
+    of_authorization(headers, "Credential")?.split('/').next()
 }
 
 /// Parses the header `grpc-timeout`: a number with a unit.

@@ -115,7 +115,7 @@ async fn store(
 ) -> Result<SendMessageResponse, Status> {
     let missing = || status(Code::TopicNotFound, format!("the topic {topic} does not exist"));
     let settings = call.broker.topics.get(topic).ok_or_else(missing)?;
-    let max_body = usize::try_from(call.broker.config().max_message_size).unwrap_or(0);
+    let max_body = usize::try_from(call.broker.config().longest_body()).unwrap_or(0);
     let checks_type = call.broker.config().enable_topic_message_type_check;
     let mut room = Room {
         max_body,

@@ -43,7 +43,7 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
     register(call, groups.clone()).await?;
     match &mut settings.pub_sub {
         Some(Role::Publishing(publishing)) => {
-            publishing.max_body_size = broker.config().max_message_size;
+            publishing.max_body_size = broker.config().longest_body();
             publishing.validate_message_type = broker.config().enable_topic_message_type_check;
             let backoff = ExponentialBackoff {
                 initial: Some(pause(keys.grpc_client_producer_backoff_initial_millis)),

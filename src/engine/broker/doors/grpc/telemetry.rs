@@ -147,6 +147,7 @@ fn running_info(broker: &Broker, session: &Session, jstack: Option<String>) -> C
     let consumer = groups.and_then(|groups| groups.consumer_data_set.first().cloned());
     let consumer = consumer.unwrap_or_default();
     let properties = [
+        (property::SHARES_QUEUES, true.to_string()),
         (property::CLIENT_VERSION, version_name(session.version())),
         (property::CONSUME_TYPE, consumer.consume_type.name().to_owned()),
     ];

@@ -4,17 +4,15 @@ use std::collections::BTreeMap;
 
 use super::of_group;
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::progress::{consumed_topics, waiting_offsets};
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::members::Member;
 use crate::engine::broker::parts::online::producers::Producers;
 use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
 use crate::engine::protocol::name_rules::is_system_group;
-use crate::engine::protocol::names::{
-    GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
-};
+use crate::engine::protocol::names::{QueueId, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::version::version_name;
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::monitor::{Labels, Metrics};
 
 /// How far a group is behind in a topic.
@@ -34,8 +32,8 @@ impl Behind {
         let is_online = broker.consumers.is_online(group);
         let (mut behind, mut oldest) = (Self::default(), [None::<TimestampMs>; 2]);
         for queue in (0..queues).map(QueueId) {
-            let (first, end) = (store.min_offset(topic, queue), store.max_offset(topic, queue));
-            let committed = broker.offsets.get(group, topic, queue).unwrap_or(first).min(end);
+            let waiting = waiting_offsets(&broker.offsets, store, (group, topic, queue));
+            let (committed, end) = (waiting.start.min(waiting.end), waiting.end);
             let open = cursors.as_ref().and_then(|cursors| cursors.position_in(queue));
             let pulled = broker.stats.by_topic.pulled_to(group, topic, queue).filter(|_| is_online);
             let next =
@@ -45,8 +43,7 @@ impl Behind {
             behind.in_flight +=
                 open.map_or(next.0.saturating_sub(committed.0), |(_, count)| count as i64);
             for (oldest, offset) in oldest.iter_mut().zip([committed, next]) {
-                let time =
-                    || store.store_time_at(topic, queue, offset.max(first).max(QueueOffset(0)));
+                let time = || store.store_time_at(topic, queue, offset);
                 *oldest = (is_online && offset < end)
                     .then(time)
                     .flatten()
@@ -64,7 +61,11 @@ impl Behind {
 /// Unlike Apache's broker, this one also shows groups without members, so that somebody notices them and
 /// an autoscaler can start a first member.
 pub fn progress(broker: &Broker, metrics: &mut Metrics) {
-    let pairs = if broker.config().is_slave() { Vec::new() } else { consumed_topics(broker) };
+    let pairs = if broker.config().is_slave() {
+        Vec::new()
+    } else {
+        consumed_topics(&broker.offsets, &broker.consumers)
+    };
     let all = pairs.iter().filter_map(|(topic, group)| {
         let behind = Behind::of(broker, topic, group, broker.topics.get(topic)?.read_queue_nums);
         let mut labels = of_group(topic, group);
@@ -93,23 +94,6 @@ pub fn progress(broker: &Broker, metrics: &mut Metrics) {
     for name in ["queueing_latency", "queueing_latency_milliseconds"] {
         gauges(name, help, |all| Some(all.ages?[1]));
     }
-}
-
-/// The topics and groups that have a lag: those with offsets or, while a group is online, those that
-/// its members subscribe to and share.
-fn consumed_topics(broker: &Broker) -> Vec<(TopicName, GroupName)> {
-    let mut pairs = broker.offsets.pairs();
-    pairs.retain(|(topic, group)| {
-        broker.consumers.topics_of(group).is_none_or(|own| own.is_empty() || own.contains(topic))
-    });
-    for group in broker.consumers.online_groups() {
-        let online = broker.consumers.connections(&group);
-        let topics = online.iter().flat_map(|online| online.shared_topics());
-        pairs.extend(topics.map(|topic| (topic.clone(), group.clone())));
-    }
-    pairs.order();
-    pairs.dedup();
-    pairs
 }
 
 pub fn clients(online: &Consumers, producing: &Producers, metrics: &mut Metrics) {

@@ -1,17 +1,21 @@
 //! Handles the requests that read and change committed offsets (request codes 14 and 15).
 
 pub mod reset_offsets;
+pub(super) mod trouble;
 
 use std::sync::Arc;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::operations::progress::start_of;
 use crate::engine::broker::parts::online::consumers::Consumers;
+use crate::engine::protocol::bodies::survey::LossCause;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::headers::offsets::{
     OffsetReply, QueryConsumerOffsetHeader, UpdateConsumerOffsetHeader,
 };
+use crate::engine::protocol::headers::own::IS_PROGRESS;
 use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -61,8 +65,9 @@ pub fn query(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     }
     let wants_default =
         request.fields().get("setZeroIfNotFound")?.is_none_or(|text| text != "false");
-    if wants_default && broker.is_young(&topic, queue_id) {
-        return Ok(Reply::with_header(&OffsetReply { offset: Some(QueueOffset(0)) }));
+    if wants_default && let offset @ Some(_) = start_of(broker, (&consumer_group, &topic, queue_id))
+    {
+        return Ok(Reply::with_header(&OffsetReply { offset }));
     }
     let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
     Err(Reply::refuse(ResponseCode::QueryNotFound, remark).and_fields(FieldList::default()))
@@ -73,6 +78,13 @@ fn is_member(consumers: &Consumers, group: &str, connection: &Connection) -> boo
     consumers.members(group).iter().any(|member| member.connection.id() == connection.id())
 }
 
+/// Whether an operator has sent this commit.
+fn is_move(consumers: &Consumers, group: &str, connection: &Connection, request: &Frame) -> bool {
+    !request.is_oneway()
+        && matches!(request.fields().get(IS_PROGRESS), Ok(None))
+        && !is_member(consumers, group, connection)
+}
+
 /// Serves UPDATE_CONSUMER_OFFSET (15). The commit of an operator is answered when it is saved, if its loss
 /// would skip messages; in a group always, and when a majority has it.
 pub(crate) fn serve_update(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
@@ -81,6 +93,11 @@ pub(crate) fn serve_update(broker: &Arc<Broker>, connection: &Arc<Connection>, r
     let moved = header
         .filter(|header| !is_member(&broker.consumers, &header.consumer_group, connection))
         .inspect(|header| broker.offsets.note_move(&header.consumer_group, &header.topic));
+    if moved.as_ref().is_some_and(|header| {
+        is_move(&broker.consumers, &header.consumer_group, connection, &request)
+    }) {
+        broker.audit.begin(connection, &request, broker.acl.is_some());
+    }
     // The second condition is for a repeated request, after a move that could not be saved.
     let goes_back = |header: &UpdateConsumerOffsetHeader| {
         let committed = broker.offsets.get(&header.consumer_group, &header.topic, header.queue_id);
@@ -115,6 +132,18 @@ pub fn update(
             return Ok(Reply::success().and_fields(FieldList::default()));
         }
         broker.offsets.resets.take(place);
+    }
+    if is_move(&broker.consumers, &consumer_group, connection, request) {
+        broker.bookkeeper().before_move(place, commit_offset);
+    } else if broker.offsets.get(&consumer_group, &topic, queue_id) > Some(commit_offset)
+        && broker
+            .offsets
+            .losses
+            .at(place, commit_offset)
+            .is_some_and(|loss| loss.cause == LossCause::Unblocked)
+    {
+        // The member still hangs in a message that is a dead letter now.
+        return Ok(Reply::success().and_fields(FieldList::default()));
     }
     let committed = commit(broker, &consumer_group, &topic, queue_id, commit_offset);
     // Members commit what they have consumed. Anybody else moves the group, which then receives the

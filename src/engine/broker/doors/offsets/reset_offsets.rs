@@ -53,7 +53,7 @@ pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
         for (queue, offset) in &offset_table.0 {
             let place = (&*header.group, &*header.topic, queue.queue_id);
             broker.offsets.resets.take(place);
-            broker.pops.move_group(&broker.offsets, place, *offset);
+            lifecycle::move_group(broker, place, *offset);
         }
         lifecycle::confirm_moves(broker, &header.group, std::slice::from_ref(&header.topic))?;
     }
@@ -114,7 +114,7 @@ fn reset_in_broker(
             true => broker.offsets.resets.note(place, *offset),
             false => drop(broker.offsets.resets.take(place)),
         }
-        broker.pops.move_group(&broker.offsets, place, *offset);
+        lifecycle::move_group(broker, place, *offset);
     }
     lifecycle::confirm_moves(broker, group, std::slice::from_ref(topic))?;
     if is_broadcast {

@@ -9,6 +9,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Offer;
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::broker::operations::lifecycle::tables;
+use crate::engine::broker::parts::catalog::losses::LossList;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::broker::parts::catalog::slave_progress::Consumed;
 use crate::engine::protocol::bodies::Body;
@@ -39,6 +40,8 @@ struct Tables {
     topics: TopicConfigTable,
     groups: SubscriptionGroupTable,
     users: Option<UserTable>,
+    #[serde(default)]
+    losses: LossList,
 }
 
 impl Body for Report {}
@@ -68,6 +71,7 @@ impl Report {
             topics: TopicConfig::to_file(&broker.topics.snapshot()),
             groups: SubscriptionGroupConfig::to_file(&broker.groups.snapshot()),
             users: broker.users.as_ref().map(|users| users.to_table()),
+            losses: broker.offsets.losses.to_list(),
         };
         Self { consumed: consumed.collect(), tables: Some(tables), ..Self::default() }
     }
@@ -106,7 +110,10 @@ pub fn answer(broker: &Broker, connection: &Connection, request: &Frame) -> Resu
     Ok(Reply::with_body(offsets))
 }
 
-fn restore(broker: &Broker, Tables { topics, groups, users }: Tables) -> Result<(), Reply> {
+fn restore(broker: &Broker, Tables { topics, groups, users, losses }: Tables) -> Result<(), Reply> {
+    if broker.offsets.file.is_lost() {
+        broker.offsets.adopt_losses(losses);
+    }
     let own_topics = broker.topics.table();
     if !broker.table_files().iter().any(|file| file.is_lost()) {
         // All files are intact, but old.

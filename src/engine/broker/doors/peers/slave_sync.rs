@@ -256,7 +256,8 @@ fn adopt_offsets(
         // The table may be older than a move that the group has confirmed.
         return;
     }
-    let MarkedTable { offset_table, agrees_with_cursors, resets, .. } = table;
+    let MarkedTable { offset_table, agrees_with_cursors, resets, losses, .. } = table;
+    broker.offsets.adopt_losses(losses);
     broker.offsets.retain(&|topic, group| {
         let key = key_of(topic, group);
         let exists = broker.topics.get(topic).is_some() && broker.groups.get(group).is_some();

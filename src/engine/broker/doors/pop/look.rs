@@ -113,7 +113,10 @@ impl<'a> Backlog<'a> {
     fn unread(&self, id: QueueId) -> Range<QueueOffset> {
         let next = self.progress.update(self.offsets, id, |cursor| cursor.next());
         let next = next.or_else(|| self.progress.committed(self.offsets, id));
-        let next = next.unwrap_or_else(|| first_offset(self.store, &self.progress.topic, id, true));
+        let is_new =
+            || self.offsets.of_group(&self.progress.group, &self.progress.topic).is_empty();
+        let next =
+            next.unwrap_or_else(|| first_offset(self.store, &self.progress.topic, id, is_new()));
         next..self.store.max_offset(&self.progress.topic, id).max(next)
     }
 

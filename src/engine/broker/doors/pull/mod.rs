@@ -128,13 +128,14 @@ fn run(
     check_not_moved(broker, &header)?;
     let limits = read_limits(&config, header.max_msg_nums);
     let (began, place) = (Instant::now(), (topic, queue, header.queue_offset));
+    let wanted = broker.bookkeeper().reading((group_name, topic, queue), Some(&filter));
     let mut read = if thread == Thread::Blocking {
         broker.store.load_queue(topic, queue, header.queue_offset);
-        broker.store.try_read(place, &limits, &filter)?
+        broker.store.try_read(place, &limits, &wanted)?
     } else if filter.needs_record() && broker.store.max_offset(topic, queue) > header.queue_offset {
         return Err(NotServed::MayWait);
     } else {
-        broker.store.read_in_memory(place, &limits, &filter).ok_or(NotServed::MayWait)?
+        broker.store.read_in_memory(place, &limits, &wanted).ok_or(NotServed::MayWait)?
     };
     let mut code = code_of(read.status, header.queue_offset);
     if config.is_slave() && !config.offset_check_in_slave {

@@ -18,6 +18,7 @@ use crate::engine::protocol::headers::messages::query::{
 use crate::engine::protocol::headers::offsets::{
     EarliestStoreTimeReply, OffsetReply, SearchOffsetHeader, TopicQueueHeader,
 };
+use crate::engine::protocol::headers::own::HAS_MORE;
 use crate::engine::protocol::names::QueueOffset;
 use crate::engine::protocol::request::ext::Header;
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
@@ -30,6 +31,8 @@ use crate::engine::util::clock::TimestampMs;
 const DISPATCH_PATIENCE: Duration = Duration::from_millis(100);
 /// Maximum number of queue units in an answer, and of messages in the result of a query by key.
 const MAX_UNITS: usize = 100_000;
+/// Most messages with a key for a client that asks whether there are more.
+const MOST_FOR_TOOLS: i32 = 10_000;
 /// Bytes reserved for the header of an answer.
 const HEADER_ROOM: usize = 64 * 1024;
 
@@ -42,11 +45,13 @@ pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
         Some(true) => config.default_query_max_num,
         _ => header.max_num,
     };
-    let most = usize::try_from(wanted.min(config.max_msgs_num_batch)).unwrap_or(0).min(MAX_UNITS);
+    let tells_more = request.fields().get(HAS_MORE)?.is_some();
+    let allowed = config.max_msgs_num_batch.max(if tells_more { MOST_FOR_TOOLS } else { 0 });
+    let most = usize::try_from(wanted.min(allowed)).unwrap_or(0).min(MAX_UNITS);
     let (begin, end) = (header.begin_timestamp, header.end_timestamp);
     let is_tag = request.fields().get("indexType")?.is_some_and(|kind| kind == "T");
     // The answer to a search by tag only needs to know where the index ends.
-    let of_index = if is_tag { 0 } else { most };
+    let of_index = if is_tag { 0 } else { most + usize::from(tells_more) };
     let (mut found, failure) =
         broker.store.search_index((&header.topic, &header.key), of_index, (begin, end));
     failure.map_or(Ok(()), Err)?;
@@ -56,7 +61,8 @@ pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
         await_dispatch(&broker.store);
         found.records = with_tag(&broker.store, &header, queues, most)?;
     }
-    let body = joined(&found.records);
+    let body = joined(&found.records[found.records.len().saturating_sub(most)..]);
+    let has_more = body.len() < found.records.iter().map(Bytes::len).sum();
     let reply = if body.is_empty() {
         let remark = "can not find message, maybe time range not correct";
         Reply::refuse(ResponseCode::QueryNotFound, remark)
@@ -68,7 +74,11 @@ pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
         index_last_update_physical_offset: found.last_update_offset,
     };
     let empty = reply.code != ResponseCode::Success;
-    let reply = reply.and_fields(fields.to_list());
+    let mut fields = fields.to_list();
+    if tells_more {
+        fields.set(HAS_MORE, has_more.to_string());
+    }
+    let reply = reply.and_fields(fields);
     // Like Apache, sends messages with a JSON header, even if that of the request was binary.
     Ok(if empty { reply } else { reply.in_json() })
 }

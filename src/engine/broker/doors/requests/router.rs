@@ -6,7 +6,7 @@
 //! another client are answered later, without blocking a thread.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::proxied;
 use crate::engine::broker::Broker;
@@ -26,10 +26,14 @@ use crate::engine::broker::doors::{
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::caller::Refusal;
 use crate::engine::broker::operations::presence;
+use crate::engine::broker::parts::audit::{Audit, is_change};
 use crate::engine::broker::parts::failover::GroupPlace;
 use crate::engine::broker::parts::failover::fitness::ASK_FIT;
+use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::signature::ACCESS_KEY;
 use crate::engine::protocol::request::table::{Execution, RequestCode, and_added};
-use crate::engine::remoting::connection::{Connection, Router};
+use crate::engine::remoting::connection::{AnswerLog, Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::remoting::http::HttpService;
 use crate::for_each_request;
@@ -146,6 +150,13 @@ impl BrokerRouter {
             };
             if let Err(reason) = allowed {
                 tracing::debug!(code = request.code, %peer, reason, "not allowed");
+                let account = request.fields().get(ACCESS_KEY).ok().flatten();
+                broker.audit.refused(
+                    request.request_code().name(),
+                    account.as_deref(),
+                    connection.peer(),
+                    &reason,
+                );
                 return connection.reply(&request, &Refusal::by(acl, reason).into());
             }
         }
@@ -218,13 +229,37 @@ impl BrokerRouter {
         {
             return group.pass_on(broker, connection, &request, &leader);
         }
+        if is_change(request.request_code()) {
+            broker.audit.begin(connection, &request, broker.acl.is_some());
+        }
         for_each_request!(and_added run_by_code request broker connection sends)
+    }
+}
+
+/// Those who want to know how requests are answered.
+struct Answers {
+    times: Arc<RequestTimes>,
+    audit: Arc<Audit>,
+}
+
+impl AnswerLog for Answers {
+    fn answered(&self, connection: u64, request: &Frame, answer: ResponseCode, took: Duration) {
+        let code = request.request_code();
+        self.times.add(Exchange::Remoting(code, answer), took, 1);
+        if is_change(code) || code == RequestCode::UpdateConsumerOffset {
+            self.audit.answered(connection, request, answer);
+        }
     }
 }
 
 impl Router for BrokerRouter {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
-        connection.answer_log.get_or_init(|| self.broker.stats.requests.clone());
+        connection.answer_log.get_or_init(|| {
+            Arc::new(Answers {
+                times: self.broker.stats.requests.clone(),
+                audit: self.broker.audit.clone(),
+            })
+        });
         let now = Instant::now();
         frames.iter_mut().for_each(|frame| _ = frame.arrived.get_or_insert(now));
         let mut sends = SendGroup::new(&self.broker, connection, frames);

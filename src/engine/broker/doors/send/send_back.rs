@@ -30,6 +30,8 @@ use crate::engine::util::generics::spawn;
 
 /// Delay level of the first retry, by default 10 s. Each further retry uses the next level.
 const FIRST_RETRY_LEVEL: i32 = 3;
+/// If its retry does not fit into a record, a younger message is left to the consumer, which repeats it by itself.
+const REPEATED_BY_CONSUMER_MS: i64 = 30_000;
 
 /// Serves one request on a blocking thread, because it may create topics and reads the log. Answers
 /// when the message is stored.
@@ -92,22 +94,31 @@ fn send_back(
         return Err(Reply::refuse(ResponseCode::SystemError, remark));
     };
     let most = most_retries(&group, request.version, header.max_reconsume_times);
-    let (topic, queue_id, level) = if record.reconsume_times >= most || header.delay_level < 0 {
+    let give_up = || {
         let topic = broker
             .announcer()
             .dead_letters(&group.group_name)
             .ok_or_else(|| cannot_create("%DLQ%", &group))?;
-        (topic, DEAD_LETTER_QUEUE, 0)
+        put_again(broker, &record, (&topic.topic_name, DEAD_LETTER_QUEUE), 0).map_err(not_put)
+    };
+    let outcome = if record.reconsume_times >= most || header.delay_level < 0 {
+        give_up()?
     } else {
-        let queue = rand::rng().random_range(0..group.retry_queue_nums);
+        let queue = QueueId(rand::rng().random_range(0..group.retry_queue_nums));
         let level = match header.delay_level {
             0 => FIRST_RETRY_LEVEL.saturating_add(record.reconsume_times),
             level => level,
         };
-        (retries, QueueId(queue), level)
+        match put_again(broker, &record, (&retries.topic_name, queue), level) {
+            Err(NotPut::Limit(error))
+                if broker.store.now().since(record.store_timestamp) > REPEATED_BY_CONSUMER_MS =>
+            {
+                tracing::warn!(%error, group = %header.group, "a retry does not fit into a record, and becomes a dead letter");
+                give_up()?
+            }
+            put => put.map_err(not_put)?,
+        }
     };
-    let outcome =
-        put_again(broker, &record, (&topic.topic_name, queue_id), level).map_err(not_put)?;
     let first = property_value(record.properties, property::RETRY_TOPIC).unwrap_or(record.topic);
     Ok((outcome, header.group, TopicName::from(first)))
 }

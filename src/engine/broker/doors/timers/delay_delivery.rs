@@ -99,7 +99,7 @@ fn round(broker: &Broker, levels: &mut Vec<Level>) -> Result<Duration, NotDelive
     // First, because the steps below take a deleted message for a lost one.
     broker.rescue().restore(state)?;
     if levels.is_empty() {
-        let numbered = broker.delay.levels().iter();
+        let numbered = delays.levels_in(&broker.store).into_iter();
         levels.extend(
             numbered.map(|(number, delay)| Level::new(&broker.store, delays, number, delay)),
         );
@@ -122,9 +122,11 @@ fn time_until(due: TimestampMs, now: TimestampMs) -> Duration {
 }
 
 impl Level {
-    fn new(store: &Store, delays: &Delay, number: i32, delay: Duration) -> Self {
+    fn new(store: &Store, delays: &Delay, number: i32, delay: Option<Duration>) -> Self {
         let next = delays.next_of(number, store);
-        let delay_ms = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
+        // The messages of a level that was removed keep the time in their units.
+        let delay_ms =
+            delay.and_then(|delay| i64::try_from(delay.as_millis()).ok()).unwrap_or(i64::MAX);
         Self { number, queue: queue_of(number), delay_ms, next, head: Head::Unknown }
     }
 

@@ -249,20 +249,29 @@ impl<'b> Round<'b> {
                 // After the clock was set back, messages seem to come from the future. They are
                 // only immune if they are less than `immunity` ahead.
                 if age.saturating_abs() < immunity {
-                    self.keep_immune(&mut ledger, half)?;
+                    self.keep_unchecked(&mut ledger, half)?;
                     return Ok(Verdict::Pass);
                 }
             }
             None if (0..timeout).contains(&age) => return Ok(Verdict::Wait),
             None => {}
         }
-        self.ask(&mut ledger, half, next_times(times))?;
+        let longest_ms =
+            i64::from(broker.live_config.added().transaction_max_unasked_hours) * MS_AN_HOUR;
+        match producer_for(&broker.producers, broker.acl.as_deref(), half) {
+            Some(producer) => self.ask(&mut ledger, half, next_times(times), &producer)?,
+            None if old_ms > longest_ms => {
+                self.discard(half, times)?;
+                ledger.end(half.queue_offset, None);
+            }
+            None => self.keep_unchecked(&mut ledger, half)?,
+        }
         Ok(Verdict::Pass)
     }
 
-    /// Stores a copy of a half message that must not be checked yet, unless the original message is
+    /// Stores a copy of a half message that cannot be checked yet, unless the original message is
     /// finished.
-    fn keep_immune(&mut self, ledger: &mut Ledger, half: &Record<'_>) -> Result<(), NotPut> {
+    fn keep_unchecked(&mut self, ledger: &mut Ledger, half: &Record<'_>) -> Result<(), NotPut> {
         let first = property_value(half.properties, property::PREPARED_QUEUE_OFFSET);
         if let Some(first) = first.and_then(|first| first.parse().ok())
             && self.notes.take(QueueOffset(first))
@@ -282,6 +291,7 @@ impl<'b> Round<'b> {
         ledger: &mut Ledger,
         half: &Record<'_>,
         times: Option<i32>,
+        producer: &Connection,
     ) -> Result<(), NotPut> {
         // If the original message is finished, so are its copies.
         let first = property_value(half.properties, property::PREPARED_QUEUE_OFFSET);
@@ -297,7 +307,7 @@ impl<'b> Round<'b> {
         let properties = with_properties(&properties, &[(property::WAIT, Some("false"))]);
         let copy =
             Record { queue_offset, physical_offset, properties: &properties, ..half.clone() };
-        ask_producer(&self.broker.producers, self.broker.acl.as_deref(), &copy);
+        ask_producer(producer, &copy);
         Ok(())
     }
 
@@ -368,11 +378,14 @@ fn next_times(times: Option<i32>) -> Option<i32> {
     Some(times.map_or(1, |times| times.saturating_add(1)))
 }
 
-/// Sends CHECK_TRANSACTION_STATE (39) to a producer of the message's group, if one is online. The
-/// body is the message with its real topic and queue.
-fn ask_producer(producers: &Producers, acl: Option<&Acl>, half: &Record<'_>) {
+/// An online producer that may decide about `half`.
+fn producer_for(
+    producers: &Producers,
+    acl: Option<&Acl>,
+    half: &Record<'_>,
+) -> Option<Arc<Connection>> {
     let group = property_value(half.properties, property::PRODUCER_GROUP).unwrap_or_default();
-    let Some((topic, queue_id)) = real_place(half) else { return };
+    let (topic, _) = real_place(half)?;
     // The producer receives the message and decides about it, so it needs permission to publish it.
     let may_publish = |member: &Member| {
         acl.is_none_or(|acl| {
@@ -381,10 +394,12 @@ fn ask_producer(producers: &Producers, acl: Option<&Acl>, half: &Record<'_>) {
             acl.check_topic(Asker { access_key, peer, checks }, topic, Actions::PUB).is_ok()
         })
     };
-    let Some(producer) = producers.next(group, may_publish) else {
-        tracing::debug!(group, at = %half.physical_offset, "no producer to ask about a transaction");
-        return;
-    };
+    producers.next(group, may_publish)
+}
+
+/// Sends CHECK_TRANSACTION_STATE (39). The body is the message with its real topic and queue.
+fn ask_producer(producer: &Connection, half: &Record<'_>) {
+    let Some((topic, queue_id)) = real_place(half) else { return };
     let unique_id = property_value(half.properties, property::UNIQUE_KEY).map(str::to_owned);
     let header = CheckTransactionStateHeader {
         tran_state_table_offset: half.queue_offset,

@@ -8,7 +8,11 @@ use std::time::Duration;
 
 use super::pop::{apache_deliveries, save_progress};
 use crate::engine::broker::Broker;
-use crate::engine::protocol::names::{GroupName, QueueId, TopicName, pop_retry_topics};
+use crate::engine::broker::operations::progress::is_of_users;
+use crate::engine::broker::parts::catalog::losses::GroupQueue;
+use crate::engine::protocol::names::{
+    GroupName, QueueId, QueueOffset, TopicName, pop_retry_topics,
+};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
 
@@ -31,6 +35,30 @@ pub fn become_master(broker: &Broker) {
         broker.offsets.save_behind(&broker.store);
     }
     apache_deliveries::take_over(broker);
+    broker.bookkeeper().check_against_log();
+    broker.bookkeeper().publish();
+}
+
+/// Makes a group receive every message of a queue from `offset` on. [`confirm_moves`] saves that.
+pub fn move_group(broker: &Broker, place: GroupQueue<'_>, offset: QueueOffset) {
+    broker.bookkeeper().before_move(place, offset);
+    broker.pops.move_group(&broker.offsets, place, offset);
+}
+
+/// Gives the groups of `topic` an offset in its added queues, from which every later master can count their losses.
+pub fn begin_queues(broker: &Broker, topic: &TopicName, ids: std::ops::Range<i32>) {
+    let Broker { offsets, store, .. } = broker;
+    for group in
+        offsets.groups_of(topic).into_iter().filter(|group| is_of_users(&broker.groups, group))
+    {
+        for id in ids.clone().map(QueueId) {
+            offsets.advance(&group, topic, id, store.min_offset(topic, id));
+        }
+        if let Some(place) = broker.group.get() {
+            place.changes.note_progress(|changed| changed.offsets.insert((topic.clone(), group)));
+        }
+    }
+    offsets.save_behind(store);
 }
 
 /// Saves the move of `group` in `topics`. In a group with failover, waits until a majority has it.
@@ -75,6 +103,7 @@ pub fn pause_for_next_leader(broker: &Broker) {
 
 /// Saves offsets and cursors after an operator has changed them. Returns whether the log has the cursors.
 fn save_moves(broker: &Broker) -> bool {
+    broker.bookkeeper().publish();
     let has_cursors = save_progress::save(broker, None);
     broker.offsets.save_behind(&broker.store);
     has_cursors
@@ -84,6 +113,8 @@ fn save_moves(broker: &Broker) -> bool {
 /// crash leaves no offsets for the queues of a new topic with this name.
 pub fn forget_topic(broker: &Broker, topic: &str) {
     broker.offsets.note_move("", topic);
+    broker.bookkeeper().before_deletion(topic);
+    broker.offsets.starts.retain(|own, _| own != topic);
     for group in broker.offsets.groups_of(topic) {
         for retries in pop_retry_topics(&group, topic) {
             // The retry topic of another group can have the same name.
@@ -105,5 +136,7 @@ pub fn forget_group(broker: &Broker, group: &str) {
     broker.pops.remove_group(group);
     broker.offsets.resets.retain(|own, _| own != group);
     broker.offsets.remove_group(group);
+    broker.offsets.losses.remove_group(group);
+    broker.offsets.starts.retain(|_, own| own != group);
     save_moves(broker);
 }

@@ -12,7 +12,7 @@ use crate::engine::broker::parts::registration::announcer::Announcer;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicFilterType};
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
-use crate::engine::protocol::message::properties::{property, property_values};
+use crate::engine::protocol::message::properties::{property, property_values, with_properties};
 use crate::engine::protocol::message::record::MAX_PROPERTIES_LEN;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::name_rules::{NameError, check_open_to_send, check_topic};
@@ -129,16 +129,23 @@ fn check<'f>(
     let chosen = choose_queue(&topic, header.queue_id, producer)?;
     let properties = header.properties.as_deref().unwrap_or_default();
     let answered_queue = queue_by_priority(&topic, properties)?.unwrap_or(chosen);
-    let mut queue_id = answered_queue;
+    let (mut queue_id, mut undelayed) = (answered_queue, None);
     if let Some(group) = send.retried_group() {
         let group = groups.get(group).ok_or(NotAccepted::Unprepared)?;
         if send.is_given_up(&group) {
             let dead_letters = dead_letter_topic(&group.group_name);
             topic = topics.get(&dead_letters).ok_or(NotAccepted::Unprepared)?;
             queue_id = DEAD_LETTER_QUEUE;
+            let delays = [
+                property::DELAY,
+                property::TIMER_DELAY_SECONDS,
+                property::TIMER_DELAY_MS,
+                property::TIMER_DELIVER_MS,
+            ];
+            undelayed = Some(with_properties(properties, &delays.map(|name| (name, None))).into());
         }
     }
-    let max_body = usize::try_from(config.max_message_size).unwrap_or(0);
+    let max_body = usize::try_from(config.longest_body()).unwrap_or(0);
     if body.len() > max_body || properties.len() > MAX_PROPERTIES_LEN {
         return Err(message_illegal(config).into());
     }
@@ -148,7 +155,10 @@ fn check<'f>(
     }
     Ok(Accepted {
         has_region: send.retrying_version.is_some_and(|version| version >= VERSION_5),
-        header: send.header,
+        header: SendMessageHeader {
+            properties: undelayed.or(send.header.properties),
+            ..send.header
+        },
         topic,
         queue_id,
         sys_flag,
@@ -222,7 +232,7 @@ pub fn message_illegal(config: &BrokerConfig) -> Reply {
     let remark = format!(
         "the message is illegal, maybe msg body or properties length not matched. \
          msg body length limit {}B, msg properties length limit 32KB.",
-        config.max_message_size
+        config.longest_body()
     );
     Reply::refuse(ResponseCode::MessageIllegal, remark)
 }

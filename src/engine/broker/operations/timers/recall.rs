@@ -41,6 +41,8 @@ pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refu
     let key = recall_key(&handle.topic, &handle.message_id);
     push_property(&mut properties, property::TIMER_DELETED_KEY, &key);
     push_property(&mut properties, property::REAL_TOPIC, &handle.topic);
+    // Lets the timeline of the message find the note.
+    push_property(&mut properties, property::KEYS, &handle.message_id);
     // The timers of Apache 5 stop at an overdue record without a queue.
     push_property(&mut properties, property::REAL_QUEUE_ID, "0");
     let mut puts = broker.appender.flushed();

@@ -3,6 +3,7 @@
 //! The table is persisted in `config/topics.json` (`versioned_table.rs`).
 
 pub mod groups;
+pub mod losses;
 pub mod new_topics;
 pub mod offsets;
 mod recent_changes;
@@ -10,6 +11,7 @@ pub mod resets;
 pub mod seal;
 pub mod settings;
 pub mod slave_progress;
+pub mod starts;
 pub mod system_topics;
 pub mod table_file;
 pub mod versioned_table;

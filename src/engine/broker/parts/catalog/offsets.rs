@@ -18,6 +18,8 @@ use super::resets::{ResetList, Resets};
 use super::slave_progress::{Consumed, SlaveProgress};
 use super::table_file::TableFile;
 use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::parts::catalog::losses::{LossList, Losses};
+use crate::engine::broker::parts::catalog::starts::Starts;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR,
@@ -55,6 +57,8 @@ pub(in crate::engine::broker) struct MarkedTable {
     pub agrees_with_cursors: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub resets: ResetList,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub losses: LossList,
     /// This key and the next are the [`SlaveProgress`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     consumed_on_slave: Vec<Consumed>,
@@ -69,6 +73,8 @@ pub struct Offsets {
     pub(in crate::engine::broker) file: TableFile,
     /// Moves of groups that their pulling members have not followed yet.
     pub(in crate::engine::broker) resets: Resets,
+    pub(in crate::engine::broker) losses: Losses,
+    pub(in crate::engine::broker) starts: Starts,
     /// Locked before `table`.
     on_slave: Mutex<SlaveProgress>,
     /// The groups and topics that operators have moved since the start. An empty name stands for all.
@@ -94,6 +100,8 @@ impl Offsets {
         let offsets = Self {
             file,
             resets: Resets::default(),
+            losses: Losses::default(),
+            starts: Starts::default(),
             on_slave: Mutex::default(),
             moved: Mutex::default(),
             unknown_keys,
@@ -105,6 +113,7 @@ impl Offsets {
         };
         let dropped = offsets.adopt(ConsumerOffsetTable { offset_table });
         offsets.resets.extend(resets);
+        offsets.losses.replace(saved.losses);
         let is_slave = config.is_slave() && !config.enable_dleger_commit_log;
         if is_slave {
             let parts = saved.consumed_on_slave.into_iter();
@@ -210,7 +219,12 @@ impl Offsets {
         moved.insert((group.into(), topic.into()));
     }
 
-    /// Lets the next save write the table, whose resets have changed.
+    /// Replaces the ledger by that of the master.
+    pub(in crate::engine::broker) fn adopt_losses(&self, losses: LossList) {
+        self.changed.fetch_or(self.losses.replace(losses), Ordering::AcqRel);
+    }
+
+    /// Lets the next save write the table, whose resets or losses have changed.
     pub(in crate::engine::broker) fn touch(&self) {
         self.changed.store(true, Ordering::Release);
     }
@@ -414,10 +428,13 @@ impl Offsets {
             return body;
         }
         let mut entries: Vec<_> = table.offset_table.into_iter().collect();
-        let start = rand::random_range(0..entries.len());
+        let start = rand::random_range(0..entries.len().max(1));
         entries.rotate_left(start);
-        let mut room = MAX_ANSWER_LEN;
         let mut part = MarkedTable { offset_table: BTreeMap::new(), ..table };
+        while !part.losses.is_empty() && part.encode().len() > MAX_ANSWER_LEN / 2 {
+            part.losses.truncate(part.losses.len() / 2);
+        }
+        let mut room = MAX_ANSWER_LEN.saturating_sub(part.encode().len());
         for entry in entries {
             let alone = ConsumerOffsetTable { offset_table: BTreeMap::from([entry]) };
             let Some(left) = room.checked_sub(alone.encode().len()) else { continue };
@@ -459,6 +476,7 @@ impl Offsets {
             offset_table,
             agrees_with_cursors,
             resets: self.resets.to_list(),
+            losses: self.losses.to_list(),
             ..MarkedTable::default()
         }
     }

@@ -37,6 +37,8 @@ pub struct ChangedProgress {
     pub is_whole: bool,
     /// Whether a member has asked for all settings.
     pub all_settings: bool,
+    /// Whether the ledger of losses has changed.
+    pub losses: bool,
     /// Consumer groups whose queue locks have other owners.
     pub locks: BTreeSet<GroupName>,
     /// Consumer groups whose members or subscriptions have changed.

@@ -77,6 +77,14 @@ impl OrderLocks {
         queues.iter().filter(|queue| owner(*queue) == Some(client)).count()
     }
 
+    pub(in crate::engine::broker) fn owner(
+        &self,
+        group: &GroupName,
+        queue: &MessageQueue,
+    ) -> Option<ClientId> {
+        Some(self.groups.lock().get(group)?.get(queue)?.owner.clone())
+    }
+
     /// The owners in `groups`, or in all groups.
     pub(in crate::engine::broker) fn owners(&self, groups: Option<&BTreeSet<GroupName>>) -> Owners {
         let all = self.groups.lock();

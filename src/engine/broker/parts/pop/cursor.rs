@@ -171,6 +171,11 @@ impl Cursor {
         self.open.first_key_value().map_or(self.next, |(first, _)| *first)
     }
 
+    /// The open messages, oldest first.
+    pub fn open(&self) -> &BTreeMap<QueueOffset, Open> {
+        &self.open
+    }
+
     /// Whether messages are open.
     pub fn has_open(&self) -> bool {
         !self.open.is_empty()
@@ -448,6 +453,10 @@ impl Cursor {
 }
 
 impl Open {
+    pub fn is_in_order(&self) -> bool {
+        self.order != Order::Free
+    }
+
     fn is_in_flight(&self) -> bool {
         self.deliveries > 0 && self.order != Order::Acknowledged
     }

@@ -12,6 +12,7 @@
 
 pub mod cursor;
 pub mod journal;
+pub mod standing;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use tokio::sync::{Notify, watch};
 use self::cursor::Cursor;
 use self::journal::{CursorKey, Update};
 use super::catalog::offsets::Offsets;
+use crate::engine::broker::parts::pop::standing::Repeats;
 use crate::engine::protocol::names::{
     GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
 };
@@ -56,6 +58,7 @@ pub struct Progress {
     pub turn: Arc<tokio::sync::Mutex<()>>,
     /// Wakes waiting requests when there may be a message for the group.
     pub news: Notify,
+    pub repeats: Repeats,
     /// Requests that wait for a message of the group.
     pub waiting: Waiting,
 }
@@ -122,6 +125,18 @@ impl Progress {
             tracked.committed = floor;
         }
         Some(result)
+    }
+
+    /// Looks at the cursor of queue `id`, unless a consumer that pulls has moved on from it.
+    pub fn inspect<R>(
+        &self,
+        offsets: &Offsets,
+        id: QueueId,
+        look: impl FnOnce(&Cursor) -> R,
+    ) -> Option<R> {
+        let cursors = self.cursors.lock();
+        let tracked = cursors.get(&id)?;
+        (self.committed(offsets, id)? == tracked.committed).then(|| look(&tracked.cursor))
     }
 
     /// Commits `offset`, so that the group receives every message from there on.
@@ -235,6 +250,7 @@ impl Pops {
                 group: group.clone(),
                 cursors: Mutex::default(),
                 turn: Arc::default(),
+                repeats: Repeats::default(),
                 news: Notify::new(),
                 waiting: Waiting::default(),
             })

@@ -62,6 +62,18 @@ impl Delay {
         &self.levels
     }
 
+    /// The configured levels with their delays, and the higher ones for which `store` has a queue.
+    pub(in crate::engine::broker) fn levels_in(
+        &self,
+        store: &Store,
+    ) -> Vec<(i32, Option<Duration>)> {
+        let stored =
+            store.queue_ids(SCHEDULE_TOPIC).into_iter().map(|queue| queue.0.saturating_add(1));
+        let levels =
+            (1..=self.levels.max()).chain(stored.filter(|level| *level > self.levels.max()));
+        levels.map(|level| (level, self.levels.delay(level))).collect()
+    }
+
     /// Where to store a message with delay `level`, and with which properties. `None` if the level
     /// means no delay.
     pub fn detour(
@@ -94,11 +106,11 @@ impl Delay {
     /// deliveries that it counts may be missing too. Blocks.
     pub(in crate::engine::broker) fn check_against(&self, store: &Store) {
         let saved = self.to_table().offset_table;
-        let is_ahead = |(level, _): &(i32, Duration)| {
+        let is_ahead = |(level, _): &(i32, _)| {
             saved.get(level) > Some(&store.max_offset(SCHEDULE_TOPIC, queue_of(*level)))
         };
         let mut has_moved = false;
-        for (level, _) in self.levels.iter().filter(is_ahead) {
+        for (level, _) in self.levels_in(store).into_iter().filter(is_ahead) {
             self.next_of(level, store);
             has_moved = true;
         }

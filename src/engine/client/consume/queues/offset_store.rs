@@ -66,12 +66,35 @@ impl OffsetStore {
         }
     }
 
-    /// Returns the first offset to pull from `queue`
-    /// (`RebalancePushImpl.computePullFromWhereWithException`).
-    pub async fn first_offset(&self, queue: &MessageQueue) -> Result<QueueOffset> {
-        if let Some(stored) = self.stored(queue).await? {
-            return Ok(stored);
+    /// Returns the offset at which each queue begins. Stores where new ones begin: otherwise a queue that
+    /// stays quiet would begin at its later end the next time.
+    pub(crate) async fn begin(
+        &self,
+        queues: Vec<MessageQueue>,
+    ) -> Vec<(MessageQueue, Result<QueueOffset>)> {
+        let (mut all, mut new) = (Vec::new(), Vec::new());
+        for queue in queues {
+            let (first, may_be_new) = match self.stored(&queue).await {
+                Ok(None) => (self.start_of_new(&queue).await, true),
+                // Brokers answer 0 for a new group if the queue has all its messages.
+                Ok(Some(stored)) => (Ok(stored), stored.0 == 0),
+                Err(error) => (Err(error), false),
+            };
+            if let Ok(first) = first
+                && may_be_new
+                && !queue.topic.starts_with(RETRY_TOPIC_PREFIX)
+            {
+                new.push((queue.clone(), first));
+            }
+            all.push((queue, first));
         }
+        if !new.is_empty() {
+            self.store(new).await;
+        }
+        all
+    }
+
+    async fn start_of_new(&self, queue: &MessageQueue) -> Result<QueueOffset> {
         let is_retry = queue.topic.starts_with(RETRY_TOPIC_PREFIX);
         match self.start_at {
             StartAt::Last if is_retry => Ok(QueueOffset(0)),

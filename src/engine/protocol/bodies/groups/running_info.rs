@@ -26,6 +26,8 @@ pub mod property {
     pub const CLIENT_VERSION: &str = "PROP_CLIENT_VERSION";
     /// When the consumer was started, in ms.
     pub const CONSUMER_START_TIMESTAMP: &str = "PROP_CONSUMER_START_TIMESTAMP";
+    /// Present if the member gets messages from all queues of its topics, as gRPC consumers do.
+    pub(crate) const SHARES_QUEUES: &str = "PROP_SHARES_QUEUES";
 }
 
 /// What a client holds of one queue.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use crate::engine::broker::Broker;
 use crate::engine::consensus::transport::for_broker;
 use crate::engine::protocol::headers::messages::query::ViewMessageHeader;
-use crate::engine::protocol::headers::repair::ReadLogHeader;
+use crate::engine::protocol::headers::own::ReadLogHeader;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::engine::broker::Broker;
-use crate::engine::protocol::headers::repair::{ALL_DAMAGE_FIGURES, ReadLogHeader};
+use crate::engine::protocol::headers::own::{ALL_DAMAGE_FIGURES, ReadLogHeader};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};

@@ -87,6 +87,14 @@ impl Receipt {
             let count = Count::call(queue.len() as u64, bytes);
             self.broker.stats.got(group, topic, queue[0].queue, count);
         }
+        for again in self.messages.iter().filter(|message| message.earlier_deliveries > 0) {
+            self.progress.repeats.note(
+                again.queue,
+                again.offset,
+                self.popped,
+                again.earlier_deliveries,
+            );
+        }
         std::mem::take(&mut self.messages)
     }
 
@@ -400,6 +408,7 @@ impl Request {
         let take = Take {
             store: &broker.store,
             offsets: &broker.offsets,
+            bookkeeper: broker.bookkeeper(),
             progress,
             topic: &self.own.topic,
             filter: &self.filter,

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::operations::losses::Bookkeeper;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::pop::Progress;
 use crate::engine::broker::parts::pop::cursor::{Cursor, Plan, Recipient, Selection};
@@ -26,6 +27,7 @@ const RETRY_MS: i64 = 500;
 pub struct Take<'a> {
     pub store: &'a Store,
     pub offsets: &'a Offsets,
+    pub bookkeeper: Bookkeeper<'a>,
     pub progress: &'a Progress,
     /// The topic that the consumer has asked for. It differs from that of `progress` when the
     /// retry topic of the group is searched.
@@ -46,7 +48,7 @@ pub struct Message {
     pub queue: QueueId,
     pub offset: QueueOffset,
     pub record: Bytes,
-    earlier_deliveries: i32,
+    pub earlier_deliveries: i32,
 }
 
 /// The result of a search.
@@ -157,11 +159,13 @@ impl Take<'_> {
 
     fn read(&self, id: QueueId, offset: QueueOffset, max_messages: usize) -> ReadResult {
         let (topic, limits) = (&self.progress.topic, ReadLimits { max_messages, ..self.limits });
-        match self.selection {
+        let place = (&*self.progress.group, &**topic, id);
+        let filter = match self.selection {
             // The filter does not apply to the retries of other topics.
-            Selection::OnlyKey(_) => self.store.read(topic, id, offset, &limits, &|_| true),
-            _ => self.store.read(topic, id, offset, &limits, self.filter),
-        }
+            Selection::OnlyKey(_) => None,
+            _ => Some(self.filter),
+        };
+        self.store.read(topic, id, offset, &limits, &self.bookkeeper.reading(place, filter))
     }
 
     /// Returns the offset and key of a message, and whether it is for this consumer.

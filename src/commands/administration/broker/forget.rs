@@ -1,0 +1,81 @@
+//! `rmq broker forget`: stop missing a broker that has vanished.
+
+use futures_util::future::join_all;
+
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::diagnosis::doctor::seen::SeenBrokers;
+use crate::commands::output::changes::{ChangeRow, Way, carry_out};
+use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::protocol::bodies::survey::AbsentBroker;
+
+/// Stop reporting a vanished broker that will not return
+///
+/// Name servers remember a broker that has left without unregistering. For a cluster of Apache, the console
+/// does that: run the command on its machine and with its name servers, or use its button.
+#[derive(Debug, clap::Args)]
+pub(crate) struct BrokerForget {
+    /// Name of the broker; NAME:ID for a slave
+    broker: String,
+    /// Show what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Command for BrokerForget {
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq broker forget broker-b", "rmq broker forget broker-a:1 --dry-run"];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let (seen, is_named) =
+            (SeenBrokers::of(&cli.name_servers()?.to_string()), |absent: &AbsentBroker| {
+                absent.label() == self.broker
+            });
+        let row = |server, address: &str| {
+            ChangeRow::planned(server, address, Some(format!("{} vanished", self.broker)), None)
+        };
+        cli.with_admin(async |admin| {
+            let registered = admin.all_brokers().await?;
+            let mut servers = admin.survey_name_servers().await;
+            servers.retain(|(_, answer)| {
+                answer
+                    .as_ref()
+                    .map_or(true, |own| own.iter().flat_map(|own| &own.vanished).any(is_named))
+            });
+            let mut plan: Vec<_> =
+                servers.iter().map(|(address, _)| row("namesrv", address)).collect();
+            let is_gone = |absent: &AbsentBroker| {
+                is_named(absent) && registered.iter().all(|own| own.address != absent.address)
+            };
+            let is_seen = seen.load()?.iter().any(is_gone);
+            plan.extend(is_seen.then(|| row("console", "localhost")));
+            if plan.is_empty() {
+                return Err(CommandError::not_found(format!(
+                    "broker `{}` has not vanished",
+                    self.broker
+                ))
+                .hint("rmq doctor --rule broker-vanished"));
+            }
+            if is_seen && !self.dry_run {
+                seen.change(|brokers| brokers.retain(|absent| !is_gone(absent)))?;
+            }
+            carry_out(cli, plan, Way { dry_run: self.dry_run, question: None }, async {
+                let mut outcomes = join_all(
+                    servers.iter().map(|(address, _)| admin.forget_broker(address, &self.broker)),
+                )
+                .await;
+                outcomes.extend(is_seen.then(|| Outcome {
+                    address: "localhost".to_owned(),
+                    broker_name: None,
+                    error: None,
+                }));
+                Ok(outcomes)
+            })
+            .await
+        })
+    }
+}

@@ -1,0 +1,89 @@
+//! `rmq group unblock`: move the messages that block the queues of a group to its dead letters.
+
+use std::collections::BTreeSet;
+
+use crate::commands::administration::group::losses::known_state;
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::counted;
+use crate::commands::output::changes::{ChangeRow, conclude_outcomes};
+use crate::engine::admin::groups::trouble::{BLOCKED_MS, Blocker};
+use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::protocol::names::GroupName;
+use crate::engine::util::text::escaping::{one_line, quoted};
+
+/// Move the messages that block a group to its dead letters
+///
+/// Takes the oldest message of each queue in which the online members have made no progress for 40 s. With
+/// --offset, it takes that message at once, if it is the oldest unfinished one of its queue. The members stay
+/// online, and can receive later messages again. `rmq dlq resend` returns the messages to the group. Brokers of
+/// Apache cannot do this.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GroupUnblock {
+    /// Name of the consumer group
+    group: String,
+    /// Only in this topic
+    #[arg(short, long, value_name = "TOPIC")]
+    topic: Option<String>,
+    /// Only on the broker with this name
+    #[arg(short, long, value_name = "NAME")]
+    broker: Option<String>,
+    /// Only in this queue
+    #[arg(long, value_name = "ID")]
+    queue: Option<i32>,
+    /// Only the message at this offset
+    #[arg(long, value_name = "OFFSET", requires_all = ["topic", "broker", "queue"])]
+    offset: Option<i64>,
+    /// Show what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Command for GroupUnblock {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq group unblock my-group --dry-run",
+        "rmq group unblock my-group -t Orders -b broker-a --queue 0 --offset 17",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let group = GroupName::from(self.group.as_str());
+        cli.inquire(async |admin| {
+let state = known_state(&admin, &group).await?;
+let least_ms = if self.offset.is_some() { 0 } else { BLOCKED_MS };
+let mut blockers = state.blockers(&admin.member_infos(&group, &state).await, least_ms);
+blockers.retain(|blocker| self.selects(blocker));
+if blockers.is_empty() {
+return Err(CommandError::not_found(format!("no such message blocks consumer group `{group}`")).hint(format!("rmq group progress {}", quoted(&group)))); }
+if !self.dry_run { cli.confirm(&format!("Move {} to the dead letters of {group}?", counted(blockers.len(), "message")))?; }
+let (mut rows, mut outcomes, mut hanging) = (Vec::new(), Vec::new(), BTreeSet::new());
+for blocker in &blockers {
+let Some(broker) = state.broker(&blocker.queue.broker_name) else { continue };
+let own = if self.dry_run { Vec::new() } else { admin.unblock(broker, &group, blocker).await };
+let row = ChangeRow::planned(&broker.name, &broker.address, Some(blocker.place()), Some("dead letter".to_owned()));
+rows.push(own.iter().fold(row, ChangeRow::with_outcome));
+hanging.extend(blocker.client_id.as_ref().filter(|_| blocker.in_order && own.iter().all(Outcome::is_done)));
+outcomes.extend(own); }
+cli.out.list(&rows)?;
+for client in hanging { cli.out.warn(&format!("restart {} if its listener hangs: it consumes in order, and waits for that call", one_line(client))); }
+conclude_outcomes(&outcomes).map_err(|error| match state.is_on_apache {
+true => error.hint("on Apache, stop the members, and move the group with `rmq offset reset`"),
+false => error, }) })?;
+        if self.dry_run {
+            cli.out.only_warn_of_gaps();
+        }
+        Ok(())
+    }
+}
+
+impl GroupUnblock {
+    fn selects(&self, Blocker { queue, offset, .. }: &Blocker) -> bool {
+        self.topic.as_deref().is_none_or(|topic| *queue.topic == *topic)
+            && self.broker.as_deref().is_none_or(|name| *queue.broker_name == *name)
+            && self.queue.is_none_or(|id| queue.queue_id.0 == id)
+            && self.offset.is_none_or(|own| offset.0 == own)
+    }
+}

@@ -1,0 +1,94 @@
+//! Examines a cluster without being asked, so that alerts and pages know its problems.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::commands::cli::common_args::GlobalArgs;
+use crate::commands::cli::error::CommandResult;
+use crate::commands::console::access::User;
+use crate::commands::console::data::command::cli_of;
+use crate::commands::diagnosis::doctor;
+use crate::commands::diagnosis::doctor::seen::SeenBrokers;
+use crate::commands::output::Format;
+use crate::commands::output::html::Asked;
+use crate::engine::doctor::Checkup;
+use crate::engine::doctor::finding::Finding;
+use crate::engine::protocol::bodies::survey::AbsentBroker;
+use crate::engine::util::monitor::{Labels, Metrics};
+
+/// Most series for one rule.
+const MOST_PLACES: usize = 100;
+
+#[derive(Default)]
+pub struct Lookout(Mutex<Option<(Instant, CommandResult<Checkup>)>>);
+
+impl Lookout {
+    /// Blocks.
+    pub fn examine(&self, global: &GlobalArgs) {
+        let cli = cli_of(&User::anonymous(global.clone(), false), Format::Json, Asked::default());
+        let checkup = doctor::fetch(&cli, &|_| true);
+        if let (Ok(Checkup { seen, vanished, .. }), Ok(name_servers)) =
+            (&checkup, cli.name_servers())
+        {
+            // An operator may have forgotten a broker during the examination.
+            let renew = |known: &mut Vec<_>| {
+                *known = seen
+                    .iter()
+                    .filter(|own| !vanished.contains(own) || known.contains(*own))
+                    .cloned()
+                    .collect()
+            };
+            SeenBrokers::of(&name_servers.to_string())
+                .change(renew)
+                .unwrap_or_else(|error| tracing::warn!(%error, "the brokers are not remembered"));
+        }
+        *self.0.lock() = Some((Instant::now(), checkup));
+    }
+
+    pub fn vanished(&self) -> Vec<AbsentBroker> {
+        self.0
+            .lock()
+            .iter()
+            .flat_map(|(_, checkup)| checkup)
+            .flat_map(|checkup| checkup.vanished.clone())
+            .collect()
+    }
+
+    pub fn collect(&self, metrics: &mut Metrics) {
+        let Some((ended, checkup)) = &*self.0.lock() else { return };
+        metrics.gauge(
+            "rmq_doctor_up",
+            "1 if the last examination has reached a name server",
+            checkup.is_ok().into(),
+        );
+        metrics.gauge(
+            "rmq_doctor_age_seconds",
+            "Time since the last examination",
+            ended.elapsed().as_secs_f64(),
+        );
+        let mut by_rule = BTreeMap::<_, BTreeMap<Labels, f64>>::new();
+        for Finding { code, severity, place, title, fix, .. } in
+            checkup.iter().flat_map(|own| &own.examination.findings)
+        {
+            let labels = [
+                ("code", *code),
+                ("severity", &severity.to_string()),
+                ("where", place),
+                ("title", title),
+                ("fix", fix),
+            ]
+            .map(|(name, text)| (name, text.to_owned()));
+            let places = by_rule.entry(code).or_default();
+            if places.len() < MOST_PLACES {
+                *places.entry(labels.into()).or_default() += 1.0;
+            }
+        }
+        metrics.gauges(
+            "rmq_doctor_findings",
+            "Findings of rmq doctor",
+            by_rule.into_values().flatten(),
+        );
+    }
+}

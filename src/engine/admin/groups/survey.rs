@@ -1,0 +1,322 @@
+//! Collects the state of consumer groups from all brokers. Lists, descriptions and the doctor are made from it.
+//!
+//! A broker of rmq tells everything in one answer. For Apache, the same is put together from several requests,
+//! as far as they tell it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::admin::groups::lag::MissingQueues;
+use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
+use crate::engine::admin::traffic::TOPIC_PUT_NUMS;
+use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::error::{ClientError, Result, none_on};
+use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use crate::engine::protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
+use crate::engine::protocol::bodies::stats::ConsumeStats;
+use crate::engine::protocol::bodies::survey::{
+    ConsumedQueue, ConsumedTopic, GroupOnBroker, Loss, LossCause,
+};
+use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
+use crate::engine::protocol::headers::groups::QueryConsumeTimeSpanHeader;
+use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, QueueOffset, TopicName};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
+
+/// Time for the running information of a member, which the broker has to request from the client.
+const MEMBER_PATIENCE: Duration = Duration::from_secs(2);
+
+/// What the members of a group tell about themselves.
+pub(crate) type MemberInfos = BTreeMap<ClientId, Result<ConsumerRunningInfo, Failure>>;
+
+/// A consumer group on all brokers that know it.
+#[derive(Debug, Default)]
+pub(crate) struct GroupState {
+    pub(crate) parts: Vec<(BrokerAt, GroupOnBroker)>,
+    /// Whether a broker counts only deliveries, and keeps no ledger.
+    pub(crate) is_on_apache: bool,
+    /// Why queues are missing, apart from [`Survey::failures`].
+    pub(crate) failure: Option<Failure>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    pub(crate) groups: BTreeMap<GroupName, GroupState>,
+    pub(crate) failures: Vec<(BrokerAt, Failure)>,
+}
+
+impl GroupState {
+    /// The members, and the address of the broker that knows most of them.
+    pub(crate) fn online(&self) -> Option<(&ConsumerConnection, &str)> {
+        let known = self
+            .parts
+            .iter()
+            .filter_map(|(broker, part)| Some((part.online.as_ref()?, &*broker.address)));
+        known.rev().max_by_key(|(online, _)| online.connection_set.len())
+    }
+
+    pub(crate) fn topics(&self) -> impl Iterator<Item = (&BrokerAt, &ConsumedTopic)> {
+        self.parts
+            .iter()
+            .flat_map(|(broker, part)| part.topics.iter().map(move |topic| (broker, topic)))
+    }
+
+    pub(crate) fn queues(&self) -> impl Iterator<Item = (MessageQueue, &ConsumedQueue)> {
+        self.topics().flat_map(|(broker, topic)| {
+            topic.queues.iter().map(move |own| {
+                (
+                    MessageQueue {
+                        broker_name: broker.name.clone(),
+                        queue_id: own.id,
+                        topic: topic.topic.clone(),
+                    },
+                    own,
+                )
+            })
+        })
+    }
+
+    pub(crate) fn lag(&self) -> i64 {
+        self.topics()
+            .flat_map(|(_, topic)| &topic.queues)
+            .map(ConsumedQueue::lag)
+            .fold(0, i64::saturating_add)
+    }
+}
+
+impl Admin {
+    /// The state of all groups, or `only` of one.
+    pub(crate) async fn survey(&self, only: Option<&GroupName>) -> Result<Survey> {
+        Ok(self.survey_on(self.all_brokers().await?, only).await)
+    }
+
+    /// The state of one group. A broker that fails is a gap.
+    pub(crate) async fn group_state(&self, group: &GroupName) -> Result<GroupState> {
+        let Survey { mut groups, failures } = self.survey(Some(group)).await?;
+        let mut state = groups.remove(group).unwrap_or_default();
+        for failure in failures.into_iter().map(|(_, failure)| failure).chain(state.failure.take())
+        {
+            self.note_gap(&failure.message);
+            state.failure = Some(failure);
+        }
+        Ok(state)
+    }
+
+    pub(crate) async fn survey_on(
+        &self,
+        brokers: Vec<BrokerAt>,
+        only: Option<&GroupName>,
+    ) -> Survey {
+        let parts = for_all(one_of_each_name(brokers), |broker| {
+            let (admin, only) = (self.clone(), only.cloned());
+            async move { (admin.groups_on(&broker, only).await, broker) }
+        });
+        let (mut survey, mut answering) = (Survey::default(), Vec::new());
+        for (part, broker) in parts.await {
+            let noted = |error| survey.failures.push((broker.clone(), Failure::from(&error)));
+            let Ok((groups, is_apache)) = part.map_err(noted) else { continue };
+            for group in groups {
+                let state = survey.groups.entry(group.group.clone()).or_default();
+                state.is_on_apache |= is_apache;
+                state.parts.push((broker.clone(), group));
+            }
+            answering.push(broker);
+        }
+        let (missing, answering) = (MissingQueues::new(self, answering.len()), Arc::new(answering));
+        let groups = for_all(survey.groups, |(group, mut state)| {
+            let (admin, missing, answering) = (self.clone(), missing.clone(), answering.clone());
+            async move {
+                admin.add_missing(&group, &mut state, &missing, &answering).await;
+                (group, state)
+            }
+        });
+        Survey { groups: groups.await.into_iter().collect_sorted(), failures: survey.failures }
+    }
+
+    async fn add_missing(
+        &self,
+        group: &GroupName,
+        state: &mut GroupState,
+        missing: &MissingQueues,
+        brokers: &[BrokerAt],
+    ) {
+        let reported: Vec<_> = state.queues().map(|(queue, ..)| queue).collect();
+        for part in missing.of(group, &reported, state.online().map(|(online, _)| online)).await {
+            let Ok(stats) =
+                part.map(ConsumeStats::from).map_err(|failed| state.failure = failed.error)
+            else {
+                continue;
+            };
+            let name = stats.offset_table.keys().next().map(|queue| &queue.broker_name);
+            let Some(broker) = brokers.iter().find(|broker| Some(&broker.name) == name) else {
+                continue;
+            };
+            match self.completed(&broker.address, group.clone(), vec![stats]).await {
+                Ok(part) => state.parts.push((broker.clone(), part)),
+                Err(error) => state.failure = Some(Failure::from(&error)),
+            }
+        }
+    }
+
+    /// Also returns whether the broker has no surveys.
+    async fn groups_on(
+        &self,
+        broker: &BrokerAt,
+        only: Option<GroupName>,
+    ) -> Result<(Vec<GroupOnBroker>, bool)> {
+        let request = match only.clone() {
+            Some(consumer_group) => {
+                Request::new(RequestCode::SurveyGroup, &ConsumerGroupHeader { consumer_group })
+            }
+            None => Request::bare(RequestCode::SurveyGroups),
+        };
+        let is_apache = match self.survey_of(broker, request).await {
+            Ok(Some(groups)) => return Ok((groups, false)),
+            Ok(None) => true,
+            // The account may have the right for each single group.
+            Err(error) if error.is_refused() && only.is_none() => false,
+            Err(error) => return Err(error),
+        };
+        let groups = for_all(self.progress_on(&broker.address, only).await?, |(group, stats)| {
+            let (admin, address) = (self.clone(), broker.address.clone());
+            async move {
+                let online = admin.group_connections_at(&group, &address).await?;
+                Ok(GroupOnBroker { online, ..admin.completed(&address, group, stats).await? })
+            }
+        });
+        Ok((groups.await.into_iter().collect::<Result<_>>()?, is_apache))
+    }
+
+    async fn progress_on(
+        &self,
+        address: &str,
+        only: Option<GroupName>,
+    ) -> Result<Vec<(GroupName, Vec<ConsumeStats>)>> {
+        let groups = match only {
+            Some(group) => vec![group],
+            // The broker reads its commit log for the answer.
+            None => match self.consume_stats_of(address, false, self.timeout() * 3).await {
+                Ok(list) => return Ok(list.consume_stats_list.into_iter().flatten().collect()),
+                Err(error) if error.is_refused() => self.group_names().await?,
+                // The answer can be too long for a frame.
+                Err(ClientError::Broker { .. }) => {
+                    self.user_groups(address).await?.subscription_group_table.into_keys().collect()
+                }
+                Err(error) => return Err(error),
+            },
+        };
+        let mut progress = Vec::new();
+        for group in groups {
+            let stats = self.group_stats_at(address, &group).await?;
+            progress.push((group, vec![stats]));
+        }
+        Ok(progress)
+    }
+
+    /// Adds to `stats` what further requests tell about the topics with a lag.
+    async fn completed(
+        &self,
+        address: &str,
+        group: GroupName,
+        stats: Vec<ConsumeStats>,
+    ) -> Result<GroupOnBroker> {
+        let mut part = GroupOnBroker { group, ..GroupOnBroker::default() };
+        for ConsumeStats { consume_tps, offset_table } in stats {
+            let mut topics = BTreeMap::<TopicName, Vec<ConsumedQueue>>::new();
+            for (queue, at) in offset_table {
+                let own = ConsumedQueue {
+                    id: queue.queue_id,
+                    next: at.consumer_offset,
+                    end: at.broker_offset,
+                    ..ConsumedQueue::default()
+                };
+                topics.entry(queue.topic).or_default().push(own);
+            }
+            let rate = consume_tps / topics.len() as f64;
+            for (topic, queues) in topics {
+                let mut topic = ConsumedTopic { topic, in_tps: rate, finished_tps: rate, queues };
+                if topic.queues.iter().any(|queue| queue.lag() > 0) {
+                    self.look_closer(address, &mut part, &mut topic).await?;
+                }
+                part.topics.push(topic);
+            }
+        }
+        Ok(part)
+    }
+
+    async fn look_closer(
+        &self,
+        address: &str,
+        part: &mut GroupOnBroker,
+        own: &mut ConsumedTopic,
+    ) -> Result<()> {
+        let header =
+            QueryConsumeTimeSpanHeader { topic: own.topic.clone(), group: part.group.clone() };
+        let request = Request::new(RequestCode::QueryConsumeTimeSpan, &header);
+        let (spans, ends, puts) = tokio::join!(
+            self.body_of::<ConsumeTimeSpanBody>(address, None, &request, self.timeout()),
+            self.topic_ends_at(address, &own.topic),
+            self.statistic(address, TOPIC_PUT_NUMS, &own.topic)
+        );
+        let spans =
+            none_on(ResponseCode::TopicNotExist, spans)?.unwrap_or_default().consume_time_span_set;
+        let (ends, now) = (ends?.unwrap_or_default().offset_table, TimestampMs::now());
+        own.in_tps = self.or_gap(puts).flatten().map_or(0.0, |puts| puts.stats_minute.tps);
+        for queue in &mut own.queues {
+            let min = ends
+                .iter()
+                .find(|(at, _)| at.queue_id == queue.id)
+                .map_or(QueueOffset(0), |(_, ends)| ends.min_offset);
+            // Apache also reports 0 for a queue without an offset.
+            if (1..min.0).contains(&queue.next.0) {
+                let loss = Loss {
+                    cause: LossCause::Expired,
+                    offsets: queue.next..min,
+                    messages: min.since(queue.next),
+                    time: now,
+                    acknowledged: false,
+                };
+                part.losses.push((own.topic.clone(), queue.id, loss));
+            }
+            queue.next = queue.next.max(min);
+            let span = spans
+                .iter()
+                .find(|span| span.message_queue.queue_id == queue.id)
+                .filter(|_| queue.lag() > 0);
+            let age = span.map(|span| {
+                if queue.next == min { now.since(span.min_time_stamp) } else { span.delay_time }
+            });
+            // An unknown store time is -1, which gives the age of the epoch.
+            queue.behind_ms = age.filter(|age| *age < now.0 / 2).map(|age| age.max(0));
+        }
+        Ok(())
+    }
+
+    /// Asks the online members of `group` about themselves.
+    pub(crate) async fn member_infos(&self, group: &GroupName, state: &GroupState) -> MemberInfos {
+        let Some((online, address)) = state.online() else { return MemberInfos::new() };
+        let ids: BTreeSet<ClientId> =
+            online.connection_set.iter().map(|member| member.client_id.clone()).collect_sorted();
+        let infos = for_all(ids, |client| {
+            let (admin, group, address) = (self.clone(), group.clone(), address.to_owned());
+            async move {
+                let info = admin
+                    .running_info_at(
+                        &address,
+                        &group,
+                        &client,
+                        MEMBER_PATIENCE.min(admin.timeout()),
+                    )
+                    .await;
+                (client, info.map_err(|error| Failure::from(&error)))
+            }
+        });
+        infos.await.into_iter().collect_sorted()
+    }
+}

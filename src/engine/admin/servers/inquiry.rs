@@ -1,0 +1,106 @@
+//! An inquiry is one look at a cluster. It waits only once for a silent server, and knows what it has missed.
+
+use std::sync::Arc;
+
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::servers::outcome::{Failure, Outcome};
+use crate::engine::admin::{Admin, Gaps};
+use crate::engine::client::error::{Result, none_on, unreadable_body};
+use crate::engine::client::session::config::ClientConfig;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::survey::{AbsentBroker, NamesrvSurvey, SurveyPage};
+use crate::engine::protocol::headers::register::BrokerNameHeader;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+impl Admin {
+    pub(crate) fn for_inquiry(config: ClientConfig) -> Self {
+        let admin = Self { gaps: Some(Arc::default()), ..Self::with_config(config) };
+        admin.session.client.ask_silent_ones_once(admin.timeout());
+        admin
+    }
+
+    /// Notes that a result lacks something. Outside an inquiry, it is logged.
+    pub(crate) fn note_gap(&self, cause: &dyn std::fmt::Display) {
+        match &self.gaps {
+            Some(gaps) => drop(gaps.lock().unknown.insert(cause.to_string())),
+            None => tracing::error!(error = %cause, "a result is incomplete"),
+        }
+    }
+
+    /// The value of a part without which the rest is still of use. Notes its error as a gap.
+    pub(crate) fn or_gap<T>(&self, part: Result<T>) -> Option<T> {
+        part.inspect_err(|error| self.note_gap(error)).ok()
+    }
+
+    pub(crate) fn take_gaps(&self) -> Gaps {
+        self.gaps.as_ref().map(|gaps| std::mem::take(&mut *gaps.lock())).unwrap_or_default()
+    }
+
+    /// Notes a gap for each vanished broker that no other node stands in for, or that `is_missed` anyway.
+    pub(crate) async fn note_vanished(&self, is_missed: &(dyn Fn(&AbsentBroker) -> bool + Sync)) {
+        let answer =
+            self.body_of_namesrv::<NamesrvSurvey>(&Request::bare(RequestCode::SurveyNamesrv)).await;
+        // Apache remembers no brokers, and without a name server the inquiry itself fails.
+        let Ok(NamesrvSurvey { vanished, registered, .. }) = answer else { return };
+        for absent in
+            vanished.iter().filter(|absent| !registered.contains(&absent.name) || is_missed(absent))
+        {
+            self.note_gap(&format!("{} at {} has vanished", absent.label(), absent.address));
+        }
+    }
+
+    /// What each name server remembers; `None` for one that remembers no brokers.
+    pub(crate) async fn survey_name_servers(&self) -> Vec<(String, Result<Option<NamesrvSurvey>>)> {
+        let code = RequestCode::SurveyNamesrv;
+        let answers = self.ask_each_namesrv(Request::bare(code)).await.into_iter().map(
+            |(address, answer)| {
+                let survey = answer.and_then(|frame| {
+                    <NamesrvSurvey as Body>::decode(frame.body())
+                        .map_err(unreadable_body(code, &address))
+                });
+                (address, none_on(ResponseCode::RequestCodeNotSupported, survey))
+            },
+        );
+        answers.collect()
+    }
+
+    /// Makes the name server at `address` forget the vanished broker with this [`AbsentBroker::label`].
+    pub(crate) async fn forget_broker(&self, address: &str, label: &str) -> Outcome {
+        let request = Request::new(
+            RequestCode::ForgetBroker,
+            &BrokerNameHeader { broker_name: label.into() },
+        );
+        let error =
+            self.session.ask(address, None, &request).await.err().as_ref().map(Failure::from);
+        Outcome { address: address.to_owned(), broker_name: None, error }
+    }
+
+    /// All parts of the survey that `request` begins. `None` if the broker has no surveys.
+    pub(in crate::engine::admin) async fn survey_of<T>(
+        &self,
+        broker: &BrokerAt,
+        mut request: Request,
+    ) -> Result<Option<Vec<T>>>
+    where
+        SurveyPage<T>: Body,
+    {
+        let (mut entries, mut after) = (Vec::new(), String::new());
+        loop {
+            let page =
+                self.body_of(&broker.address, Some(&broker.name), &request, self.timeout()).await;
+            let Some(SurveyPage { entries: more, next }) =
+                none_on(ResponseCode::RequestCodeNotSupported, page)?
+            else {
+                return Ok(None);
+            };
+            entries.extend(more);
+            match next.filter(|next| *next > after && request.code != RequestCode::SurveyGroup) {
+                Some(next) => after = next,
+                None => return Ok(Some(entries)),
+            }
+            request.fields.set("after", after.clone());
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Handles what operators do for a group in trouble.
+
+use std::sync::Arc;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::admin::check_master;
+use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::operations::progress::waiting_offsets;
+use crate::engine::broker::operations::retry::bury;
+use crate::engine::broker::operations::send::checks::group_not_exist;
+use crate::engine::broker::parts::online::consumers::Consumers;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::offsets::ResetOffsetBody;
+use crate::engine::protocol::bodies::survey::LossCause;
+use crate::engine::protocol::headers::offsets::ResetOffsetHeader;
+use crate::engine::protocol::headers::own::{AcknowledgeLossesHeader, MessageOfGroupHeader};
+use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::version::Language;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::engine::util::clock::TimestampMs;
+
+/// ACKNOWLEDGE_LOSSES (51124).
+pub fn acknowledge(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let AcknowledgeLossesHeader { group, until } = request.header()?;
+    check_master(broker)?;
+    broker.offsets.losses.acknowledge(&group, until);
+    lifecycle::confirm_moves(broker, &group, &[])?;
+    Ok(Reply::success())
+}
+
+/// UNBLOCK_QUEUE (51125): moves the oldest message that a group has not finished to its dead letters.
+pub fn unblock(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let MessageOfGroupHeader { group, topic, queue_id, offset } = request.header()?;
+    check_master(broker)?;
+    let (offsets, store, place) = (&broker.offsets, &broker.store, (&*group, &*topic, queue_id));
+    let settings = broker.groups.get(&group).ok_or_else(|| group_not_exist(&group))?;
+    let failed = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
+    let next = waiting_offsets(offsets, store, place).start;
+    if next != offset {
+        return Err(failed(format!("the group is not at offset {offset}, but at {next}")));
+    }
+    let unit = store.units(&topic, queue_id, offset, 1)?.pop();
+    let record = unit.map(|unit| store.record_of(&unit)).transpose()?.flatten();
+    let record = record.ok_or_else(|| failed(format!("there is no message at offset {offset}")))?;
+    bury(broker, &settings, &record).map_err(|error| failed(error.to_string()))?;
+    broker.bookkeeper().count(place, LossCause::Unblocked, offset..offset.plus(1));
+    offsets.advance(&group, &topic, queue_id, offset.plus(1));
+    if let Some(progress) = broker.pops.get(&topic, &group) {
+        // The cursor follows the offset, and keeps what is acknowledged after it.
+        progress.update(offsets, queue_id, |_| ());
+        progress.wake();
+    }
+    broker.paces.moved(place);
+    lifecycle::confirm_moves(broker, &group, std::slice::from_ref(&topic))?;
+    let queue =
+        MessageQueue { broker_name: broker.config().broker_name.as_str().into(), queue_id, topic };
+    tell_members(&broker.consumers, group, queue, offset.plus(1));
+    Ok(Reply::success())
+}
+
+/// Makes the member that pulls `queue` continue at `next`.
+fn tell_members(consumers: &Consumers, group: GroupName, queue: MessageQueue, next: QueueOffset) {
+    let header = ResetOffsetHeader {
+        topic: queue.topic.clone(),
+        group,
+        timestamp: TimestampMs::now(),
+        is_force: false,
+    };
+    let mut body = ResetOffsetBody::default();
+    body.offset_table.insert(queue, next);
+    for member in consumers.members(&header.group) {
+        let body =
+            if member.language == Language::Cpp { body.encode_list() } else { body.encode() };
+        member.connection.send_oneway(
+            &Request::new(RequestCode::ResetConsumerClientOffset, &header).with_body(body),
+        );
+    }
+}

@@ -1,0 +1,205 @@
+//! Enters into the ledger what consumer groups lose, at the moment at which they lose it.
+//!
+//! Only masters count. A send or a read that loses nothing does not reach this module.
+
+use std::ops::Range;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::operations::progress::{
+    has_unsubscribed, is_of_users, oldest_unfinished,
+};
+use crate::engine::broker::parts::catalog::losses::GroupQueue;
+use crate::engine::protocol::bodies::survey::{Loss, LossCause};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::store::Wanted;
+
+/// Counts losses.
+#[derive(Clone, Copy)]
+pub struct Bookkeeper<'b>(&'b Broker);
+
+impl Broker {
+    pub(in crate::engine::broker) fn bookkeeper(&self) -> Bookkeeper<'_> {
+        Bookkeeper(self)
+    }
+}
+
+/// A filter that counts the damaged messages which a read passes.
+pub struct CountingFilter<'b> {
+    bookkeeper: Bookkeeper<'b>,
+    place: GroupQueue<'b>,
+    filter: Option<&'b MessageFilter>,
+}
+
+impl Wanted for CountingFilter<'_> {
+    fn by_tags_code(&self, tags_code: i64) -> bool {
+        self.filter.is_none_or(|filter| filter.by_tags_code(tags_code))
+    }
+
+    fn by_record(&self, record: &[u8]) -> bool {
+        self.filter.is_none_or(|filter| filter.by_record(record))
+    }
+
+    fn misses(&self, offset: QueueOffset) {
+        self.bookkeeper.count(self.place, LossCause::Damaged, offset..offset.plus(1));
+    }
+}
+
+impl<'b> Bookkeeper<'b> {
+    pub fn reading(
+        self,
+        place: GroupQueue<'b>,
+        filter: Option<&'b MessageFilter>,
+    ) -> CountingFilter<'b> {
+        CountingFilter { bookkeeper: self, place, filter }
+    }
+
+    /// Counts the messages at `offsets` that the group has not finished. Does not block.
+    pub fn count(
+        self,
+        place @ (group, topic, queue): GroupQueue<'_>,
+        cause: LossCause,
+        offsets: Range<QueueOffset>,
+    ) {
+        let broker = self.0;
+        let from = offsets.start.max(oldest_unfinished(&broker.offsets, &broker.store, place));
+        let offsets = from..offsets.end.min(broker.store.max_offset(topic, queue));
+        if offsets.is_empty() || !self.keeps_book_of(group) {
+            return;
+        }
+        let cursor = broker
+            .pops
+            .get(topic, group)
+            .and_then(|own| own.inspect(&broker.offsets, queue, Clone::clone));
+        let unfinished = |part: Range<QueueOffset>| match &cursor {
+            Some(cursor) => cursor.unfinished_in(part),
+            None => part.end.since(part.start),
+        };
+        let acknowledged =
+            cause.is_asked_for() || has_unsubscribed(&broker.consumers, group, topic);
+        let loss = Loss { cause, offsets, messages: 0, time: broker.store.now(), acknowledged };
+        let messages = broker.offsets.losses.add(place, &loss, unfinished);
+        if messages > 0 {
+            tracing::warn!(group, topic, %queue, messages, cause = cause.name(), "a consumer group does not get messages");
+        }
+    }
+
+    fn keeps_book_of(self, group: &str) -> bool {
+        let is_master = !self.0.config().is_slave() || *self.0.pops.is_ready.borrow();
+        is_master && is_of_users(&self.0.groups, group)
+    }
+
+    /// Calls `visit` for each stored queue of each topic in which a group has offsets.
+    fn for_each_queue(self, mut visit: impl FnMut(GroupQueue<'_>)) {
+        for (topic, group) in self.0.offsets.pairs() {
+            self.0
+                .store
+                .queue_ids(&topic)
+                .into_iter()
+                .for_each(|queue| visit((&group, &topic, queue)));
+        }
+    }
+
+    /// Call it before the log is deleted up to `end`: afterwards, consumers move on at once. Blocks.
+    pub fn before_cleaning(self, end: PhysicalOffset) {
+        let Broker { offsets, store, .. } = self.0;
+        self.for_each_queue(|place @ (_, topic, queue)| {
+            let max = store.max_offset(topic, queue);
+            if oldest_unfinished(offsets, store, place) < max {
+                let kept = store.min_offset_after(topic, queue, end).unwrap_or_else(|error| {
+                    tracing::warn!(%error, topic, %queue, "all unread messages of a queue count as expired");
+                    max
+                });
+                self.count(place, LossCause::Expired, QueueOffset(0)..kept);
+            }
+        });
+        self.publish();
+    }
+
+    /// For a new master, whose log can begin before or after that of the previous one.
+    pub fn check_against_log(self) {
+        let Broker { offsets, store, .. } = self.0;
+        self.for_each_queue(|place @ (_, topic, queue)| {
+            let min = store.min_offset(topic, queue);
+            // A crash can also undo a move.
+            let causes = [LossCause::Expired, LossCause::Skipped];
+            offsets.losses.take_back(
+                place,
+                &causes,
+                oldest_unfinished(offsets, store, place).max(min),
+            );
+            self.count(place, LossCause::Expired, QueueOffset(0)..min);
+        });
+    }
+
+    /// Counts the messages in queues that consumers do not read, and takes back those that are readable again.
+    pub fn check_queues(self) {
+        let Broker { offsets, store, topics, .. } = self.0;
+        let is_read = |topic: &str, queue: QueueId| {
+            topics.get(topic).is_none_or(|topic| queue.0 < topic.read_queue_nums)
+        };
+        self.for_each_queue(|place @ (_, topic, queue)| {
+            if !is_read(topic, queue) {
+                self.count(
+                    place,
+                    LossCause::Stranded,
+                    store.min_offset(topic, queue)..QueueOffset(i64::MAX),
+                );
+            }
+        });
+        for (group, topic, queue) in offsets.losses.places_with(LossCause::Stranded) {
+            let place = (&*group, &*topic, queue);
+            // Members read a removed queue until they get the new route.
+            let is_finished =
+                oldest_unfinished(offsets, store, place) >= store.max_offset(&topic, queue);
+            if is_read(&topic, queue) || is_finished {
+                offsets.losses.take_back(
+                    place,
+                    &[LossCause::Stranded],
+                    store.min_offset(&topic, queue),
+                );
+            }
+        }
+    }
+
+    /// Call it before an operator moves a group to `to`.
+    pub fn before_move(self, place @ (group, topic, queue): GroupQueue<'_>, to: QueueOffset) {
+        let Broker { offsets, store, paces, .. } = self.0;
+        let min = store.min_offset(topic, queue);
+        offsets.losses.take_back(place, &[LossCause::Skipped, LossCause::Unblocked], to.max(min));
+        // Without an offset, and with no member that waits for messages, the move says where the group begins.
+        if offsets.get(group, topic, queue).is_some()
+            || self.0.consumers.subscription(group, topic).is_some()
+        {
+            self.count(place, LossCause::Skipped, min..to);
+        }
+        paces.moved(place);
+    }
+
+    /// Call it before the offsets and the queues of `topic` are deleted.
+    pub fn before_deletion(self, topic: &str) {
+        let Broker { offsets, store, .. } = self.0;
+        for group in offsets.groups_of(topic) {
+            for queue in store.queue_ids(topic) {
+                self.count(
+                    (&group, topic, queue),
+                    LossCause::Deleted,
+                    QueueOffset(0)..QueueOffset(i64::MAX),
+                );
+            }
+        }
+        offsets.losses.topic_deleted(topic);
+    }
+
+    /// Saves the changes of the ledger, and proposes them to the other members of a group. Blocks.
+    pub fn publish(self) {
+        let Broker { offsets, store, group, .. } = self.0;
+        if offsets.losses.take_news() {
+            group
+                .get()
+                .inspect(|place| place.changes.note_progress(|changed| changed.losses = true));
+            offsets.touch();
+            offsets.save_behind(store);
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! The ledger of the messages that consumer groups will not get.
+//!
+//! It is saved and replicated with the committed offsets, and copied after them, so a saved offset is never
+//! past a loss that is not saved. Invariant: an offset is counted once, however often it is reported.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::engine::broker::parts::catalog::slave_progress::QueueKey;
+use crate::engine::protocol::bodies::survey::{Loss, LossCause};
+use crate::engine::protocol::names::{QueueId, QueueOffset, TopicName};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
+
+/// Above this number of entries for a queue, old ones are joined.
+const MOST_IN_QUEUE: usize = 16;
+/// How long an acknowledged loss is kept.
+const KEPT_MS: i64 = 30 * 24 * 3_600_000;
+
+/// A group, a topic and a queue.
+pub type GroupQueue<'a> = (&'a str, &'a str, QueueId);
+/// The ledger as it is saved.
+pub type LossList = Vec<(QueueKey, Vec<Loss>)>;
+
+#[derive(Default)]
+pub struct Losses {
+    queues: Mutex<BTreeMap<QueueKey, Vec<Loss>>>,
+    /// Whether the ledger has changed since [`Losses::take_news`].
+    has_news: AtomicBool,
+}
+
+pub fn owned_key((group, topic, queue): GroupQueue<'_>) -> QueueKey {
+    (group.into(), topic.into(), queue)
+}
+
+impl Losses {
+    /// Adds those offsets of `new` that the ledger lacks. `count` says how many in a range the group has not
+    /// finished. Returns the number of added messages.
+    pub fn add(
+        &self,
+        place: GroupQueue<'_>,
+        new: &Loss,
+        count: impl Fn(Range<QueueOffset>) -> i64,
+    ) -> i64 {
+        let (mut queues, key, mut added) = (self.queues.lock(), owned_key(place), 0);
+        for offsets in uncounted(queues.get(&key).map_or(&[], Vec::as_slice), new.offsets.clone()) {
+            let messages = count(offsets.clone());
+            if messages > 0 {
+                append(
+                    queues.entry(key.clone()).or_default(),
+                    Loss { offsets, messages, ..new.clone() },
+                );
+                added += messages;
+            }
+        }
+        self.has_news.fetch_or(added > 0, Ordering::AcqRel);
+        added
+    }
+
+    /// Takes back the losses with one of `causes` from the offset `from` on: the group can get them after all.
+    pub fn take_back(&self, place: GroupQueue<'_>, causes: &[LossCause], from: QueueOffset) {
+        let mut queues = self.queues.lock();
+        let Some(losses) = queues.get_mut(&owned_key(place)) else { return };
+        for loss in
+            losses.iter_mut().filter(|loss| causes.contains(&loss.cause) && loss.offsets.end > from)
+        {
+            loss.offsets.end = from;
+            loss.messages = loss.messages.min(from.since(loss.offsets.start));
+            self.has_news.store(true, Ordering::Release);
+        }
+        losses.retain(|loss| loss.messages > 0);
+    }
+
+    /// The entry whose offsets contain `offset`.
+    pub fn at(&self, place: GroupQueue<'_>, offset: QueueOffset) -> Option<Loss> {
+        self.queues
+            .lock()
+            .get(&owned_key(place))?
+            .iter()
+            .find(|loss| loss.offsets.contains(&offset))
+            .cloned()
+    }
+
+    /// The queues that have a loss with `cause`.
+    pub fn places_with(&self, cause: LossCause) -> Vec<QueueKey> {
+        let queues = self.queues.lock();
+        let found =
+            queues.iter().filter(|(_, losses)| losses.iter().any(|loss| loss.cause == cause));
+        found.map(|(key, _)| key.clone()).collect()
+    }
+
+    pub fn of_group(&self, group: &str) -> Vec<(TopicName, QueueId, Loss)> {
+        let queues = self.queues.lock();
+        let own = queues
+            .range(owned_key((group, "", QueueId(i32::MIN)))..)
+            .take_while(|(key, _)| *key.0 == *group);
+        own.flat_map(|((_, topic, id), losses)| {
+            losses.iter().map(|loss| (topic.clone(), *id, loss.clone()))
+        })
+        .collect()
+    }
+
+    /// Acknowledges the losses of `group` that have not grown after `until`.
+    pub fn acknowledge(&self, group: &str, until: TimestampMs) {
+        self.revise(|(own, ..), loss| loss.acknowledged |= **own == *group && loss.time <= until);
+    }
+
+    /// Keeps only the numbers, because a new topic with this name has the same offsets.
+    pub fn topic_deleted(&self, topic: &str) {
+        self.revise(|(_, own, _), loss| {
+            if **own == *topic {
+                loss.offsets = Range::default();
+            }
+        });
+    }
+
+    pub fn remove_group(&self, group: &str) {
+        self.remove(|(own, ..), _| **own == *group);
+    }
+
+    pub fn remove_old(&self, now: TimestampMs) {
+        self.remove(|_, loss| loss.acknowledged && now.since(loss.time) > KEPT_MS);
+    }
+
+    fn remove(&self, is_removed: impl Fn(&QueueKey, &Loss) -> bool) {
+        self.revise(|key, loss| {
+            if is_removed(key, loss) {
+                loss.messages = 0;
+            }
+        });
+    }
+
+    /// Applies `change` to each entry, and drops those without messages.
+    fn revise(&self, change: impl Fn(&QueueKey, &mut Loss)) {
+        self.queues.lock().retain(|key, losses| {
+            losses.retain_mut(|loss| {
+                let before = loss.clone();
+                change(key, loss);
+                self.has_news.fetch_or(*loss != before, Ordering::AcqRel);
+                loss.messages > 0
+            });
+            !losses.is_empty()
+        });
+    }
+
+    pub fn to_list(&self) -> LossList {
+        self.queues.lock().clone().into_iter().collect()
+    }
+
+    /// Replaces the ledger by a saved one, or by that of the master. Returns whether they differ.
+    pub fn replace(&self, list: LossList) -> bool {
+        let mut queues = self.queues.lock();
+        std::mem::replace(&mut *queues, list.into_iter().collect_sorted()) != *queues
+    }
+
+    pub fn has_news(&self) -> bool {
+        self.has_news.load(Ordering::Acquire)
+    }
+
+    pub fn take_news(&self) -> bool {
+        self.has_news.swap(false, Ordering::AcqRel)
+    }
+}
+
+/// The parts of `offsets` that none of `losses` contains.
+fn uncounted(losses: &[Loss], offsets: Range<QueueOffset>) -> Vec<Range<QueueOffset>> {
+    losses.iter().fold(vec![offsets], |parts, Loss { offsets: known, .. }| {
+        let around = |part: Range<QueueOffset>| {
+            [part.start..part.end.min(known.start), part.start.max(known.end)..part.end]
+        };
+        parts.into_iter().flat_map(around).filter(|part| !part.is_empty()).collect()
+    })
+}
+
+fn append(losses: &mut Vec<Loss>, new: Loss) {
+    let is_alike = |a: &Loss, b: &Loss| {
+        (a.cause, a.acknowledged, a.offsets.is_empty())
+            == (b.cause, b.acknowledged, b.offsets.is_empty())
+    };
+    match losses.iter_mut().find(|old| is_alike(old, &new) && old.offsets.end == new.offsets.start)
+    {
+        Some(old) => absorb(old, &new),
+        None => losses.push(new),
+    }
+    if losses.len() > MOST_IN_QUEUE {
+        let mut pairs =
+            (1..losses.len()).flat_map(|later| (0..later).map(move |earlier| (earlier, later)));
+        if let Some((earlier, later)) = pairs.find(|(a, b)| is_alike(&losses[*a], &losses[*b])) {
+            let later = losses.remove(later);
+            absorb(&mut losses[earlier], &later);
+        }
+    }
+}
+
+fn absorb(loss: &mut Loss, other: &Loss) {
+    loss.offsets =
+        loss.offsets.start.min(other.offsets.start)..loss.offsets.end.max(other.offsets.end);
+    loss.messages = loss.messages.saturating_add(other.messages);
+    loss.time = loss.time.max(other.time);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PLACE: GroupQueue<'static> = ("g", "T", QueueId(0));
+
+    fn add(losses: &Losses, cause: LossCause, offsets: Range<i64>) -> i64 {
+        let (time, offsets) =
+            (TimestampMs(offsets.end), QueueOffset(offsets.start)..QueueOffset(offsets.end));
+        losses.add(
+            PLACE,
+            &Loss { cause, offsets, messages: 0, time, acknowledged: false },
+            |part| part.end.since(part.start),
+        )
+    }
+
+    fn counts(losses: &Losses) -> Vec<(i64, bool)> {
+        losses.of_group("g").iter().map(|(.., loss)| (loss.messages, loss.acknowledged)).collect()
+    }
+
+    #[test]
+    fn an_offset_is_counted_once_until_its_topic_is_deleted() {
+        let losses = Losses::default();
+        assert_eq!(add(&losses, LossCause::Damaged, 4..5), 1);
+        assert_eq!(add(&losses, LossCause::Expired, 0..10), 9);
+        assert_eq!(add(&losses, LossCause::Expired, 0..12), 2);
+        losses.topic_deleted("T");
+        losses.take_back(PLACE, &[LossCause::Expired], QueueOffset(0));
+        assert_eq!(add(&losses, LossCause::Expired, 0..3), 3);
+        assert_eq!(counts(&losses), [1, 4, 7, 3].map(|count| (count, false)));
+    }
+
+    #[test]
+    fn only_what_was_seen_is_acknowledged_and_only_that_is_forgotten() {
+        let losses = Losses::default();
+        add(&losses, LossCause::Expired, 0..10);
+        losses.acknowledge("g", TimestampMs(10));
+        add(&losses, LossCause::Expired, 0..15);
+        losses.acknowledge("g", TimestampMs(10));
+        assert_eq!(counts(&losses), [(10, true), (5, false)]);
+        losses.remove_old(TimestampMs(2 * KEPT_MS));
+        assert_eq!(counts(&losses), [(5, false)]);
+    }
+
+    #[test]
+    fn scattered_losses_keep_their_number_in_bounded_room() {
+        let losses = Losses::default();
+        (0..1000)
+            .for_each(|at| assert_eq!(add(&losses, LossCause::Damaged, 2 * at..2 * at + 1), 1));
+        let counts = counts(&losses);
+        assert_eq!(
+            (counts.len(), counts.iter().map(|(count, _)| count).sum()),
+            (MOST_IN_QUEUE, 1000)
+        );
+    }
+}

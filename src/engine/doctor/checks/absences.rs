@@ -1,0 +1,83 @@
+//! Finds what is missing or will be: brokers, facts, and valid certificates.
+
+use crate::engine::doctor::checks::span;
+use crate::engine::doctor::facts::{Facts, Further};
+use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::bodies::survey::AbsentBroker;
+use crate::engine::remoting::tls::EXPIRY_NOTICE_MS;
+use crate::engine::util::clock::TimestampMs;
+
+/// The rules that an orderly restart of a broker sets off.
+const OF_RESTARTS: [&str; 7] = [
+    "broker-silent",
+    "broker-no-master",
+    "slave-missing",
+    "member-gone",
+    "group-no-leader",
+    "topic-unrouted",
+    "namesrv-brokers-differ",
+];
+/// Most findings about what is not known.
+const MOST_GAPS: usize = 10;
+
+/// Lowers an error to a warning while the broker that causes it may be restarting.
+pub(in crate::engine::doctor) fn allow_for_restart(code: &str, hit: &mut Hit, further: &Further) {
+    let is_cause = |stopped: &AbsentBroker| {
+        hit.place.split(':').next() == Some(&stopped.name)
+            || hit.names.iter().any(|(_, name)| *name == stopped.address)
+    };
+    if hit.severity == Severity::Error
+        && OF_RESTARTS.contains(&code)
+        && further.stopped.iter().any(is_cause)
+    {
+        hit.severity = Severity::Warning;
+    }
+}
+
+pub(in crate::engine::doctor) fn vanished(facts: &Facts, further: &Further) -> Vec<Hit> {
+    // One that is still registered is reported as silent.
+    let gone = further
+        .vanished
+        .iter()
+        .filter(|absent| facts.brokers.iter().all(|own| own.at.address != absent.address));
+    let hits = gone.map(|absent| {
+        let found = format!(
+            "last seen at {}, {} ago",
+            absent.address,
+            span(TimestampMs::now().since(absent.since).max(0))
+        );
+        Hit::new(Severity::Error, absent.label(), found).with("BROKER", absent.label())
+    });
+    hits.collect()
+}
+
+pub(in crate::engine::doctor) fn not_checked(_: &Facts, further: &Further) -> Vec<Hit> {
+    further
+        .gaps
+        .iter()
+        .take(MOST_GAPS)
+        .map(|gap| Hit::new(Severity::Warning, "cluster", gap))
+        .collect()
+}
+
+pub(in crate::engine::doctor) fn certificates(facts: &Facts, further: &Further) -> Vec<Hit> {
+    let of_brokers = facts.told().filter_map(|(broker, told)| {
+        Some((broker.label(), TimestampMs(told.figures.number("certificateExpires")?)))
+    });
+    let hits = of_brokers.chain(further.certificates.clone()).filter_map(|(server, end)| match end
+        .since(TimestampMs::now())
+    {
+        left @ ..0 => Some(Hit::new(
+            Severity::Error,
+            server,
+            format!("its certificate expired {} ago", span(left.saturating_neg())),
+        )),
+        left @ 0..EXPIRY_NOTICE_MS => Some(Hit::new(
+            Severity::Warning,
+            server,
+            format!("its certificate expires in {}", span(left)),
+        )),
+        _ => None,
+    });
+    hits.collect()
+}

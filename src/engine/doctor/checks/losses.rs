@@ -1,0 +1,146 @@
+//! Finds the messages that consumer groups have lost, will lose, or do not get past.
+
+use crate::engine::admin::groups::survey::GroupState;
+use crate::engine::admin::groups::trouble::{BLOCKED_MS, Blocker, LossRow};
+use crate::engine::doctor::checks::span;
+use crate::engine::doctor::facts::{Facts, Further, Group};
+use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::bodies::survey::LossCause;
+
+const MS_AN_HOUR: i64 = 3_600_000;
+/// Unread messages are reported when the disk is this close to the mark for deleting early, in percent.
+const NEAR_MARK: i64 = 5;
+/// Messages of a lower age are probably being consumed.
+const NOTABLE_AGE_MS: i64 = 30_000;
+
+fn hit(severity: Severity, group: &str, found: String) -> Hit {
+    Hit::new(severity, group, found).with("GROUP", group)
+}
+
+pub(in crate::engine::doctor) fn lost(_: &Facts, further: &Further) -> Vec<Hit> {
+    let rows = further.groups.values().flat_map(GroupState::losses).filter(|row| !row.acknowledged);
+    let hits = rows.filter_map(
+        |LossRow { group, topic, broker_name: broker, cause, messages, .. }| {
+            let found = match cause {
+                LossCause::Stranded => return None,
+                LossCause::Damaged => {
+                    format!("{messages} messages of {topic} on {broker} were damaged")
+                }
+                _ => format!("{messages} messages of {topic} on {broker} were deleted unread"),
+            };
+            Some(hit(Severity::Error, &group, found))
+        },
+    );
+    hits.collect()
+}
+
+pub(in crate::engine::doctor) fn stranded(_: &Facts, further: &Further) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for state in further.groups.values() {
+        for row in state
+            .losses()
+            .into_iter()
+            .filter(|row| !row.acknowledged && row.cause == LossCause::Stranded)
+        {
+            let queues = state
+                .parts
+                .iter()
+                .flat_map(|(_, part)| &part.losses)
+                .filter(|(topic, ..)| *topic == row.topic);
+            let count = queues.map(|(_, queue, _)| queue.0.saturating_add(1)).max().unwrap_or(1);
+            let found = format!(
+                "{} messages of {} on {} are in removed queues",
+                row.messages, row.topic, row.broker_name
+            );
+            hits.push(
+                hit(Severity::Error, &row.group, found)
+                    .with("TOPIC", &row.topic)
+                    .with("COUNT", count),
+            );
+        }
+    }
+    hits
+}
+
+pub(in crate::engine::doctor) fn expiring(facts: &Facts, further: &Further) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for (group, state) in &further.groups {
+        for (at, own) in state.topics() {
+            let age_ms = own
+                .queues
+                .iter()
+                .filter_map(|queue| queue.behind_ms)
+                .max()
+                .filter(|age| *age >= NOTABLE_AGE_MS);
+            let Some((age_ms, (_, told))) =
+                age_ms.zip(facts.told().find(|(broker, _)| broker.at == *at))
+            else {
+                continue;
+            };
+            let (hours, mark) = (
+                told.setting("fileReservedTime", 72),
+                told.setting("diskSpaceCleanForciblyRatio", 85),
+            );
+            let kept_ms = hours.saturating_mul(MS_AN_HOUR);
+            let percent = (told.figures.ratio("commitLogDiskRatio").unwrap_or(0.0) * 100.0) as i64;
+            let (topic, broker) = (&own.topic, &at.name);
+            let found = match kept_ms.saturating_sub(age_ms) {
+                ..=0 => {
+                    format!("unread messages of {topic} on {broker} can be deleted at any time")
+                }
+                _ if percent >= mark.saturating_sub(NEAR_MARK)
+                    && !told.is_set("cleanFileForciblyEnable", "false") =>
+                {
+                    format!(
+                        "unread messages of {topic} on {broker} are deleted when the disk is {mark} % full; it is at {percent} %"
+                    )
+                }
+                left if left <= kept_ms / 3 => {
+                    format!("unread messages of {topic} on {broker} expire in {}", span(left))
+                }
+                _ => continue,
+            };
+            hits.push(
+                hit(Severity::Warning, group, found)
+                    .with("BROKER", broker)
+                    .with("HOURS", hours.max(age_ms / MS_AN_HOUR).saturating_mul(2).max(24)),
+            );
+        }
+    }
+    hits
+}
+
+pub(in crate::engine::doctor) fn blocked(facts: &Facts, further: &Further) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for Group { group, members, .. } in &facts.groups {
+        let blockers = further
+            .groups
+            .get(group)
+            .into_iter()
+            .flat_map(|state| state.blockers(members, BLOCKED_MS));
+        for Blocker { queue, offset, blocked_ms, client_id, .. } in blockers {
+            let (place, time) = (
+                format!("{} {}:{}", queue.topic, queue.broker_name, queue.queue_id),
+                span(blocked_ms),
+            );
+            hits.push(match client_id {
+                Some(client) => {
+                    let found =
+                        format!("{client} has not finished offset {offset} of {place} for {time}");
+                    hit(Severity::Error, group, found).with("CLIENT", client)
+                }
+                None => {
+                    let found =
+                        format!("no member has got past offset {offset} of {place} for {time}");
+                    members
+                        .keys()
+                        .take(1)
+                        .fold(hit(Severity::Warning, group, found), |hit, client| {
+                            hit.with("CLIENT", client)
+                        })
+                }
+            });
+        }
+    }
+    hits
+}

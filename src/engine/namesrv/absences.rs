@@ -1,0 +1,141 @@
+//! Remembers the brokers that have left the routes, so that a cluster without them does not look complete.
+//!
+//! Those that have vanished are saved beside the key-value configuration.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::config::NamesrvConfig;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::engine::namesrv::routes::Registration;
+use crate::engine::protocol::bodies::route::ClusterInfo;
+use crate::engine::protocol::bodies::survey::AbsentBroker;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::text::versioned;
+
+/// Most brokers in each list.
+const MOST: usize = 1000;
+/// How long a broker that has unregistered counts as restarting, and how long after its return.
+const RESTART_MS: i64 = 60_000;
+const CATCH_UP_MS: i64 = 10_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Leaving {
+    /// It has unregistered.
+    Stopped,
+    Vanished,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Saved {
+    vanished: Vec<AbsentBroker>,
+}
+
+#[derive(Debug, Default)]
+pub struct Absences {
+    /// `None` for a name server without a fixed port.
+    file: Option<PathBuf>,
+    current: Mutex<Saved>,
+    /// Locked during a save.
+    saved: Mutex<Saved>,
+    /// Each with the end of the time for its restart.
+    stopped: Mutex<Vec<(AbsentBroker, TimestampMs)>>,
+}
+
+impl Absences {
+    /// A file that cannot be read is only logged: clients need the name server more than operators need the list.
+    pub fn load(config: &NamesrvConfig) -> Self {
+        let port = config.listen_port;
+        let file = (port != 0)
+            .then(|| config.kv_config_path.with_file_name(format!("vanished-{port}.json")));
+        let loaded = file.as_ref().map_or(Ok(None), |file| versioned::load::<Saved>(file));
+        let loaded = loaded.inspect_err(
+            |error| tracing::error!(%error, "the brokers that had vanished are forgotten"),
+        );
+        let saved = loaded.ok().flatten().unwrap_or_default();
+        Self { file, current: saved.clone().into(), saved: saved.into(), stopped: Mutex::default() }
+    }
+
+    /// Notes the brokers that are in `before` only.
+    pub fn note(&self, how: Leaving, before: &ClusterInfo, after: &ClusterInfo, now: TimestampMs) {
+        let (mut current, mut stopped) = (self.current.lock(), self.stopped.lock());
+        stopped.retain(|(_, until)| *until > now);
+        for (name, data) in &before.broker_addr_table {
+            let is_there = |id| {
+                after
+                    .broker_addr_table
+                    .get(name)
+                    .is_some_and(|own| own.broker_addrs.contains_key(id))
+            };
+            for (id, address) in data.broker_addrs.iter().filter(|(id, _)| !is_there(id)) {
+                let absent = AbsentBroker {
+                    cluster: data.cluster.clone(),
+                    name: name.clone(),
+                    id: *id,
+                    address: address.clone(),
+                    since: now,
+                };
+                if how == Leaving::Vanished && current.vanished.len() < MOST {
+                    tracing::warn!(
+                        broker = absent.label(),
+                        address,
+                        "a broker has vanished without unregistering"
+                    );
+                    stopped.retain(|(other, _)| other.name != *name);
+                    current.vanished.push(absent);
+                } else if how == Leaving::Stopped && stopped.len() < MOST {
+                    stopped.push((absent, TimestampMs(now.0 + RESTART_MS)));
+                }
+            }
+        }
+    }
+
+    pub fn returned(&self, who: &Registration, now: TimestampMs) {
+        self.forget(|absent| absent.is_replaced_by(&who.broker, who.id, &who.address));
+        for (_, until) in
+            self.stopped.lock().iter_mut().filter(|(absent, _)| absent.address == who.address)
+        {
+            *until = TimestampMs(until.0.min(now.0 + CATCH_UP_MS));
+        }
+    }
+
+    pub fn forget(&self, is_forgotten: impl Fn(&AbsentBroker) -> bool) {
+        self.current.lock().vanished.retain(|absent| !is_forgotten(absent));
+    }
+
+    /// The brokers that have vanished, and those that may be restarting.
+    pub fn at(&self, now: TimestampMs) -> (Vec<AbsentBroker>, Vec<AbsentBroker>) {
+        let (vanished, stopped) =
+            (self.current.lock().vanished.clone(), self.stopped.lock().clone());
+        (
+            vanished,
+            stopped
+                .into_iter()
+                .filter(|(_, until)| *until > now)
+                .map(|(absent, _)| absent)
+                .collect(),
+        )
+    }
+
+    pub fn is_unsaved(&self) -> bool {
+        self.saved.try_lock().is_some_and(|saved| *saved != *self.current.lock())
+    }
+
+    /// Blocks.
+    pub fn save(&self) -> io::Result<()> {
+        let mut saved = self.saved.lock();
+        let current = self.current.lock().clone();
+        if let Some(file) = self.file.as_ref().filter(|_| current != *saved) {
+            versioned::save_large(file, &current)?;
+        }
+        *saved = current;
+        Ok(())
+    }
+
+    pub fn save_or_warn(&self) {
+        self.save()
+            .unwrap_or_else(|error| tracing::warn!(%error, "the vanished brokers are not saved"));
+    }
+}

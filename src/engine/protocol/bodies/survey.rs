@@ -1,0 +1,197 @@
+//! What servers of rmq tell about consumer groups, topics and absent brokers (`format.md`, "Surveys").
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::bodies::route::MASTER_ID;
+use crate::engine::protocol::bodies::{Body, BodyError};
+use crate::engine::protocol::names::{
+    BrokerName, ClientId, ClusterName, GroupName, QueueId, QueueOffset, TopicName,
+};
+use crate::engine::util::clock::TimestampMs;
+
+/// Why a group does not get messages.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "camelCase")]
+pub enum LossCause {
+    /// The broker has deleted their log file.
+    Expired,
+    /// They are in a queue that consumers do not read.
+    Stranded,
+    /// They were damaged, and no copy was intact.
+    Damaged,
+    /// An operator has moved the group past them.
+    Skipped,
+    /// An operator has deleted their topic.
+    Deleted,
+    /// An operator has moved them to the dead letters.
+    Unblocked,
+    /// A cause that a later release has recorded.
+    #[serde(other)]
+    Other,
+}
+
+impl LossCause {
+    pub fn is_asked_for(self) -> bool {
+        matches!(self, Self::Skipped | Self::Deleted | Self::Unblocked)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Expired => "expired",
+            Self::Stranded => "stranded",
+            Self::Damaged => "damaged",
+            Self::Skipped => "skipped",
+            Self::Deleted => "deleted",
+            Self::Unblocked => "unblocked",
+            Self::Other => "other",
+        }
+    }
+}
+
+/// Messages of one queue that a group has not finished, and will not get.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Loss {
+    pub cause: LossCause,
+    /// Contains them, and possibly others. Empty after the topic was deleted.
+    pub offsets: Range<QueueOffset>,
+    pub messages: i64,
+    /// When the last of them was counted.
+    pub time: TimestampMs,
+    /// Whether nobody has to be told any more.
+    pub acknowledged: bool,
+}
+
+/// A part of a survey, sorted by name.
+#[derive(Serialize, Deserialize)]
+pub struct SurveyPage<T> {
+    pub entries: Vec<T>,
+    /// The field `after` of the request for the next part, if there is one.
+    pub next: Option<String>,
+}
+
+/// A consumer group on one broker.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct GroupOnBroker {
+    pub group: GroupName,
+    pub online: Option<ConsumerConnection>,
+    pub topics: Vec<ConsumedTopic>,
+    pub losses: Vec<(TopicName, QueueId, Loss)>,
+}
+
+/// The progress of a group in a topic. The rates are those of the last minute.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ConsumedTopic {
+    pub topic: TopicName,
+    pub in_tps: f64,
+    pub finished_tps: f64,
+    pub queues: Vec<ConsumedQueue>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ConsumedQueue {
+    pub id: QueueId,
+    /// The oldest message that exists and that the group has not finished.
+    pub next: QueueOffset,
+    pub end: QueueOffset,
+    /// Age of the message at `next`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub behind_ms: Option<i64>,
+    /// For how long that message has held up the online members.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked_ms: Option<i64>,
+    /// The member that has locked the queue or received that message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub holder: Option<ClientId>,
+    /// Whether the later messages wait for that one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub in_order: bool,
+}
+
+impl ConsumedQueue {
+    pub fn lag(&self) -> i64 {
+        self.end.since(self.next).max(0)
+    }
+}
+
+/// A topic on one broker.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct TopicOnBroker {
+    pub topic: TopicName,
+    pub queues: usize,
+    pub messages: i64,
+    pub in_tps: f64,
+}
+
+/// What has become of a message in a group.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct MessageFate {
+    /// `None` if the broker cannot tell.
+    pub finished: Option<bool>,
+    pub loss: Option<LossCause>,
+    /// Recent repeated deliveries from its own queue, each with the number of earlier ones.
+    pub retries: Vec<(TimestampMs, i32)>,
+}
+
+/// A broker that was registered at a name server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct AbsentBroker {
+    pub cluster: ClusterName,
+    pub name: BrokerName,
+    pub id: i64,
+    pub address: String,
+    pub since: TimestampMs,
+}
+
+impl AbsentBroker {
+    /// `broker-a` for a master, `broker-a:1` for a slave.
+    pub fn label(&self) -> String {
+        if self.id == MASTER_ID {
+            self.name.to_string()
+        } else {
+            format!("{}:{}", self.name, self.id)
+        }
+    }
+
+    /// Whether the broker with these data is this one, or takes its place.
+    pub fn is_replaced_by(&self, name: &str, id: i64, address: &str) -> bool {
+        *self.name == *name && (self.id == id || self.address == address)
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct NamesrvSurvey {
+    /// Brokers that are gone without unregistering.
+    pub vanished: Vec<AbsentBroker>,
+    /// Brokers that have unregistered a moment ago, as they do for a restart.
+    pub stopped: Vec<AbsentBroker>,
+    /// The broker names of which any node is registered.
+    pub registered: Vec<BrokerName>,
+    pub certificate_expires: Option<TimestampMs>,
+}
+
+impl<T: Serialize + serde::de::DeserializeOwned> Body for SurveyPage<T> {
+    /// Pages are large, and standard JSON needs no tree in between.
+    fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("all keys are texts")
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, BodyError> {
+        serde_json::from_slice(bytes).map_err(BodyError::new::<T>)
+    }
+}
+
+impl Body for MessageFate {}
+impl Body for NamesrvSurvey {}

@@ -1,0 +1,59 @@
+//! Fields that only rmq has: for repairs, surveys and the ledger of losses.
+
+use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
+use crate::engine::protocol::request::header_macro::header;
+use crate::engine::util::clock::TimestampMs;
+
+/// With this field, GET_BROKER_RUNTIME_INFO (28) has the figure of the same name.
+pub const RMQ_VERSION: &str = "rmqVersion";
+/// With this field, UPDATE_CONSUMER_OFFSET (15) reports progress, also from a client that is no member.
+pub const IS_PROGRESS: &str = "isProgress";
+/// With this field, QUERY_MESSAGE (12) can return more than `maxMsgsNumBatch` messages. In the answer, it says
+/// whether further ones match.
+pub const HAS_MORE: &str = "hasMore";
+
+header! {
+    /// SURVEY_GROUPS (51128) and SURVEY_TOPICS (51121).
+    SurveyHeader {
+        /// The last name of the previous answer.
+        after: Option<String> = "after",
+    }
+}
+
+header! {
+    /// ACKNOWLEDGE_LOSSES (51124).
+    AcknowledgeLossesHeader {
+        /// The consumer group.
+        group: GroupName = "group",
+        /// The time of the last loss that the operator has seen.
+        until: TimestampMs = "until",
+    }
+}
+
+header! {
+    /// SURVEY_MESSAGE (51123) and UNBLOCK_QUEUE (51125).
+    MessageOfGroupHeader {
+        /// The consumer group.
+        group: GroupName = "group",
+        /// The topic in which the message is stored.
+        topic: TopicName = "topic",
+        /// Its queue.
+        queue_id: QueueId = "queueId",
+        /// Its offset in the queue.
+        offset: QueueOffset = "offset",
+    }
+}
+
+/// With this field, GET_BROKER_RUNTIME_INFO (28) also has the figures about damage that are 0.
+pub const ALL_DAMAGE_FIGURES: &str = "damage";
+
+header! {
+    /// READ_LOG (51110). The body of the answer has the bytes. It is shorter if they are many, and empty if
+    /// the broker does not have them.
+    ReadLogHeader {
+        /// Offset of the first byte.
+        offset: PhysicalOffset = "offset",
+        /// Number of bytes.
+        length: i64 = "length",
+    }
+}

@@ -1,0 +1,225 @@
+//! Tests the ledger of losses, and what operators do for a group in trouble.
+
+use std::os::unix::fs::FileExt;
+
+use rmq::engine::protocol::bodies::Body;
+use rmq::engine::protocol::bodies::stats::ConsumeStats;
+use rmq::engine::protocol::names::QueueId;
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::Frame;
+use rmq::engine::remoting::frame::Request;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::broker::replication::{SLAVE, start_namesrv};
+use crate::broker::support::{Peer, TestBroker, consumer};
+use crate::support::requests::{
+    commit, committed, create_group, create_topic, field, pull, pulled, request, send,
+};
+use crate::support::waiting::Wait;
+use crate::support::waiting::in_task::until;
+
+pub const FIRST: (&str, i32) = ("T", 0);
+pub const SECOND: (&str, i32) = ("T", 1);
+
+/// A broker with the topic `T` and the group `g`.
+pub struct Shop {
+    pub root: TempDir,
+    pub running: TestBroker,
+    pub peer: Peer,
+}
+
+const SMALL: &str = "mappedFileSizeCommitLog=131072\ncleanResourceInterval=20\n";
+
+impl Shop {
+    pub async fn open(more: &str) -> Self {
+        let root = tempfile::tempdir().unwrap();
+        let running = TestBroker::start(root.path(), &format!("{SMALL}{more}")).await;
+        let shop = Self { peer: Peer::new(&running.address), root, running };
+        shop.ok(create_topic("T")).await;
+        shop.ok(create_group("g")).await;
+        shop
+    }
+
+    pub async fn restart(self, more: &str) -> Self {
+        self.running.broker.stop().await;
+        let running = self.running.restart(self.root.path(), &format!("{SMALL}{more}")).await;
+        Self { peer: Peer::new(&running.address), root: self.root, running }
+    }
+
+    pub async fn ok(&self, request: Request) -> Frame {
+        let answer = self.peer.call(request).await;
+        assert_eq!(answer.code, 0, "{:?}", answer.remark);
+        answer
+    }
+
+    pub async fn fill(&self, queue: (&str, i32), count: usize) {
+        for number in 0..count {
+            self.ok(send(queue, number, "order".to_owned())).await;
+        }
+        self.running.dispatched();
+    }
+
+    /// Deletes the log file with all messages that were sent so far.
+    pub async fn expire(&self) {
+        let store = &self.running.broker.store;
+        (0..3).for_each(|_| _ = self.running.store("Filler", 0, &[0; 100_000], ""));
+        let keep = |hours| {
+            Request::bare(RequestCode::UpdateBrokerConfig)
+                .with_body(format!("fileReservedTime={hours}"))
+        };
+        self.ok(keep(0)).await;
+        let mut wait = Wait::begin();
+        while [0, 1]
+            .map(QueueId)
+            .iter()
+            .any(|id| store.min_offset("T", *id) < store.max_offset("T", *id))
+        {
+            self.ok(Request::bare(RequestCode::DeleteExpiredCommitLog)).await;
+            wait.sleep("the messages expire").await;
+        }
+        self.ok(keep(72)).await;
+    }
+
+    async fn pop(&self, count: i32) -> Frame {
+        let fields = format!(
+            "consumerGroup=g,topic=T,queueId=0,maxMsgNums={count},invisibleTime=600000,pollTime=0,bornTime=0,initMode=0"
+        );
+        self.ok(request(RequestCode::PopMessage, &fields)).await
+    }
+
+    /// Takes three messages, and acknowledges the second.
+    async fn finish_second(&self) {
+        let popped = field(&self.pop(3).await, "popTime").unwrap();
+        let name = &self.running.broker.config().broker_name;
+        self.ok(request(RequestCode::AckMessage, &format!("consumerGroup=g,topic=T,queueId=0,offset=1,extraInfo=0 {popped} 600000 0 0 {name} 0 1"))).await;
+    }
+}
+
+pub async fn survey(peer: &Peer, group: &str) -> Value {
+    let answer = peer.call(request(51_122.into(), &format!("consumerGroup={group}"))).await;
+    serde_json::from_slice::<Value>(answer.body()).unwrap()["entries"][0].clone()
+}
+
+/// Waits until the ledger of `g` has these entries. One that is not acknowledged ends with `!`.
+async fn expect(peer: &Peer, expected: &[&str]) {
+    let mut wait = Wait::begin();
+    loop {
+        let group = survey(peer, "g").await;
+        let losses = group["losses"].as_array().into_iter().flatten().map(|entry| &entry[2]);
+        let text = |loss: &Value| {
+            format!(
+                "{} {}{}",
+                loss["messages"],
+                loss["cause"].as_str().unwrap(),
+                if loss["acknowledged"] == true { "" } else { "!" }
+            )
+        };
+        let found: Vec<_> = losses.map(text).collect();
+        if found == expected {
+            return;
+        }
+        wait.sleep(format!("{found:?} is not {expected:?}")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_messages_are_counted_once_and_are_no_lag() {
+    let shop = Shop::open("").await;
+    shop.fill(FIRST, 10).await;
+    shop.fill(SECOND, 2).await;
+    shop.ok(commit("g", FIRST, 3)).await;
+    shop.expire().await;
+    shop.fill(FIRST, 1).await;
+    let stats = shop.ok(request(RequestCode::GetConsumeStats, "consumerGroup=g")).await;
+    assert_eq!(<ConsumeStats as Body>::decode(stats.body()).unwrap().total_diff(), 1);
+    let shop = shop.restart("").await;
+    expect(&shop.peer, &["7 expired!", "2 expired!"]).await;
+    shop.ok(request(51_124.into(), &format!("group=g,until={}", i64::MAX))).await;
+    shop.expire().await;
+    let shop = shop.restart("").await;
+    expect(&shop.peer, &["7 expired", "1 expired!", "2 expired"]).await;
+    shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_was_acknowledged_out_of_order_is_not_lost() {
+    let shop = Shop::open("").await;
+    shop.fill(FIRST, 5).await;
+    shop.finish_second().await;
+    shop.expire().await;
+    expect(&shop.peer, &["4 expired!"]).await;
+    shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_operators_skip_and_delete_is_recorded_and_reaches_the_slave() {
+    let namesrv = start_namesrv().await;
+    let names = format!("namesrvAddr={}\n", namesrv.local_addr());
+    let shop = Shop::open(&names).await;
+    shop.fill(FIRST, 10).await;
+    for (offset, ledger) in [(2, &[][..]), (9, &["7 skipped"]), (5, &["3 skipped"])] {
+        shop.ok(commit("g", FIRST, offset)).await;
+        expect(&shop.peer, ledger).await;
+    }
+    let mut progress = commit("g", FIRST, 6);
+    progress.fields.set("isProgress", "true");
+    shop.ok(progress).await;
+    shop.ok(request(RequestCode::DeleteTopicInBroker, "topic=T")).await;
+    let root = tempfile::tempdir().unwrap();
+    let slave = TestBroker::start(root.path(), &format!("{SMALL}{SLAVE}{names}")).await;
+    expect(&Peer::new(&slave.address), &["3 skipped", "4 deleted"]).await;
+    slave.broker.stop().await;
+    shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_in_a_removed_queue_are_lost_until_it_returns() {
+    let shop = Shop::open("").await;
+    shop.fill(SECOND, 4).await;
+    shop.ok(commit("g", SECOND, 1)).await;
+    let mut fewer = create_topic("T");
+    fewer.fields.set("readQueueNums", "1");
+    shop.ok(fewer).await;
+    expect(&shop.peer, &["3 stranded!"]).await;
+    shop.ok(create_topic("T")).await;
+    expect(&shop.peer, &[]).await;
+    shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_message_is_counted_for_the_group_that_passes_it() {
+    let shop = Shop::open("").await;
+    shop.fill(FIRST, 3).await;
+    let at = shop.running.stored("T", 0)[1].physical_offset.0 as u64;
+    let log = std::fs::File::options()
+        .write(true)
+        .open(shop.root.path().join(format!("commitlog/{:020}", 0)));
+    log.unwrap().write_all_at(b"X", at + 90).unwrap();
+    for _ in 0..2 {
+        assert_eq!(pulled(&shop.ok(pull("g", FIRST, 1)).await).unwrap().1[0].queue_offset.0, 2);
+    }
+    expect(&shop.peer, &["1 damaged!"]).await;
+    shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_oldest_message_is_unblocked_and_its_member_cannot_undo_that() {
+    let shop = Shop::open("").await;
+    shop.fill(FIRST, 5).await;
+    shop.finish_second().await;
+    let mut member = Peer::new(&shop.running.address);
+    member.heartbeat(&consumer("one", "g", &["T"])).await;
+    member.pushed().await;
+    let unblock =
+        |offset| request(51_125.into(), &format!("group=g,topic=T,queueId=0,offset={offset}"));
+    assert_eq!(shop.peer.call(unblock(2)).await.code, 1);
+    shop.ok(unblock(0)).await;
+    assert_eq!(shop.peer.call(unblock(0)).await.code, 1);
+    assert_eq!(member.pushed().await.request_code(), RequestCode::ResetConsumerClientOffset);
+    member.call(commit("g", FIRST, 0)).await;
+    assert_eq!(field(&shop.ok(committed("g", FIRST)).await, "offset"), Some(2));
+    until("the dead letter is stored", || shop.running.stored("%DLQ%g", 0).len() == 1).await;
+    expect(&shop.peer, &["1 unblocked"]).await;
+    shop.running.broker.stop().await;
+}
