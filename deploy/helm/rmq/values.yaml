@@ -90,6 +90,7 @@ monitor:
   enabled: false
   kind: PodMonitor       # or ServiceMonitor
   interval: 30s
+  alerts: false          # a PrometheusRule with the findings of `rmq doctor`
   labels: {}             # such as {release: prometheus}
 
 # For all pods

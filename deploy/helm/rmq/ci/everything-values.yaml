@@ -28,7 +28,7 @@ apply:
       Audit:
   prune: true
   existingSecret: passwords
-monitor: {enabled: true, kind: ServiceMonitor, labels: {release: prometheus}}
+monitor: {enabled: true, kind: ServiceMonitor, alerts: true, labels: {release: prometheus}}
 antiAffinity: required
 nodeSelector: {disk: ssd}
 tolerations: [{key: disk, operator: Exists}]

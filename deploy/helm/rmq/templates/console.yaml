@@ -11,6 +11,9 @@ metadata:
   labels:
     {{- include "rmq.labels" . | nindent 4 }}
     app.kubernetes.io/component: console
+    {{- if .Values.monitor.alerts }}
+    monitor: "true"
+    {{- end }}
 spec:
   selector:
     {{- include "rmq.selector" . | nindent 4 }}

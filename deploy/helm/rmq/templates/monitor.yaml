@@ -18,7 +18,7 @@ spec:
       {{- end }}
     {{- if eq .kind "PodMonitor" }}
     matchExpressions:
-      - {key: app.kubernetes.io/component, operator: In, values: [namesrv, broker]}
+      - {key: app.kubernetes.io/component, operator: In, values: [namesrv, broker, console]}
     {{- end }}
   {{ if eq .kind "PodMonitor" }}podMetricsEndpoints{{ else }}endpoints{{ end }}:
     - port: client
@@ -33,5 +33,26 @@ spec:
         keySecret: {name: {{ . }}, key: tls.key}
         {{- end }}
       {{- end }}
+    {{- if .alerts }}
+    {{- if not $.Values.console.enabled }}{{ fail "monitor.alerts needs console.enabled: the console examines the cluster" }}{{ end }}
+    - port: http
+      path: /metrics
+      interval: {{ .interval }}
+      # The brokers report the lag themselves.
+      metricRelabelings:
+        - {action: keep, sourceLabels: [__name__], regex: rmq_doctor_.*}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ include "rmq.name" $ }}
+  labels:
+    {{- include "rmq.labels" $ | nindent 4 }}
+    {{- with .labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  {{- $.Files.Get "alerts.yaml" | fromYaml | toYaml | nindent 2 }}
+    {{- end }}
 {{- end }}
 {{- end }}
