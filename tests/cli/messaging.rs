@@ -186,3 +186,33 @@ fn the_right_to_subscribe_is_enough_to_consume() {
         "{output:?}"
     );
 }
+
+#[test]
+fn delayed_messages_go_in_batches_and_keep_their_delay_and_order() {
+    let world = World::with_cluster();
+    for (topic, delay) in [("Level", "1s"), ("Timer", "1500ms")] {
+        world.ok(&format!("topic create {topic} --queues 1"));
+        world.ok(&format!("produce {topic} %i --count 600 --delay {delay}"));
+        let lines = world.ok(&format!("consume {topic} --from first --count 600 -o jsonl"));
+        let messages =
+            lines.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+        let number = |message: serde_json::Value| {
+            assert!(
+                message["storeTimestamp"].as_i64().unwrap()
+                    - message["bornTimestamp"].as_i64().unwrap()
+                    >= 1000,
+                "{message}"
+            );
+            assert!(!message.to_string().contains("OWN_DELAYS"));
+            message["body"].as_str().unwrap().parse().unwrap()
+        };
+        assert!(messages.map(number).is_sorted_by(|a: &i64, b| a + 1 == *b));
+    }
+    let mut broker = std::net::TcpStream::connect(world.broker()).unwrap();
+    std::io::Write::write_all(&mut broker, b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    let metrics = std::io::read_to_string(broker).unwrap();
+    assert!(
+        metrics.lines().any(|line| line.contains("send_batch_message") && line.contains("success")),
+        "{metrics}"
+    );
+}

@@ -22,8 +22,11 @@ use tokio::time::Instant;
 use super::connection::{CallError, Connection, NoRequests, Router};
 use super::frame::{Frame, Request};
 use super::tls::ClientTls;
+use crate::engine::protocol::request::ext::{Header, Spelling};
 use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
 use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::version::Language;
+use crate::engine::remoting::frame::{Head, HeaderForm};
 use crate::engine::util::generics::spawn;
 
 /// Time limit for connecting (`connectTimeoutMillis`).
@@ -319,13 +322,42 @@ impl Client {
         if self.is_between_nodes {
             self.peer(address).lock().await.note_result(&connection, started, &result);
         }
-        result.map_err(|error| match error {
-            CallError::Timeout { .. } => {
-                CallError::Timeout { address: address.to_owned(), after: timeout }
-            }
-            CallError::Closed { .. } => CallError::Closed { address: address.to_owned() },
-            other => other,
-        })
+        result.map_err(|error| as_called(error, address, timeout))
+    }
+
+    /// Like [`Client::call`] with [`Request::short`]. Unless the request is signed, its header is encoded in place, in
+    /// the binary form.
+    pub(crate) async fn call_short<'h>(
+        &self,
+        address: &str,
+        (code, header, body): (RequestCode, &(impl Header<'h> + Sync), &Bytes),
+        timeout: Duration,
+    ) -> Result<Frame, CallError> {
+        let open = self.peers.lock().get(address).and_then(|peer| peer.try_lock().ok()?.live());
+        let Some(connection) = open.filter(|_| self.credentials.is_none()) else {
+            return Box::pin(self.call(
+                address,
+                &Request::short(code, header).with_body(body.clone()),
+                timeout,
+            ))
+            .await;
+        };
+        let encode = |opaque, out: &mut Vec<u8>| {
+            let head = Head {
+                form: HeaderForm::Binary,
+                code: code.code(),
+                opaque,
+                flag: 0,
+                remark: None,
+                language: Language::Java,
+            };
+            head.write(out, Some(&|sink| header.write(Spelling::Short, sink)), body.len());
+            out.extend_from_slice(body);
+        };
+        connection
+            .call_encoded(&encode, Vec::new(), timeout)
+            .await
+            .map_err(|error| as_called(error, address, timeout))
     }
 
     /// Sends `request` to `address` without waiting for an answer. Waits for the connection, and
@@ -451,6 +483,17 @@ impl Client {
         for address in addresses {
             self.disconnect(&address).await;
         }
+    }
+}
+
+/// Names the address and the time limit as the caller has given them.
+fn as_called(error: CallError, address: &str, timeout: Duration) -> CallError {
+    match error {
+        CallError::Timeout { .. } => {
+            CallError::Timeout { address: address.to_owned(), after: timeout }
+        }
+        CallError::Closed { .. } => CallError::Closed { address: address.to_owned() },
+        other => other,
     }
 }
 

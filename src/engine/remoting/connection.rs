@@ -150,6 +150,9 @@ enum Side {
     Client,
 }
 
+/// Appends a request with the given number to a buffer.
+pub(crate) type Encode<'e> = &'e (dyn Fn(i32, &mut Vec<u8>) + Sync);
+
 /// Is told the answer to each request, and how long it has taken.
 pub(crate) trait AnswerLog: Send + Sync {
     fn answered(&self, connection: u64, request: &Frame, answer: ResponseCode, took: Duration);
@@ -177,6 +180,8 @@ pub struct Connection {
     is_marked: AtomicBool,
     next_opaque: AtomicI32,
     pending: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
+    /// Calls that have not returned, including those whose answer has arrived.
+    calls: AtomicUsize,
     /// Bytes that were taken from the outbox, but are not written to the socket yet.
     unwritten: AtomicUsize,
     written: Notify,
@@ -245,6 +250,7 @@ impl Connection {
             is_marked: AtomicBool::new(false),
             next_opaque: AtomicI32::new(1),
             pending: Mutex::default(),
+            calls: AtomicUsize::new(0),
             unwritten: AtomicUsize::new(0),
             written: Notify::new(),
         })
@@ -370,6 +376,22 @@ impl Connection {
         slices: Vec<Bytes>,
         timeout: Duration,
     ) -> Result<Frame, CallError> {
+        let more = slices.iter().map(Bytes::len).sum();
+        self.call_encoded(
+            &|opaque, out| request.write_start(HeaderForm::Json, opaque, 0, more, out),
+            slices,
+            timeout,
+        )
+        .await
+    }
+
+    /// Like [`Connection::call_with_slices`] for a request that `encode` writes, given its number.
+    pub(crate) async fn call_encoded(
+        &self,
+        encode: Encode<'_>,
+        slices: Vec<Bytes>,
+        timeout: Duration,
+    ) -> Result<Frame, CallError> {
         let opaque = self.next_opaque.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
         self.pending.lock().insert(opaque, answer);
@@ -378,9 +400,12 @@ impl Connection {
             return Err(CallError::Closed { address: self.peer.to_string() });
         }
         let _forget = Forget { connection: self, opaque };
-        let more = slices.iter().map(Bytes::len).sum();
-        let start = |out: &mut Vec<u8>| request.write_start(HeaderForm::Json, opaque, 0, more, out);
-        self.write_with_slices(start, slices);
+        // Other callers may be about to send too, so the task of the connection writes for all.
+        if self.calls.fetch_add(1, Ordering::Relaxed) > 0 && slices.is_empty() {
+            self.write_later(|out| encode(opaque, out));
+        } else {
+            self.write_with_slices(|out| encode(opaque, out), slices);
+        }
         match tokio::time::timeout(timeout, answered).await {
             Ok(Ok(frame)) => Ok(frame),
             Ok(Err(_)) => Err(CallError::Closed { address: self.peer.to_string() }),
@@ -485,6 +510,7 @@ impl Connection {
             read_room: LEAST_READ_ROOM,
             frames: Vec::new(),
             has_more_frames: false,
+            has_yielded: false,
             writing: Writing::new(&self.unread),
             unflushed: false,
             tick,
@@ -543,6 +569,7 @@ struct Forget<'c> {
 impl Drop for Forget<'_> {
     fn drop(&mut self) {
         self.connection.pending.lock().remove(&self.opaque);
+        self.connection.calls.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -561,6 +588,7 @@ struct Driver<'c, S> {
     frames: Vec<Frame>,
     /// Whether `input` may contain more complete frames.
     has_more_frames: bool,
+    has_yielded: bool,
     writing: Writing,
     /// Whether written data may still be in a buffer of the stream, as with TLS.
     unflushed: bool,
@@ -572,6 +600,14 @@ struct Driver<'c, S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Driver<'_, S> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<CloseReason> {
+        // The runtime runs a woken task next. This lets the callers that are ready add their requests first.
+        self.has_yielded = !self.has_yielded
+            && self.connection.calls.load(Ordering::Relaxed) > 1
+            && self.connection.outbox.waiting() > 0;
+        if self.has_yielded {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         match self.poll_traffic(cx) {
             Poll::Ready(Err(reason)) => {
                 match reason {

@@ -15,7 +15,7 @@ use super::producer::{Producer, QueueChoice, SendResult};
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::message::compression::COMPRESS_FROM_LEN;
 use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::names::MessageQueue;
+use crate::engine::protocol::names::{MessageQueue, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::util::generics::boxed;
 
@@ -29,13 +29,14 @@ const BATCH_COUNT: usize = 512;
 const BATCH_LEN: usize = 128 << 10;
 /// Pauses in ms before a request is repeated that a busy broker has rejected. They add up to 30 s.
 const BUSY_PAUSES_MS: [u64; 10] = [10, 40, 150, 400, 1400, 3000, 5000, 5000, 5000, 10_000];
-/// Properties that brokers evaluate only in single messages.
-const ONLY_SINGLE: [&str; 5] = [
+/// Properties that brokers ignore or refuse in a batch.
+const ONLY_SINGLE: [&str; 2] = [property::PRIORITY, property::LITE_TOPIC];
+/// Properties that only brokers of rmq accept in a batch.
+const DELAYS: [&str; 4] = [
+    property::DELAY,
     property::TIMER_DELAY_SECONDS,
     property::TIMER_DELAY_MS,
     property::TIMER_DELIVER_MS,
-    property::PRIORITY,
-    property::LITE_TOPIC,
 ];
 
 /// A message that waits for its request.
@@ -45,9 +46,17 @@ struct Queued {
     /// Whether another queue may get the message if this one fails.
     may_move: bool,
     fits_batch: bool,
+    is_delayed: bool,
 }
 
 impl Queued {
+    /// Whether both messages would be stored in the same queue, and may share a batch.
+    fn goes_with(&self, other: &Self) -> bool {
+        let level = |own: &Self| own.message.property(property::DELAY).map(str::parse::<i32>);
+        (self.may_move, self.is_delayed) == (other.may_move, other.is_delayed)
+            && (!self.is_delayed || level(self) == level(other))
+    }
+
     fn weight(&self) -> usize {
         if self.fits_batch { 1 } else { ALONE }
     }
@@ -69,7 +78,8 @@ pub(crate) struct Pipeline {
     idle: Vec<MessageQueue>,
     requests: JoinSet<(MessageQueue, Vec<Queued>, Answered)>,
     /// Cleared when a broker rejects a batch.
-    uses_batches: Arc<AtomicBool>,
+    /// The second is for delayed messages.
+    uses_batches: Arc<[AtomicBool; 2]>,
     weight: usize,
     len: usize,
 }
@@ -77,7 +87,7 @@ pub(crate) struct Pipeline {
 impl Pipeline {
     pub(crate) fn new(producer: Producer) -> Self {
         // A trace describes one message.
-        let uses_batches = Arc::new(AtomicBool::new(producer.tracer().is_none()));
+        let uses_batches = Arc::new([producer.tracer().is_none(); 2].map(AtomicBool::new));
         let (queues, idle, requests) = (HashMap::new(), Vec::new(), JoinSet::new());
         Self { producer, queues, idle, requests, uses_batches, weight: 0, len: 0 }
     }
@@ -98,11 +108,12 @@ impl Pipeline {
         queue: &MessageQueue,
         may_move: bool,
     ) {
-        let fits_batch = self.uses_batches.load(Ordering::Relaxed)
+        let is_delayed = DELAYS.iter().any(|name| message.property(name).is_some());
+        let fits_batch = self.uses_batches[usize::from(is_delayed)].load(Ordering::Relaxed)
             && message.body.len() < COMPRESS_FROM_LEN
-            && message.batch_obstacle().is_none()
+            && !message.topic.starts_with(RETRY_TOPIC_PREFIX)
             && ONLY_SINGLE.iter().all(|name| message.property(name).is_none());
-        let queued = Queued { number, message, may_move, fits_batch };
+        let queued = Queued { number, message, may_move, fits_batch, is_delayed };
         self.weight += queued.weight();
         self.len += queued.message.body.len();
         match self.queues.get_mut(queue) {
@@ -142,10 +153,10 @@ impl Pipeline {
             self.queues.remove(&queue);
             return;
         };
-        let (may_move, mut len) = (waiting[0].may_move, 0);
+        let (first, mut len) = (&waiting[0], 0);
         let joins = |queued: &&Queued| {
             len += queued.message.body.len();
-            queued.fits_batch && queued.may_move == may_move && len <= BATCH_LEN
+            queued.fits_batch && queued.goes_with(first) && len <= BATCH_LEN
         };
         let count = waiting.iter().take(BATCH_COUNT).take_while(joins).count().max(1);
         let sent: Vec<Queued> = waiting.drain(..count).collect();
@@ -153,7 +164,15 @@ impl Pipeline {
         self.requests.spawn(boxed(async move {
             let mut stored = Vec::with_capacity(sent.len());
             let choice = QueueChoice::Queue(queue.clone());
-            let error = send(&producer, &sent, &choice, &uses_batches, &mut stored).await.err();
+            let error = send(
+                &producer,
+                &sent,
+                &choice,
+                &uses_batches[usize::from(sent[0].is_delayed)],
+                &mut stored,
+            )
+            .await
+            .err();
             (queue, sent, Answered { stored, error })
         }));
     }
@@ -219,7 +238,8 @@ async fn send_together(
     messages: &[Queued],
     queue: &QueueChoice,
 ) -> Result<SendResult> {
-    let batch = producer.prepared_batch(messages.iter().map(|queued| &queued.message))?;
+    let batch = producer
+        .prepared_batch(messages.iter().map(|queued| &queued.message), messages[0].is_delayed)?;
     match producer.send_prepared(&batch, queue).await {
         Err(error) if messages[0].may_move && is_about_queue(&error) => {
             producer.send_prepared(&batch, &QueueChoice::Any).await

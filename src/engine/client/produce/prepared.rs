@@ -54,7 +54,7 @@ impl Prepared {
             _ => RequestCode::SendMessageV2,
         };
         Self {
-            topic: with_namespace(namespace, &message.topic).into(),
+            topic: topic_in(namespace, &message.topic),
             msg_id: message.unique_id().to_owned(),
             code,
             body,
@@ -68,12 +68,13 @@ impl Prepared {
 
     /// Encodes a batch of messages.
     pub fn batch(messages: &[Message], namespace: Option<&str>) -> Result<Self> {
-        Self::batch_of(messages.iter(), namespace)
+        Self::batch_of(messages.iter(), false, namespace)
     }
 
     /// Like [`Prepared::batch`], for messages that are not in a slice.
     pub(super) fn batch_of<'m>(
         messages: impl Iterator<Item = &'m Message> + Clone,
+        are_delayed: bool,
         namespace: Option<&str>,
     ) -> Result<Self> {
         let Some(first) = messages.clone().next() else {
@@ -88,7 +89,7 @@ impl Prepared {
         };
         for message in messages.clone() {
             message.check()?;
-            if let Some(obstacle) = message.batch_obstacle() {
+            if let Some(obstacle) = message.batch_obstacle().filter(|_| !are_delayed) {
                 return Err(illegal(obstacle));
             }
             if message.topic != first.topic {
@@ -116,9 +117,14 @@ impl Prepared {
         if let Some(wait) = first.property(property::WAIT) {
             push_property(&mut properties, property::WAIT, wait);
         }
+        if are_delayed {
+            // A broker that would ignore the delays of the messages refuses a batch with a delay.
+            push_property(&mut properties, property::DELAY, "1");
+            push_property(&mut properties, property::OWN_DELAYS, "true");
+        }
         let ids: Vec<&str> = messages.map(Message::unique_id).collect();
         Ok(Self {
-            topic: with_namespace(namespace, &first.topic).into(),
+            topic: topic_in(namespace, &first.topic),
             msg_id: ids.join(","),
             code: RequestCode::SendBatchMessage,
             body: body.into(),
@@ -153,6 +159,15 @@ impl Prepared {
 
     /// Creates the request that sends the message to `queue`.
     pub fn request(&self, group: &GroupName, queue: &MessageQueue) -> Request {
+        let (code, header, body) = self.parts(group, queue);
+        Request::short(code, &header).with_body(body.clone())
+    }
+
+    pub(super) fn parts<'p>(
+        &'p self,
+        group: &'p GroupName,
+        queue: &'p MessageQueue,
+    ) -> (RequestCode, SendMessageHeader<'p>, &'p Bytes) {
         let header = SendMessageHeader {
             producer_group: Cow::Borrowed(group),
             topic: Cow::Borrowed(&self.topic),
@@ -169,8 +184,12 @@ impl Prepared {
             batch: self.code == RequestCode::SendBatchMessage,
             broker_name: Some(Cow::Borrowed(&queue.broker_name)),
         };
-        Request::short(self.code, &header).with_body(self.body.clone())
+        (self.code, header, &self.body)
     }
+}
+
+pub(super) fn topic_in(namespace: Option<&str>, topic: &TopicName) -> TopicName {
+    namespace.map_or_else(|| topic.clone(), |_| with_namespace(namespace, topic).into())
 }
 
 /// Encodes the properties for the wire, and adds the namespace as a property if there is one.

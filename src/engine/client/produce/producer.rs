@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::outgoing::Message;
 use super::prepared::Prepared;
 use crate::engine::client::error::{ClientError, Result, SendAttempt, unreadable};
+use crate::engine::client::produce::prepared::topic_in;
 use crate::engine::client::session::Session;
 use crate::engine::client::session::config::ClientConfig;
 use crate::engine::client::session::namespace::{with_namespace, without_namespace};
@@ -22,7 +23,6 @@ use crate::engine::protocol::names::{
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Frame;
-use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::java_hash::string_hash;
 use crate::engine::util::text::INPUT_LOG;
 
@@ -172,8 +172,9 @@ impl Producer {
     pub(super) fn prepared_batch<'m>(
         &self,
         messages: impl Iterator<Item = &'m Message> + Clone,
+        are_delayed: bool,
     ) -> Result<Prepared> {
-        Prepared::batch_of(messages, self.namespace())
+        Prepared::batch_of(messages, are_delayed, self.namespace())
     }
 
     /// Sends `message` to the next queue in round-robin order and waits until it is stored.
@@ -256,7 +257,7 @@ impl Producer {
     /// Returns the route for sending, also if the first message will create the topic.
     pub async fn route_for_sending(&self, topic: &TopicName) -> Result<Arc<TopicRoute>> {
         let session = &self.inner.session;
-        let topic = &with_namespace(self.namespace(), topic).into();
+        let topic = &topic_in(self.namespace(), topic);
         session.routes.get_for_sending(&session.namesrv, topic).await
     }
 
@@ -296,12 +297,17 @@ impl Producer {
         timeout: Duration,
     ) -> Result<SendResult> {
         let address = self.inner.session.routes.master_address(&queue.broker_name)?;
-        let request = prepared.request(&self.inner.config.group, queue);
-        let (at, began) = (TimestampMs::now(), Instant::now());
-        let answer = self.inner.session.client.call(&address, &request, timeout).await?;
+        let (code, header, body) = prepared.parts(&self.inner.config.group, queue);
+        let traced = self
+            .inner
+            .tracer
+            .as_ref()
+            .map(|tracer| (tracer, header.born_timestamp, Instant::now()));
+        let answer =
+            self.inner.session.client.call_short(&address, (code, &header, body), timeout).await?;
         self.inner.session.heartbeats.register_in_background(&address);
-        let (result, answer) = read_answer(&answer, request.code, prepared, queue, &address)?;
-        if let Some(tracer) = &self.inner.tracer {
+        let (result, answer) = read_answer(&answer, code, prepared, queue, &address)?;
+        if let Some((tracer, at, began)) = traced {
             tracer.sent(&Sent {
                 msg_id: &result.msg_id,
                 is_ok: result.status == SendStatus::SendOk,
@@ -401,21 +407,23 @@ pub(crate) fn choose(
     choice: &QueueChoice,
     not_on: Option<&BrokerName>,
 ) -> Result<MessageQueue> {
-    let (found, wanted) = match choice {
-        QueueChoice::Any => (route.next_queue(not_on), "writable".to_owned()),
-        QueueChoice::Id(id) => {
-            (route.writable.iter().find(|q| q.queue_id == *id), format!("writable number {id}"))
+    let mut queues = route.writable.iter();
+    let found = match choice {
+        QueueChoice::Any => route.next_queue(not_on),
+        QueueChoice::Id(id) => queues.find(|q| q.queue_id == *id),
+        QueueChoice::Queue(queue) => {
+            queues.find(|q| q.broker_name == queue.broker_name && q.queue_id == queue.queue_id)
         }
-        QueueChoice::Queue(queue) => (
-            route
-                .writable
-                .iter()
-                .find(|q| q.broker_name == queue.broker_name && q.queue_id == queue.queue_id),
-            format!("writable number {} on {}", queue.queue_id, queue.broker_name),
-        ),
-        QueueChoice::HashKey(key) => (by_hash(&route.writable, key), "writable".to_owned()),
+        QueueChoice::HashKey(key) => by_hash(&route.writable, key),
     };
-    found.cloned().ok_or_else(|| ClientError::NoQueue { topic: topic.clone(), wanted })
+    let wanted = || match choice {
+        QueueChoice::Any | QueueChoice::HashKey(_) => "writable".to_owned(),
+        QueueChoice::Id(id) => format!("writable number {id}"),
+        QueueChoice::Queue(queue) => {
+            format!("writable number {} on {}", queue.queue_id, queue.broker_name)
+        }
+    };
+    found.cloned().ok_or_else(|| ClientError::NoQueue { topic: topic.clone(), wanted: wanted() })
 }
 
 /// Selects a queue as Java does: the key's hash code modulo the number of queues, without its sign.

@@ -82,6 +82,8 @@ pub mod property {
     pub const TIMER_DELAY_SECONDS: &str = "TIMER_DELAY_SEC";
     /// Delay in milliseconds.
     pub const TIMER_DELAY_MS: &str = "TIMER_DELAY_MS";
+    /// On a batch for rmq: its messages have delays of their own, which count instead of that of the batch.
+    pub(crate) const OWN_DELAYS: &str = "RMQ_OWN_DELAYS";
     /// Time at which the message must be delivered, in milliseconds.
     pub const TIMER_DELIVER_MS: &str = "TIMER_DELIVER_MS";
     /// Time at which a message in the timer topic is due.

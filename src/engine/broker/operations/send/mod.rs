@@ -127,7 +127,8 @@ impl<'b, R> Sends<'b, R> {
             let [first] = property_values(&self.text, [property::RETRY_TOPIC]);
             self.broker.stats.events.dead_letter(first.unwrap_or(&topic), group);
         }
-        let recall_handle = (*topic == *TIMER_TOPIC).then(|| self.recall_handle(&send)).flatten();
+        let recall_handle =
+            (*topic == *TIMER_TOPIC && !send.is_batch).then(|| self.recall_handle(&send)).flatten();
         self.waiting.push(Waiting {
             recall_handle,
             request,
@@ -168,7 +169,7 @@ impl<'b, R> Sends<'b, R> {
         push_property(&mut self.text, property::CLUSTER, &self.config.broker_cluster_name);
         let part = Part { body: send.body, flag: send.header.flag, joined: false };
         if (facts.is_half() || facts.delay_level() > 0 || facts.is_timed)
-            && let Some(detour) = self.detour(send, &facts)?
+            && let Some(detour) = self.detour(send, text, &facts)?
         {
             return self.push_detour(send, &part, detour, facts.waits);
         }
@@ -177,10 +178,15 @@ impl<'b, R> Sends<'b, R> {
 
     /// Where to store a half message or a delayed message until consumers may see it. `None` if the
     /// message goes to its own topic.
-    fn detour(&self, send: &Accepted<'_>, facts: &Facts) -> Result<Option<Detour>, Reply> {
+    fn detour(
+        &self,
+        send: &Accepted<'_>,
+        sent: &str,
+        facts: &Facts,
+    ) -> Result<Option<Detour>, Reply> {
         let cluster = self.config.broker_cluster_name.as_str();
         let region = self.config.region_id.as_str();
-        let sent = send.header.properties.as_deref().unwrap_or_default();
+
         // Like Apache, keeps the property `WAIT` here.
         let added = [(property::CLUSTER, Some(cluster)), (property::MSG_REGION, Some(region))];
         let text = with_properties(sent, if send.has_region { &added } else { &added[..1] });
@@ -248,7 +254,10 @@ impl<'b, R> Sends<'b, R> {
         // A client of RocketMQ 5 gives the batch an id, and may give it the keys of all its messages.
         // Each message keeps its own.
         let has_id = property_value(of_batch, property::UNIQUE_KEY).is_some();
-        for (name, value) in properties(of_batch) {
+        let has_own_delays = property_value(of_batch, property::OWN_DELAYS).is_some();
+        let is_mark =
+            |name| has_own_delays && [property::DELAY, property::OWN_DELAYS].contains(&name);
+        for (name, value) in properties(of_batch).filter(|(name, _)| !is_mark(*name)) {
             waits &= name != property::WAIT || value.eq_ignore_ascii_case("true");
             let names_batch = has_id && [property::UNIQUE_KEY, property::KEYS].contains(&name);
             if name != property::CLUSTER && !names_batch {
@@ -258,6 +267,7 @@ impl<'b, R> Sends<'b, R> {
         }
         push_property(&mut shared, property::CLUSTER, &self.config.broker_cluster_name);
         let (mut joined, before) = (false, self.records.len());
+        let mut hidden_in = None;
         for message in decode_batch(send.body) {
             let message = message.map_err(|_| message_illegal(&self.config))?;
             let mut facts = Facts::default();
@@ -267,7 +277,7 @@ impl<'b, R> Sends<'b, R> {
             // The properties of the batch are stored after those of the message, and override them.
             facts.add(&shared_facts);
             facts.waits = Some(waits);
-            if facts.is_half() || facts.delay_level() > 0 || facts.is_timed {
+            if facts.is_half() || (facts.delay_level() > 0 || facts.is_timed) != has_own_delays {
                 return Err(message_illegal(&self.config));
             }
             self.text.clear();
@@ -277,7 +287,20 @@ impl<'b, R> Sends<'b, R> {
             }
             self.text.push_str(&shared);
             let part = Part { body: message.body, flag: message.flag, joined };
-            self.push(&Place::of(send), send, &part, facts)?;
+            if has_own_delays {
+                // The answer has the offset of the first message only, so all must wait in one queue.
+                let detour = self.detour(send, &self.text, &facts)?.filter(|own| {
+                    *hidden_in.get_or_insert((own.topic, own.queue_id)) == (own.topic, own.queue_id)
+                });
+                self.push_detour(
+                    send,
+                    &part,
+                    detour.ok_or_else(|| message_illegal(&self.config))?,
+                    facts.waits,
+                )?;
+            } else {
+                self.push(&Place::of(send), send, &part, facts)?;
+            }
             joined = true;
             if self.records.len() - before > MAX_BATCH_RECORDS {
                 return Err(message_illegal(&self.config));
