@@ -216,6 +216,47 @@ async fn a_master_gets_its_lost_log_files_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_log_file_is_repaired_without_its_checksums_and_queue_entries() {
+    for base in [16384, 32768] {
+        let (_namesrv, master, slave, _) = pair().await;
+        master.stop().await;
+        for folder in ["commitlog", "checksums"] {
+            truncate(&master.path(folder, base), 0);
+        }
+        fs::remove_dir_all(master.root.path().join("consumequeue")).unwrap();
+        let master = master.start_again().await;
+        assert_eq!(master.missing().await, [0; 0], "file {base}");
+        assert_eq!(master.scrub().await["lostMessages"], "0");
+        tokio::join!(master.stop(), slave.stop());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_file_that_ends_inside_an_entry_costs_no_message() {
+    let mut node = Node::start("").await;
+    node.running.broker.topics.create_if_absent("T", 4, 6, 0).unwrap();
+    for _ in 0..30 {
+        node.running.store("T", 0, b"body", "TAGS\u{1}ordered");
+    }
+    node.running.dispatched();
+    for (base, len) in [(0, 57), (0, 59), (400, 18), (400, 59)] {
+        node.stop().await;
+        truncate(&node.path("consumequeue/T/0", base), len);
+        node = node.start_again().await;
+        let (mut count, mut at) = (0, QueueOffset(0));
+        until("the consumer reaches the end", || {
+            let is_wanted = |code| code == tags_hash(Some("ordered"));
+            let read = node.store().read("T", QueueId(0), at, &ReadLimits::default(), &is_wanted);
+            (count, at) = (count + read.records.len(), read.next_offset);
+            at.0 == 30
+        })
+        .await;
+        assert_eq!(count, 30, "file {base} with {len} bytes");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn consumers_wait_for_a_slave_that_is_down_until_it_returns_or_an_operator_decides() {
     let (_namesrv, master, mut slave, places) = pair().await;
     for (number, returns) in [(20, true), (30, false)] {

@@ -3,7 +3,8 @@
 //!
 //! Invariants:
 //! - Only damaged ranges are written, so a crash during the write leaves them damaged, and no worse.
-//! - Bytes of another broker are accepted only if they are provably the original ones.
+//! - Bytes of another broker are accepted only if checksum or queue unit show that they are the original
+//!   ones. Where both are gone, that broker must have the same history ([`Repair::next_intact`]).
 //! - Before a message is given up, its bytes are read once more and set aside. A failed read proves
 //!   nothing, so only an operator gives up unreadable bytes.
 
@@ -28,7 +29,7 @@ use crate::engine::store::layout::{self, DAMAGED_DIR, UNFINISHED, Unit};
 use crate::engine::store::log::CommitLog;
 use crate::engine::store::log::checksums::Sum;
 use crate::engine::store::log::records::{Records, consistent_record, is_lost_record};
-use crate::engine::store::log::scan::next_candidate;
+use crate::engine::store::log::scan::{AtDamage, Scan, next_candidate};
 use crate::engine::store::log::segments::Segment;
 use crate::engine::store::queues::Queues;
 use crate::engine::store::queues::consume_queue::queue::Queue;
@@ -112,20 +113,53 @@ impl Repair {
     /// only unreadable for a while, and blank records. Returns whether there were any.
     pub fn recheck(&self, range: Range<PhysicalOffset>) -> Result<bool, StoreError> {
         let _patching = self.log.damaged.patching.lock();
-        self.window(range)?.map_or(Ok(false), |window| self.take_intact(&window, &window.bytes))
+        self.window(range)?
+            .map_or(Ok(false), |window| self.take_intact(&window, &window.bytes, false))
     }
 
     /// Repairs the damage at `at` with `copy`, the bytes that another broker has there. Returns whether any
     /// of them were intact.
-    pub fn patch(&self, at: PhysicalOffset, copy: &[u8]) -> Result<bool, StoreError> {
+    pub fn patch(
+        &self,
+        at: PhysicalOffset,
+        copy: &[u8],
+        has_same_history: bool,
+    ) -> Result<bool, StoreError> {
         let _patching = self.log.damaged.patching.lock();
         let Some(window) = self.window(at..at.plus(copy.len() as i64))? else {
             return Ok(!self.log.damaged.contains(at));
         };
-        self.take_intact(&window, &copy[window.start.since(at) as usize..][..window.bytes.len()])
+        self.take_intact(
+            &window,
+            &copy[window.start.since(at) as usize..][..window.bytes.len()],
+            has_same_history,
+        )
     }
 
-    fn take_intact(&self, window: &Window, copy: &[u8]) -> Result<bool, StoreError> {
+    /// The offset and the bytes of the first intact record from `from` on. A broker that has this record at
+    /// the same offset also has the same log before it, because a copy only grows from a common beginning.
+    pub fn next_intact(
+        &self,
+        from: PhysicalOffset,
+    ) -> Result<Option<(PhysicalOffset, Vec<u8>)>, StoreError> {
+        let mut found = None;
+        Scan::new(&self.log, self.log.written(), true).at_damage(AtDamage::Search).run(
+            from,
+            &mut |scanned| {
+                found =
+                    (!scanned.record.is_lost()).then(|| (scanned.offset, scanned.bytes.to_vec()));
+                Ok(found.is_none())
+            },
+        )?;
+        Ok(found)
+    }
+
+    fn take_intact(
+        &self,
+        window: &Window,
+        copy: &[u8],
+        has_same_history: bool,
+    ) -> Result<bool, StoreError> {
         let (mut records, mut copy) = (Records::new(&self.log), copy.to_vec());
         let (mut intact, mut position) = (Vec::<Range<usize>>::new(), 0);
         while position < copy.len() {
@@ -159,7 +193,9 @@ impl Repair {
                     )
                 }
                 (None, None) if rest.starts_with(&window.blank(position)) => (rest.len(), true),
-                (None, None) => self.judge_unverified(at, rest, &window.bytes[position..])?,
+                (None, None) => {
+                    self.judge_unverified(at, rest, &window.bytes[position..], has_same_history)?
+                }
             };
             match intact.last_mut() {
                 _ if !is_intact => {}
@@ -179,11 +215,13 @@ impl Repair {
     /// Judges the start of `copy` where the log has no checksum. Returns the length of a record and whether
     /// it is the original one, or else the distance to the next possible record. A broker with another
     /// history can have a valid record here, so its head must resemble the `own` bytes, or its unit must fit.
+    /// Without a unit, the history decides.
     fn judge_unverified(
         &self,
         at: PhysicalOffset,
         copy: &[u8],
         own: &[u8],
+        has_same_history: bool,
     ) -> Result<(usize, bool), StoreError> {
         let Ok(record) = consistent_record(copy, at) else {
             return Ok((next_candidate(copy), false));
@@ -194,10 +232,15 @@ impl Repair {
             return Ok((len, differences <= 1));
         }
         let Some(queue) = self.queues.find(record.topic, record.queue_id) else {
-            return Ok((len, false));
+            return Ok((len, has_same_history));
         };
         let unit = self.queues.files.unit_at(&queue, record.queue_offset)?;
-        Ok((len, unit.is_some_and(|unit| unit.physical_offset == at && unit.size as usize == len)))
+        Ok((
+            len,
+            unit.map_or(has_same_history, |unit| {
+                unit.physical_offset == at && unit.size as usize == len
+            }),
+        ))
     }
 
     /// Marks the messages in the first damaged part of `range` as lost, unless a new read finds intact ones.
@@ -208,7 +251,7 @@ impl Repair {
     ) -> Result<(), StoreError> {
         let _patching = self.log.damaged.patching.lock();
         let Some(mut window) = self.window(range)? else { return Ok(()) };
-        if self.take_intact(&window, &window.bytes)? {
+        if self.take_intact(&window, &window.bytes, false)? {
             return Ok(());
         }
         let range = window.start..window.at(window.bytes.len());

@@ -43,6 +43,15 @@ pub struct Found {
     pub leftovers: bool,
 }
 
+/// Shortens a truncated file of `len` bytes to whole units. Filled up with zeros, a torn unit could look
+/// intact, but have the code of other tags.
+fn drop_torn_unit(disk: &dyn Disk, path: &Path, len: u64) -> Result<(), StoreError> {
+    match len % UNIT_LEN as u64 {
+        0 => Ok(()),
+        torn => disk.open(path).and_then(|file| file.set_len(len - torn)).or_io("shorten", path),
+    }
+}
+
 /// A scan of one queue.
 pub struct QueueScan<'a> {
     disk: &'a dyn Disk,
@@ -150,6 +159,7 @@ impl<'a> QueueScan<'a> {
                 && (entry.len < self.file_size || *end < base)
                 && (base - *end) / self.file_size <= MOST_MISSING
             {
+                drop_torn_unit(self.disk, &path, entry.len)?;
                 for path in
                     (*end..=base).step_by(self.file_size as usize).map(|base| self.path(base))
                 {

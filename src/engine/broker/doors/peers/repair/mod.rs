@@ -12,6 +12,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use crate::engine::broker::Broker;
 use crate::engine::consensus::transport::for_broker;
 use crate::engine::protocol::headers::messages::query::ViewMessageHeader;
@@ -22,7 +24,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, NoRequests};
 use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::store::StoreError;
+use crate::engine::store::{Store, StoreError};
 use crate::engine::util::generics::spawn_blocking;
 
 /// Pause between two looks for damage.
@@ -147,15 +149,9 @@ impl Copies {
     async fn repair(&mut self, broker: &Broker, range: Range<PhysicalOffset>) -> Result<(), Waits> {
         let mut waits = (!self.are_all).then_some(Waits::Absent);
         for address in self.addresses.clone() {
-            match self.fetch(&address, &range).await {
-                Ok(bytes) => {
-                    let store = broker.store.clone();
-                    if spawn_blocking(move || store.mender().repair.patch(range.start, &bytes))
-                        .await??
-                    {
-                        return Ok(());
-                    }
-                }
+            match self.repair_from(&address, &broker.store, &range).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
                 Err(error) => {
                     if matches!(error, Waits::Call(_)) {
                         self.addresses.remove(&address);
@@ -168,6 +164,32 @@ impl Copies {
         waits.map_or(Ok(()), Err)?;
         let store = broker.store.clone();
         Ok(spawn_blocking(move || store.mender().repair.give_up(range, false)).await??)
+    }
+
+    /// Returns whether the broker at `address` had intact bytes of `range`.
+    async fn repair_from(
+        &self,
+        address: &str,
+        store: &Arc<Store>,
+        range: &Range<PhysicalOffset>,
+    ) -> Result<bool, Waits> {
+        let (start, bytes) = (range.start, Bytes::from(self.fetch(address, range).await?));
+        let patch = |has_same_history: bool| {
+            let (store, bytes) = (store.clone(), bytes.clone());
+            spawn_blocking(move || store.mender().repair.patch(start, &bytes, has_same_history))
+        };
+        if patch(false).await?? {
+            return Ok(true);
+        }
+        let store = store.clone();
+        // If the log ends with the damage, it has nothing that the copy could contradict.
+        if let Some((at, own)) =
+            spawn_blocking(move || store.mender().repair.next_intact(start)).await??
+            && self.fetch(address, &(at..at.plus(own.len() as i64))).await? != own
+        {
+            return Ok(false);
+        }
+        Ok(patch(true).await??)
     }
 
     /// The bytes that the broker at `address` has from the start of `range` on.
