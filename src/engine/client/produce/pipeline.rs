@@ -77,8 +77,7 @@ pub(crate) struct Pipeline {
     /// Queues with messages and without a request.
     idle: Vec<MessageQueue>,
     requests: JoinSet<(MessageQueue, Vec<Queued>, Answered)>,
-    /// Cleared when a broker rejects a batch.
-    /// The second is for delayed messages.
+    /// For plain and for delayed messages. Cleared when a broker rejects such a batch.
     uses_batches: Arc<[AtomicBool; 2]>,
     weight: usize,
     len: usize,
