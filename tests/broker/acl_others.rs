@@ -318,7 +318,7 @@ async fn transactions_are_ended_by_who_may_publish() {
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_are_checked_with_who_may_publish() {
     let place = Place::new(ACCOUNTS);
-    let properties = "fileReservedTime=1000000\ntransactionCheckInterval=50\ntransactionTimeOut=0\ntransactionCheckMax=1000000\n";
+    let properties = "fileReservedTime=1000000\ntransactionCheckInterval=50\ntransactionTimeOut=0\ntransactionCheckMax=1000000\ntransactionMaxUnaskedHours=1000000\n";
     let broker = place.start_with(properties).await;
     broker.broker.topics.create_if_absent("theirs", 1, 6, 0).unwrap();
     let mut me = account(&broker, "my-account", "my-secret");

@@ -38,6 +38,10 @@ impl Router for Registrar {
                 RequestCode::QueryDataVersion => {
                     Reply::with_header(&QueryDataVersionReply { changed: false })
                 }
+                RequestCode::GetRouteInfoByTopic => {
+                    connection.reply(&frame, &Reply::not_supported(frame.code));
+                    continue;
+                }
                 _ => Reply::with_body(self.body),
             };
             connection.reply(&frame, &reply);

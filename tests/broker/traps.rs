@@ -1,7 +1,9 @@
 //! Tests the cases in which Apache RocketMQ loses or hides messages without a word.
 
+use crate::broker::replication::start_namesrv;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::lists::KvTable;
+use rmq::engine::protocol::names::QueueId;
 use rmq::engine::protocol::names::dead_letter_topic;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
@@ -147,4 +149,24 @@ async fn a_broker_tells_when_its_certificate_expires() {
     let end: jiff::Timestamp = "2126-10-28T07:59:03Z".parse().unwrap();
     assert_eq!(figures["certificateExpires"], end.as_millisecond().to_string());
     shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn added_queues_and_brokers_begin_at_their_first_message() {
+    let namesrv = start_namesrv().await;
+    let names = format!("namesrvAddr={}\nbrokerName=", namesrv.local_addr());
+    let [old, new] =
+        [Shop::open(&format!("{names}old")).await, Shop::open(&format!("{names}new")).await];
+    old.ok(create_topic("U")).await;
+    old.ok(commit("g", ("U", 0), 0)).await;
+    old.peer.heartbeat(&consumer("one", "only-online", &["U"])).await;
+    for shop in [&old, &new] {
+        shop.ok(with(create_topic("U"), &[("readQueueNums", "3")])).await;
+        let offsets = ["g", "only-online"]
+            .map(|group| shop.running.broker.offsets.get(group, "U", QueueId(2)).map(|at| at.0));
+        assert_eq!(offsets, [Some(0), None]);
+    }
+    for shop in [old, new] {
+        shop.running.broker.stop().await;
+    }
 }

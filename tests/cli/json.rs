@@ -125,7 +125,7 @@ fn busy() -> (World, [Client; 2], String) {
     let member = world.command(&["consume", "Busy", "--group", "busy", "--from", "first"]).spawn();
     for line in [
         "group create skipping",
-        "offset reset skipping Busy --to first --yes",
+        "offset reset skipping Busy --to first --yes --new",
         "offset reset skipping Busy --to last --yes",
     ] {
         world.ok(line);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::join_all;
 use serde::Serialize;
 
 use super::progress::never_online;
@@ -10,10 +11,12 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::groups::survey::MEMBER_PATIENCE;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
 use crate::engine::protocol::version::version_name;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use crate::engine::util::text::escaping::one_line;
 
 /// List the online members of a consumer group
 ///
@@ -51,24 +54,22 @@ pub(crate) fn fetch(cli: &Cli, group: &str, broker: Option<&str>) -> Rows<Member
             online.map_err(|error| never_online(&group, error))?.map(rows).unwrap_or_default();
         // A broker keeps only the subscriptions of the last heartbeat.
         if rows.len() > 1 {
-            let infos = admin
-                .running_infos(
-                    &group,
-                    rows.iter().map(|row| row.client_id.clone()).collect(),
-                    false,
-                )
-                .await;
-            for (row, (client, info)) in rows.iter_mut().zip(infos) {
+            let ask = |client| {
+                tokio::time::timeout(MEMBER_PATIENCE, admin.running_info(&group, client, false))
+            };
+            let infos = join_all(rows.iter().map(|row| &row.client_id).map(ask)).await;
+            for (row, info) in rows.iter_mut().zip(infos) {
                 match info {
-                    Ok(info) => {
+                    Ok(Ok(info)) => {
                         row.subscriptions = info
                             .subscription_set
                             .into_iter()
                             .map(|own| (own.topic, own.sub_string))
                             .collect_sorted()
                     }
-                    Err(error) => cli.out.warn(&format!(
-                        "{client} is shown with the subscriptions of its group: {error}"
+                    _ => cli.out.warn(&format!(
+                        "{} does not tell its subscriptions, and is shown with those of its group",
+                        one_line(&row.client_id)
                     )),
                 }
             }

@@ -30,7 +30,7 @@ use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
 
 /// Time for the running information of a member, which the broker has to request from the client.
-const MEMBER_PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const MEMBER_PATIENCE: Duration = Duration::from_secs(2);
 
 /// What the members of a group tell about themselves.
 pub(crate) type MemberInfos = BTreeMap<ClientId, Result<ConsumerRunningInfo, Failure>>;

@@ -8,7 +8,7 @@ use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::stats::paces::QueueMark;
-use crate::engine::protocol::bodies::groups::heartbeat::ConsumeFromWhere;
+use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeFromWhere, ConsumeType};
 use crate::engine::protocol::bodies::topic_config::PERM_READ;
 use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
 use crate::engine::protocol::names::{
@@ -114,6 +114,14 @@ pub fn sample_paces(broker: &Broker, now: Instant) {
         let is_served = may_consume
             && consumers.subscription(&group, &topic).is_some_and(|own| !own.broadcasting);
         let cursors = broker.pops.get(&topic, &group);
+        // An application that pulls by itself may commit rarely, for example with each checkpoint.
+        let pulls_itself = is_served
+            && consumers
+                .connections(&group)
+                .is_some_and(|own| own.consume_type == ConsumeType::Actively);
+        let pulled = |id| {
+            pulls_itself.then(|| broker.stats.by_topic.pulled_to(&group, &topic, id)).flatten()
+        };
         let mark = |id| {
             let waiting = waiting_offsets(offsets, store, (&group, &topic, id));
             let (oldest, first) = (waiting.start, store.min_offset(&topic, id));
@@ -125,7 +133,8 @@ pub fn sample_paces(broker: &Broker, now: Instant) {
                     (cursor.next().plus(-(cursor.open().len() as i64)), front)
                 })
             });
-            let (finished, front) = of_cursor.unwrap_or((oldest, oldest));
+            let (finished, front) = of_cursor
+                .unwrap_or_else(|| (oldest, pulled(id).map_or(oldest, |next| next.max(oldest))));
             QueueMark {
                 first,
                 finished,

@@ -80,12 +80,14 @@ pub(in crate::engine::broker) fn update_all(
 }
 
 fn put(broker: &Broker, topics: Vec<(TopicName, TopicConfig)>) -> Result<(), Reply> {
-    let added = topics.iter().filter_map(|(name, new)| {
-        Some((name.clone(), broker.topics.get(name)?.read_queue_nums.max(0)..new.read_queue_nums))
-    });
-    let added: Vec<_> = added.filter(|(_, ids)| !ids.is_empty()).collect();
+    let queues_of =
+        |name: &str| broker.topics.get(name).map_or(0, |old| old.read_queue_nums.max(0));
+    let added = topics
+        .iter()
+        .map(|(name, new)| (name.clone(), queues_of(name)..new.read_queue_nums))
+        .collect();
     let changed = broker.topics.table().try_put(topics).map_err(not_saved)?;
-    added.into_iter().for_each(|(topic, ids)| lifecycle::begin_queues(broker, &topic, ids));
+    lifecycle::new_queues::begin(broker, added);
     confirm(broker)?;
     broker.announcer().announce(&changed, Duration::MAX);
     Ok(())

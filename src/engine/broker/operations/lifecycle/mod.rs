@@ -2,13 +2,13 @@
 //! or the offsets of a group are deleted. Each event has one implementation for all kinds of client.
 //! The functions block on disk I/O.
 
+pub mod new_queues;
 pub mod tables;
 
 use std::time::Duration;
 
 use super::pop::{apache_deliveries, save_progress};
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::progress::is_of_users;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::protocol::names::{
     GroupName, QueueId, QueueOffset, TopicName, pop_retry_topics,
@@ -43,22 +43,6 @@ pub fn become_master(broker: &Broker) {
 pub fn move_group(broker: &Broker, place: GroupQueue<'_>, offset: QueueOffset) {
     broker.bookkeeper().before_move(place, offset);
     broker.pops.move_group(&broker.offsets, place, offset);
-}
-
-/// Gives the groups of `topic` an offset in its added queues, from which every later master can count their losses.
-pub fn begin_queues(broker: &Broker, topic: &TopicName, ids: std::ops::Range<i32>) {
-    let Broker { offsets, store, .. } = broker;
-    for group in
-        offsets.groups_of(topic).into_iter().filter(|group| is_of_users(&broker.groups, group))
-    {
-        for id in ids.clone().map(QueueId) {
-            offsets.advance(&group, topic, id, store.min_offset(topic, id));
-        }
-        if let Some(place) = broker.group.get() {
-            place.changes.note_progress(|changed| changed.offsets.insert((topic.clone(), group)));
-        }
-    }
-    offsets.save_behind(store);
 }
 
 /// Saves the move of `group` in `topics`. In a group with failover, waits until a majority has it.

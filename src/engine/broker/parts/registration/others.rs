@@ -1,4 +1,4 @@
-//! Asks other brokers for the settings of topics and for their gRPC ports, and caches the answers.
+//! Asks other brokers for the settings and groups of topics and for their gRPC ports, and caches the answers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,10 +8,13 @@ use futures_util::FutureExt;
 use hyper::HeaderMap;
 use tokio::time::timeout;
 
+use crate::engine::protocol::bodies::lists::GroupList;
 use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
+use crate::engine::protocol::bodies::stats::ConsumeStats;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
 use crate::engine::protocol::headers::topics::TopicHeader;
-use crate::engine::protocol::names::{BrokerName, TopicName};
+use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
 use crate::engine::protocol::request::signature::Credentials;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
@@ -57,6 +60,34 @@ impl Others {
             .boxed()
         };
         self.topics.get((broker.broker_name.clone(), topic.into()), None, fetch).await
+    }
+
+    /// The groups that have offsets in `topic` on the broker at `address`. Not cached.
+    pub async fn groups_in(
+        &self,
+        address: &str,
+        topic: &TopicName,
+        account: Option<Credentials>,
+    ) -> Result<Vec<GroupName>, NoAnswer> {
+        let (client, mut found) = (Client::between_nodes(account, self.tls.clone()), Vec::new());
+        let ask = async |request| client.call(address, &request, PATIENCE).await.or(Err(NoAnswer));
+        let answer = ask(Request::new(
+            RequestCode::QueryTopicConsumeByWho,
+            &TopicHeader { topic: topic.clone() },
+        ))
+        .await?;
+        // The list also has groups that broadcast.
+        for group in &decoded::<GroupList>(&answer)?.ok_or(NoAnswer)?.group_list {
+            let header = GetConsumeStatsHeader { consumer_group: group.clone(), topic: None };
+            let stats = decoded::<ConsumeStats>(
+                &ask(Request::new(RequestCode::GetConsumeStats, &header)).await?,
+            )?
+            .ok_or(NoAnswer)?;
+            if stats.offset_table.keys().any(|queue| queue.topic == *topic) {
+                found.push(group.clone());
+            }
+        }
+        Ok(found)
     }
 
     /// Where the broker at `address` in `route` speaks gRPC. Apache does so only on the port of its local

@@ -1,0 +1,80 @@
+//! Gives the groups of a topic an offset in its new queues. No client then begins them at their end, and every
+//! later master can count their losses.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::progress::is_of_users;
+use crate::engine::protocol::bodies::route::BrokerData;
+use crate::engine::protocol::names::{GroupName, QueueId, TopicName, is_group_topic};
+
+/// Longest time for asking other brokers, for which the operator waits.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// `added` has the ids of the new queues of each topic. Call it before they are in routes. Blocks.
+pub fn begin(broker: &Broker, added: Vec<(TopicName, Range<i32>)>) {
+    let Broker { offsets, store, .. } = broker;
+    let (deadline, mut unasked, mut is_changed) = (Instant::now() + PATIENCE, 0, false);
+    for (topic, ids) in
+        added.into_iter().filter(|(topic, ids)| !ids.is_empty() && !is_group_topic(topic))
+    {
+        let mut groups = offsets.groups_of(&topic);
+        if ids.start == 0
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let asking = timeout_at(deadline, add_groups_of_others(broker, &topic, &mut groups));
+            unasked +=
+                usize::from(Instant::now() > deadline || runtime.block_on(asking) != Ok(true));
+        }
+        for group in groups.into_iter().filter(|group| is_of_users(&broker.groups, group)) {
+            for id in ids.clone().map(QueueId) {
+                offsets.advance(&group, &topic, id, store.min_offset(&topic, id));
+            }
+            if let Some(place) = broker.group.get() {
+                place
+                    .changes
+                    .note_progress(|changed| changed.offsets.insert((topic.clone(), group)));
+            }
+            is_changed = true;
+        }
+    }
+    if unasked > 0 {
+        tracing::warn!(
+            topics = unasked,
+            "groups that read new topics on other brokers may count as new here"
+        );
+    }
+    if is_changed {
+        offsets.save_behind(store);
+    }
+}
+
+/// Returns whether all other brokers of `topic` have answered.
+async fn add_groups_of_others(
+    broker: &Broker,
+    topic: &TopicName,
+    groups: &mut Vec<GroupName>,
+) -> bool {
+    let (config, mut is_complete) = (broker.config(), true);
+    let brokers = broker.announcer().route(topic).await.unwrap_or_default().broker_datas;
+    for address in brokers
+        .iter()
+        .filter(|other| *other.broker_name != *config.broker_name)
+        .filter_map(BrokerData::any_addr)
+    {
+        let account = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
+        let found = broker.registration.others.groups_in(address, topic, account).await;
+        is_complete &= found.is_ok();
+        // The group is created as at its first request, if that is allowed.
+        groups.extend(
+            found
+                .into_iter()
+                .flatten()
+                .filter(|group| broker.groups.find(&config, group).is_some()),
+        );
+    }
+    is_complete
+}
