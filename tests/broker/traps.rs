@@ -1,6 +1,5 @@
 //! Tests the cases in which Apache RocketMQ loses or hides messages without a word.
 
-use crate::broker::replication::start_namesrv;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::lists::KvTable;
 use rmq::engine::protocol::names::QueueId;
@@ -10,7 +9,8 @@ use rmq::engine::remoting::frame::Request;
 use rmq::engine::util::clock::TimestampMs;
 
 use crate::broker::losses::{FIRST, SECOND, Shop};
-use crate::broker::support::{Peer, consumer};
+use crate::broker::replication::start_namesrv;
+use crate::broker::support::{Peer, TestBroker, consumer};
 use crate::support::requests::{
     commit, committed, create_topic, field, pull, pulled, request, send,
 };
@@ -93,6 +93,22 @@ async fn a_dead_letter_has_no_delay_and_always_fits() {
         (letter.property("large").map(str::len), letter.property("RETRY_TOPIC")),
         (Some(32_730), Some("T"))
     );
+    shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_retry_that_does_not_fit_becomes_a_dead_letter() {
+    let root = tempfile::tempdir().unwrap();
+    let (running, clock) = TestBroker::start_gated(root.path(), "").await;
+    let shop = Shop { peer: Peer::new(&running.address), root, running };
+    shop.ok(create_topic("T")).await;
+    shop.ok(send_with("T", &format!("large={}", "x".repeat(32_730)))).await;
+    shop.running.dispatched();
+    clock.skip(31_000);
+    let at = shop.running.stored("T", 0)[0].physical_offset;
+    let fields = format!("offset={at},group=g,delayLevel=1,unitMode=false");
+    shop.ok(request(RequestCode::ConsumerSendMsgBack, &fields)).await;
+    until("it is a dead letter", || shop.running.stored("%DLQ%g", 0).len() == 1).await;
     shop.running.broker.stop().await;
 }
 

@@ -1,7 +1,10 @@
 //! Tests that commands tell what is lost, missing or cut off.
 
+use rmq::engine::protocol::request::table::RequestCode;
 use serde_json::Value;
 
+use crate::support::connection::Peer;
+use crate::support::requests::request;
 use crate::support::waiting::until;
 use crate::world::World;
 
@@ -113,4 +116,27 @@ fn more_queues_come_with_a_warning_while_messages_wait() {
     assert!(
         matches!(run(&world, "topic update Orders --queues 4"), (0, text) if text.contains("overtake"))
     );
+}
+
+#[test]
+fn a_timeline_has_the_retries_of_a_group_that_pops() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders --queues 1");
+    world.ok("group create g");
+    let sent = rows(&world, "produce Orders order").remove(0);
+    let address: std::net::SocketAddr =
+        rows(&world, "cluster list")[0]["address"].as_str().unwrap().parse().unwrap();
+    let mut broker = Peer::connect(address);
+    for invisible in [100, 100, 600_000] {
+        let fields = format!(
+            "consumerGroup=g,topic=Orders,queueId=0,maxMsgNums=1,invisibleTime={invisible},pollTime=0,bornTime=0,initMode=0"
+        );
+        until("the message is delivered", || {
+            broker.ask(&request(RequestCode::PopMessage, &fields)).code == 0
+        });
+    }
+    let id = sent["msgId"].as_str().unwrap();
+    let steps = rows(&world, &format!("message timeline --topic Orders {id}"));
+    let retries = steps.iter().filter(|step| step["step"] == "retried");
+    assert_eq!(retries.map(|step| step["attempts"].clone()).collect::<Vec<_>>(), [1, 2]);
 }

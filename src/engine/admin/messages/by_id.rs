@@ -74,11 +74,11 @@ impl Admin {
         if let Some(first) = found.into_iter().min_by_key(|message| message.store_timestamp) {
             return Ok(Some(first));
         }
-        let (hidden, _) = self.with_unique_id(HIDING.map(TopicName::from).to_vec(), id).await;
+        let (hidden, more) = self.with_unique_id(HIDING.map(TopicName::from).to_vec(), id).await;
+        errors.extend(more.into_iter().filter(|error| !is_expected(error)));
         let is_wanted = |m: &ReceivedMessage| topic.is_none() || waits_for(m) == topic;
         let first = hidden.into_iter().filter(is_wanted).min_by_key(|m| m.store_timestamp);
-        let is_expected =
-            |e: &ClientError| e.is_refused() || matches!(e, ClientError::NoRoute { .. });
+
         errors.retain(|error| first.is_none() && (topic.is_some() || !is_expected(error)));
         errors.pop().map_or(Ok(first), Err)
     }
@@ -100,4 +100,9 @@ impl Admin {
         }
         (found, errors)
     }
+}
+
+/// Whether a search has failed because the topic does not exist, or is not for this account.
+pub(super) fn is_expected(error: &ClientError) -> bool {
+    error.is_refused() || matches!(error, ClientError::NoRoute { .. })
 }

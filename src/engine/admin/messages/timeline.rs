@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::by_id::is_expected;
 use super::by_id::waits_for;
 use crate::engine::admin::Admin;
 use crate::engine::admin::messages::fate::StateInGroup;
@@ -184,11 +185,8 @@ impl Admin {
     }
 
     async fn copies_in(&self, topics: Vec<TopicName>, id: &str) -> Vec<ReceivedMessage> {
-        let (copies, problem) = self.with_unique_id(topics, id).await;
-        problem
-            .iter()
-            .filter(|error| error.is_unreachable())
-            .for_each(|error| self.note_gap(error));
+        let (copies, errors) = self.with_unique_id(topics, id).await;
+        errors.iter().filter(|error| !is_expected(error)).for_each(|error| self.note_gap(error));
         copies
     }
 
