@@ -12,6 +12,7 @@ from .processes import Failure
 Measure = Callable[[Turn, float], Sample]
 
 REMOTING = ("rmq", "floor", "apache4", "apache5")
+BROKERS = ("rmq", "apache4", "apache5")
 GRPC = ("rmq", "floor", "apache5")
 REPLICATED = ("rmq", "nats", "kafka")
 # A load stops early after this many bytes. With more, Linux begins to write them back, and the disk sets the rate.
@@ -54,6 +55,10 @@ def sends(size: int = 128, connections: int = 4, window: int = 64, batch: int = 
         return turn.load(kind, secs, size=size, connections=connections, window=window, batch=batch, count=count)
 
     return measure
+
+
+def application(messages: str) -> Measure:
+    return lambda turn, secs: turn.load("application", secs, topic=new_topic(), size=1024, window=16, messages=messages)
 
 
 def fill(turn: Turn, count: int, size: int = 128) -> str:
@@ -166,6 +171,9 @@ CASES = [
     Case("grpc-receive", GRPC, grpc_receives),
     Case("java5", ("rmq", "apache5"), java_clients("SdkLoad"), java_load="SdkLoad"),
     Case("consumers1000", GRPC, deliveries("grpc-deliver", consumers=1000, rate=500)),
+    Case("orders", BROKERS, application("plain"), "defaults"),
+    Case("delayed", BROKERS, application("delayed"), "defaults"),
+    Case("transactions", BROKERS, application("transactions"), "defaults"),
     Case("syncflush", ("rmq", "floor", "apache4"), sends(size=1024, connections=64, window=1), "sync-flush"),
     Case("three-send128", REPLICATED, sends(), "three"),
     Case("three-rtt", REPLICATED, sends(connections=1, window=1), "three"),
@@ -177,5 +185,6 @@ CASES = [
 
 GROUPS = {
     "all": [case.name for case in CASES],
+    "real": ["orders", "delayed", "transactions", "java4", "java5"],
     "main": ["send128", "rtt", "send1k", "send4k", "batch32", "conns256", "pull", "syncflush", "grpc-send", "grpc-receive"],
 }

@@ -20,7 +20,8 @@ from .processes import Failure, Process, free_port, listens, wait_until
 
 # one: one node. sync-flush: one node that flushes before it answers. old: one node for which all messages are old.
 # pair: a SYNC_MASTER with a slave. three: three replicas with an elected leader.
-Setup = Literal["one", "sync-flush", "old", "pair", "three"]
+# defaults: one node that rejects sends as early as it does by default.
+Setup = Literal["one", "sync-flush", "old", "pair", "three", "defaults"]
 
 KINDS = ("rmq", "floor", "apache4", "apache5", "nats", "kafka")
 JVM_KINDS = ("apache4", "apache5", "kafka")
@@ -156,10 +157,10 @@ def broker_settings(cluster: Cluster, ports: list[int], number: int) -> dict[str
         "namesrvAddr": f"127.0.0.1:{cluster.namesrv_port}",
         "storePathRootDir": store,
         "storePathCommitLog": store / "commitlog",
-        # By default, sends that have waited 200 ms are rejected, and such a run would have no figure.
-        "waitTimeMillsInSendQueue": 10000,
-        "osPageCacheBusyTimeOutMills": 10000,
     }
+    if cluster.setup != "defaults":
+        # By default, sends that have waited 200 ms are rejected, and such a run would have no figure.
+        settings |= {"waitTimeMillsInSendQueue": 10000, "osPageCacheBusyTimeOutMills": 10000}
     if cluster.setup == "sync-flush":
         settings["flushDiskType"] = "SYNC_FLUSH"
     elif cluster.setup == "old":

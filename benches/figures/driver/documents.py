@@ -80,6 +80,7 @@ class Page:
         others = [RMQ, "nats", "kafka"]
         return {
             "run": self.run(),
+            "real": self.by_figure(["orders", "delayed", "transactions"], ["rate", "cpu_us", "p99_us", "rejected"], ROCKETMQ),
             "rates": self.by_case(LOADS, "rate", "apache4"),
             "cpu": self.by_case(LOADS, "cpu_us", "floor"),
             "p99": self.by_case(LOADS, "p99_us", "apache4"),

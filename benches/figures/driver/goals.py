@@ -36,6 +36,8 @@ def goals(results: Results, rmq: str) -> list[Goal]:
         found.append(Goal(case, "rate_against_apache4", against("apache4", case, "rate"), limit, is_minimum=True))
     for case, limit in (("send128", 4), ("three-send128", 3)):
         found.append(Goal(case, "rate_against_nats", against("nats", case, "rate"), limit, is_minimum=True))
+    for case, apache, limit in (("java4", "apache4", 4), ("java5", "apache5", 5), ("delayed", "apache4", 4), ("transactions", "apache4", 4)):
+        found.append(Goal(case, "cpu_of_apache", against(rmq, case, "cpu_us", apache), limit, is_minimum=True))
     group = ratio(results.value(rmq, "three-rtt", "p50_us"), results.value(rmq, "pair-rtt", "p50_us"))
     found.append(Goal("three-rtt", "p50_against_pair", group, 1.5))
     for case in ("groups1000", "consumers1000"):

@@ -81,6 +81,8 @@ class Turn:
         self.rate = messages / result["secs"]
         figures = {"rate": self.rate, "cpu_us": (cpu - cpu_before) / messages * 1e6, "secs": result["secs"]}
         figures |= {key: result[key] for key in ("p50_us", "p99_us", "p999_us")}
+        if self.cluster.setup == "defaults":
+            figures["rejected"] = result["rejected"]
         return Sample(figures, {name: ns / messages / 1e3 for name, ns in (threads - threads_before).items()}, error)
 
     @contextmanager

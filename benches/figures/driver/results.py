@@ -87,4 +87,4 @@ def number(value: float | None) -> str:
     if value is None:
         return ""
     rounded = float(f"{value:.3g}")
-    return f"{rounded:,.{0 if rounded >= 100 else 1 if rounded >= 10 else 2}f}"
+    return f"{rounded:,.{0 if rounded >= 100 or value == 0 else 1 if rounded >= 10 else 2}f}"

@@ -13,6 +13,9 @@ SYSTEM_TITLES = {
 
 CASE_TITLES = {
     "start": ("one empty node", "单个空节点"),
+    "orders": ("send and consume 1 KiB with a tag and a key", "收发 1 KiB，带 Tag 和 Key"),
+    "delayed": ("the same, delayed by one second", "同上，延迟 1 秒"),
+    "transactions": ("the same, in transactions", "同上，事务消息"),
     "send128": ("send 128 B, 4 connections × 64 in flight", "发送 128 B，4 个连接 × 64 并发"),
     "rtt": ("send 128 B, one at a time", "发送 128 B，逐条发送"),
     "send1k": ("send 1 KiB, 4 connections × 64 in flight", "发送 1 KiB，4 个连接 × 64 并发"),
@@ -45,6 +48,7 @@ WORDS = {
     "figure": ("figure", "指标"),
     "rate": ("messages per second", "每秒消息数"),
     "cpu_us": ("CPU time per message, µs", "每条消息的 CPU 时间（微秒）"),
+    "rejected": ("rejected sends", "被拒绝的发送"),
     "p50_us": ("p50, µs", "p50（微秒）"),
     "p99_us": ("p99, µs", "p99（微秒）"),
     "p999_us": ("p99.9, µs", "p99.9（微秒）"),

@@ -72,10 +72,15 @@ impl Connection {
         put_request(&mut self.out, code, 1, fields, &[]);
     }
 
-    /// Writes the requests, and handles at least one answer.
-    pub async fn exchange(&mut self, handle: impl FnMut(&Frame)) -> Result<()> {
+    pub async fn flush(&mut self) -> Result<()> {
         self.stream.write_all(&self.out).await?;
         self.out.clear();
+        Ok(())
+    }
+
+    /// Writes the requests, and handles at least one answer.
+    pub async fn exchange(&mut self, handle: impl FnMut(&Frame)) -> Result<()> {
+        self.flush().await?;
         read_frames(&mut self.stream, &mut self.input, handle).await
     }
 

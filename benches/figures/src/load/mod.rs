@@ -1,6 +1,7 @@
 //! The load generator. Every load prints `begin` and `end` around the measured time, so that the
 //! driver can read the CPU time of the servers, and then its result as one line of JSON.
 
+mod application;
 mod connection;
 mod grpc;
 mod grpc_client;
@@ -19,6 +20,8 @@ use crate::Result;
 enum Kind {
     /// Only create the topic, and a consumer group with the same name
     Create,
+    /// Send --messages with a tag and a key, one write for each, and consume them
+    Application,
     /// Send with the remoting protocol
     Send,
     /// Pull the last --count messages of the topic
@@ -57,6 +60,9 @@ pub struct Options {
     /// Size of a message body [bytes]
     #[arg(long, default_value_t = 128)]
     size: usize,
+    /// What the application sends
+    #[arg(long, default_value = "plain")]
+    messages: application::Messages,
     /// Messages in a request
     #[arg(long, default_value_t = 1)]
     batch: usize,
@@ -108,6 +114,7 @@ pub fn run(options: Options) -> Result<()> {
     let load = runtime.spawn(async move {
         match options.kind {
             Kind::Create => grpc::prepare(options).await.map(|_| tally::Tally::default()),
+            Kind::Application => application::run(options).await,
             Kind::Send => sends::run(options).await,
             Kind::Pull => pulls::read_stored(options).await,
             Kind::Deliver => pulls::deliver(options).await,

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use bytes::BytesMut;
 use tokio::io::AsyncWriteExt;
+use tokio::sync::watch;
 
 use super::connection::{Connection, connect, describe, read_frames};
 use super::schedule::Schedule;
@@ -90,6 +91,27 @@ pub async fn read_stored(options: &'static Options) -> Result<Tally> {
         tasks.push(consumer.read(end.saturating_sub(options.count / QUEUES)..end));
     }
     measure(join(tasks)).await
+}
+
+/// Connects to each queue. The result reads the new messages, and adds their number to `counter`.
+pub async fn count_arrivals(
+    options: &'static Options,
+    counter: watch::Sender<usize>,
+) -> Result<impl Future<Output = Result<Tally>>> {
+    let mut tasks = Vec::new();
+    for queue in 0..QUEUES {
+        let mut consumer = Consumer::open(options, "loadgen".to_owned(), queue).await?;
+        let mut offset = consumer.connection.max_offset(&options.topic, queue).await?;
+        let counter = counter.clone();
+        tasks.push(async move {
+            loop {
+                let next = consumer.pull(offset, true).await?;
+                counter.send_modify(|count| *count += next - offset);
+                offset = next;
+            }
+        });
+    }
+    Ok(join(tasks))
 }
 
 /// Measures the time from a producer to each group. The offset of a message gives its scheduled time.

@@ -11,6 +11,8 @@ use crate::Result;
 pub struct Tally {
     /// Messages that were acknowledged or received.
     pub messages: usize,
+    /// Sends that the server was too busy for.
+    pub rejected: usize,
     /// Response or delivery times in nanoseconds.
     times: Vec<u64>,
     errors: usize,
@@ -41,6 +43,7 @@ impl Tally {
         self.messages += other.messages;
         self.times.extend(other.times);
         self.errors += other.errors;
+        self.rejected += other.rejected;
         self.first_error = self.first_error.take().or(other.first_error);
     }
 
@@ -57,6 +60,7 @@ impl Tally {
             "p50_us": percentile(0.5),
             "p99_us": percentile(0.99),
             "p999_us": percentile(0.999),
+            "rejected": self.rejected,
             "errors": self.errors,
             "first_error": self.first_error,
         })

@@ -6,10 +6,12 @@ use std::io::Write;
 pub const PULL: i64 = 11;
 pub const CREATE_TOPIC: i64 = 17;
 pub const MAX_OFFSET: i64 = 30;
+pub const END_TRANSACTION: i64 = 37;
 pub const CREATE_GROUP: i64 = 200;
 pub const SEND: i64 = 310;
 pub const SEND_BATCH: i64 = 320;
 pub const SUCCESS: i64 = 0;
+pub const BUSY: i64 = 2;
 pub const NO_NEW_MESSAGE: i64 = 19;
 
 pub struct Frame<'a> {
@@ -55,6 +57,11 @@ pub fn length(bytes: &[u8]) -> Option<usize> {
 pub fn put_request(out: &mut Vec<u8>, code: i64, opaque: i64, fields: Arguments, body: &[u8]) {
     put_head(out, (code, 0, opaque), fields, body.len());
     out.extend_from_slice(body);
+}
+
+/// Appends a request that gets no answer.
+pub fn put_oneway(out: &mut Vec<u8>, code: i64, fields: Arguments) {
+    put_head(out, (code, 2, 0), fields, 0);
 }
 
 /// Appends an answer without its body, which the caller sends next.
