@@ -16,7 +16,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncWrite};
@@ -24,6 +24,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::calls::Calls;
 use super::stalled::{Activity, Busy, Waiting, WatchedStream};
 use super::tls::ClientTls;
 use crate::engine::util::addresses::Ends;
@@ -230,7 +231,8 @@ pub(super) async fn serve_within(
     let activity = Activity::new(waiting);
     let service =
         service_fn(|request| answer_watched(&*http, request, connection, activity.clone(), idle));
-    let mut server = auto::Builder::new(TokioExecutor::new());
+    let calls = Calls::default();
+    let mut server = auto::Builder::new(calls.clone());
     server.http1().timer(TokioTimer::new());
     server.http2().timer(TokioTimer::new()).keep_alive_interval(PING);
     server.http2().max_concurrent_streams(MAX_REQUESTS);
@@ -244,15 +246,17 @@ pub(super) async fn serve_within(
             () = activity.stalled(idle) => {}
         }
     };
-    let ended = tokio::select! {
-        ended = serving.as_mut() => ended,
-        () = activity.evicted() => Err("too many connections wait for their clients".into()),
-        () = closing => {
-            serving.as_mut().graceful_shutdown();
-            timeout(LAST_ANSWERS, serving).await.unwrap_or(Ok(()))
+    let served = async {
+        tokio::select! {
+            ended = serving.as_mut() => ended,
+            () = activity.evicted() => Err("too many connections wait for their clients".into()),
+            () = closing => {
+                serving.as_mut().graceful_shutdown();
+                timeout(LAST_ANSWERS, serving).await.unwrap_or(Ok(()))
+            }
         }
     };
-    if let Err(error) = ended {
+    if let Err(error) = calls.run_with(served).await {
         tracing::debug!(peer = %connection.peer, %error, "HTTP connection closed");
     }
 }

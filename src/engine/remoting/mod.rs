@@ -11,6 +11,7 @@ pub mod outbox;
 
 pub mod connection;
 
+mod calls;
 mod stalled;
 
 pub mod http;

@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use smallvec::SmallVec;
+
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use crate::engine::util::clock::TimestampMs;
 
@@ -33,9 +35,14 @@ pub struct ReceiptHandle {
 }
 
 impl ReceiptHandle {
+    /// The name of the broker in the handle `text`, whose other fields are not checked.
+    pub(crate) fn broker_in(text: &str) -> Option<&str> {
+        text.split(' ').nth(5)
+    }
+
     /// Parses a handle; `None` if the text is none.
     pub fn parse(text: &str) -> Option<Self> {
-        let fields: Vec<&str> = text.split(' ').collect();
+        let fields: SmallVec<[&str; FIELDS + 2]> = text.split(' ').take(FIELDS + 2).collect();
         if !(FIELDS..=FIELDS + 1).contains(&fields.len()) {
             return None;
         }

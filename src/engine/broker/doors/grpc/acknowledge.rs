@@ -47,25 +47,40 @@ pub async fn acknowledge(
     mut request: AckMessageRequest,
 ) -> Result<AckMessageResponse, Status> {
     let (topic, group) = allowed(&call, &request.topic, &request.group).await?;
-    let broker_of = |entry: &AckMessageEntry| {
-        ReceiptHandle::parse(&entry.receipt_handle).map(|handle| handle.broker_name)
-    };
+    let names = (&*topic, &*group);
+    if request.entries.chunk_by(has_same_broker).count() == 1 {
+        return Ok(acknowledge_series(&call, names, &request).await);
+    }
     let (all, mut entries) = (std::mem::take(&mut request.entries), Vec::new());
-    let series: Vec<_> = all.chunk_by(|a, b| broker_of(a) == broker_of(b)).collect();
-    for series in series {
+    for series in Vec::from_iter(all.chunk_by(has_same_broker)) {
         request.entries = series.to_vec();
-        let broker = &broker_of(&series[0]).unwrap_or_default();
-        let passed = Passed { name: "AckMessage", request: &request, topic: &topic, broker };
-        let here = || acknowledge_here(&call, (&topic, &group), series);
-        let answer = forward::serve_unary(&call, passed, here).await;
-        match answer.unwrap_or_else(Answer::refused) {
-            answer if answer.entries.len() == series.len() => entries.extend(answer.entries),
-            AckMessageResponse { status, .. } => {
-                entries.extend(series.iter().map(|entry| result_of(entry, status.clone())));
-            }
-        }
+        entries.extend(acknowledge_series(&call, names, &request).await.entries);
     }
     Ok(answer_with(entries))
+}
+
+fn broker_of(entry: &AckMessageEntry) -> &str {
+    ReceiptHandle::broker_in(&entry.receipt_handle).unwrap_or_default()
+}
+
+fn has_same_broker(a: &AckMessageEntry, b: &AckMessageEntry) -> bool {
+    broker_of(a) == broker_of(b)
+}
+
+/// Acknowledges entries that are all for one broker. The answer has a result for each.
+async fn acknowledge_series(
+    call: &Call,
+    (topic, group): (&str, &str),
+    request: &AckMessageRequest,
+) -> AckMessageResponse {
+    let entries = &request.entries;
+    let passed = Passed { name: "AckMessage", request, topic, broker: broker_of(&entries[0]) };
+    let here = || acknowledge_here(call, (topic, group), entries);
+    let answer = forward::serve_unary(call, passed, here).await.unwrap_or_else(Answer::refused);
+    if answer.entries.len() == entries.len() {
+        return answer;
+    }
+    answer_with(entries.iter().map(|entry| result_of(entry, answer.status.clone())).collect())
 }
 
 fn result_of(entry: &AckMessageEntry, status: Option<Status>) -> AckMessageResultEntry {

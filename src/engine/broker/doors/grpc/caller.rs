@@ -111,7 +111,7 @@ pub fn identify(
         session.paths.lock().note_call(consumers, &session.client, (&origin, lifeline), now)
     });
     let sessions = sessions.clone();
-    // The handler gets the headers when the request is decoded.
+    // The handler gets the headers when the request is taken apart.
     let headers = HeaderMap::new();
     Ok(Call { sessions, broker, identity, session, caller, origin, path, headers, deadline })
 }

@@ -5,8 +5,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Instant;
 
-use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::CONTENT_TYPE;
@@ -16,23 +15,20 @@ use tonic::body::Body;
 use tonic::codec::{BufferSettings, Codec};
 use tonic::server::Grpc;
 use tonic_prost::{ProstDecoder, ProstEncoder};
-use tower::util::ServiceFn;
 
 use super::caller::{Call, identify};
 use super::sessions::Sessions;
 use super::status::Answer;
-use super::{acknowledge, receive, routes, send, settings, telemetry, transaction};
+use super::{acknowledge, framing, receive, routes, send, settings, telemetry, transaction};
 use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
 use crate::engine::protocol::grpc::definition::{Code, Status};
-use crate::engine::protocol::grpc::service::Received;
-use crate::engine::remoting::http::{Answering, Lifeline, boxed};
+use crate::engine::remoting::http::{Answering, Arrival, Lifeline, boxed};
 use crate::engine::remoting::passing::link::{MAX_LEN, SERVICE};
 use crate::engine::util::addresses::Ends;
 
-/// Initial size in bytes of the buffers of a call, which grow as needed. The allocator has a much
-/// faster path for such sizes than for tonic's default of 8 KiB.
+/// Initial size in bytes of the buffers of a stream of commands, which every client keeps open.
 const FIRST_BUFFER: usize = 1000;
-/// Bytes of a streamed answer from which they are passed to the connection; tonic's default.
+/// Bytes of such a stream from which they are passed to the connection; tonic's default.
 const YIELD_AFTER: usize = 32 << 10;
 
 /// Answers one call that arrived on `connection`. Each kind of call has a future of its own size: a
@@ -67,11 +63,13 @@ pub fn answer(sessions: &Arc<Sessions>, connection: Ends, request: Request<Incom
         "ForwardMessageToDeadLetterQueue" => {
             unary("ForwardMessageToDeadLetterQueue", caller, request, acknowledge::bury)
         }
-        "ReceiveMessage" => Box::pin(receive_messages(caller, request).map(boxed)),
+        "ReceiveMessage" => {
+            serve("ReceiveMessage", caller, request, receive::receive, receive::refusal)
+        }
         "Telemetry" => Box::pin(exchange_commands(caller, request).map(boxed)),
         _ => {
             let status = tonic::Status::unimplemented(format!("{path} is not implemented"));
-            Box::pin(ready(boxed(status.into_http::<Body>())))
+            Box::pin(ready(framing::failure(status)))
         }
     }
 }
@@ -112,26 +110,7 @@ impl<Q: Message + Default + 'static, A: Message + 'static> Codec for SmallBuffer
     }
 }
 
-fn grpc<Q, A>() -> Grpc<SmallBuffers<Q, A>>
-where
-    Q: Message + Default + 'static,
-    A: Message + 'static,
-{
-    Grpc::new(SmallBuffers(PhantomData)).max_decoding_message_size(MAX_LEN)
-}
-
-/// A service for one call: tonic decodes the request, and passes it to `serve`.
-fn once<Q, A, F>(
-    serve: impl FnOnce(tonic::Request<Q>) -> F,
-) -> ServiceFn<impl FnMut(tonic::Request<Q>) -> BoxFuture<'static, Result<A, tonic::Status>>>
-where
-    F: Future<Output = Result<A, tonic::Status>> + Send + 'static,
-{
-    let mut serve = Some(serve);
-    tower::service_fn(move |request| serve.take().expect("a call has one request")(request).boxed())
-}
-
-/// Answers a call with one request and one answer.
+/// Answers a call whose answer has one part.
 fn unary<Q, A, F>(
     name: &'static str,
     caller: Result<Call, Status>,
@@ -143,46 +122,39 @@ where
     A: Answer,
     F: Future<Output = Result<A, Status>> + Send + 'static,
 {
-    let service = once(move |request: tonic::Request<Q>| async move {
-        let (headers, _, request) = request.into_parts();
-        let answer = match caller {
-            Ok(call) => {
-                let timing = Timing::begin(name, &call);
-                let answer =
-                    handler(Call { headers: headers.into_headers(), ..call }, request).await;
-                timing.end(answer.as_ref().map_or_else(Some, A::status));
-                answer
-            }
-            Err(refusal) => Err(refusal),
-        };
-        Ok(tonic::Response::new(answer.unwrap_or_else(A::refused)))
-    });
-    Box::pin(async move { boxed(grpc::<Q, A>().unary(service, request).await) })
+    let handler = move |call, request| handler(call, request).map_ok(|answer| [answer]);
+    serve(name, caller, request, handler, |status| [A::refused(status)])
 }
 
-/// Answers ReceiveMessage: a status, the messages, and the time.
-async fn receive_messages(
+/// Answers a call that has one request, with the parts `P` of `handler` or of `refusal`.
+fn serve<Q, A, P, F>(
+    name: &'static str,
     caller: Result<Call, Status>,
     request: Request<Incoming>,
-) -> Response<Body> {
-    let service = once(move |request: tonic::Request<_>| async move {
-        let (headers, _, request) = request.into_parts();
-        let parts = match caller {
-            Ok(call) => {
-                let timing = Timing::begin("ReceiveMessage", &call);
-                let parts =
-                    receive::receive(Call { headers: headers.into_headers(), ..call }, request)
-                        .await;
-                timing.end(parts.as_ref().map_or_else(Some, |parts| parts.first()?.status()));
-                parts
-            }
-            Err(refusal) => Err(refusal),
+    handler: impl FnOnce(Call, Q) -> F + Send + 'static,
+    refusal: fn(Status) -> P,
+) -> Answering
+where
+    Q: Message + Default + 'static,
+    A: Answer,
+    P: AsRef<[A]> + 'static,
+    F: Future<Output = Result<P, Status>> + Send + 'static,
+{
+    let arrival = Arrival::of(&request);
+    let (head, body) = request.into_parts();
+    let caller = caller.map(|call| Call { headers: head.headers, ..call });
+    Box::pin(async move {
+        let (call, request) = match (framing::read(body).await, caller) {
+            (Ok(request), Ok(call)) => (call, request),
+            (Err(error), _) => return framing::failure(error),
+            (_, Err(status)) => return framing::write(refusal(status).as_ref()),
         };
-        let parts =
-            parts.unwrap_or_else(|refusal| receive::in_parts(vec![Received::Status(refusal)]));
-        Ok(tonic::Response::new(stream::iter(parts.into_iter().map(Ok))))
-    });
-    grpc().server_streaming(service, request).await
+        drop(arrival);
+        let timing = Timing::begin(name, &call);
+        let parts = handler(call, request).await.unwrap_or_else(refusal);
+        timing.end(parts.as_ref().first().and_then(A::status));
+        framing::write(parts.as_ref())
+    })
 }
 
 /// Opens the stream on which the server and a client send each other commands.
@@ -208,5 +180,6 @@ async fn exchange_commands(
             Ok::<_, tonic::Status>(tonic::Response::new(first.chain(rest)))
         }
     });
-    grpc().streaming(service, request.map(BodyExt::boxed)).await
+    let mut grpc = Grpc::new(SmallBuffers(PhantomData)).max_decoding_message_size(MAX_LEN);
+    grpc.streaming(service, request.map(BodyExt::boxed)).await
 }

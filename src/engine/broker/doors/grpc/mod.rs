@@ -7,6 +7,7 @@ mod acknowledge;
 mod caller;
 mod calls;
 mod forward;
+mod framing;
 mod message;
 mod receive;
 mod routes;

@@ -70,13 +70,14 @@ pub async fn receive(
     request.long_polling_timeout = wait.try_into().ok();
     let until = Instant::now() + wait;
     let call = Call { deadline: Some(until + TRANSFER), ..call };
-    let queue = request.message_queue.clone().unwrap_or_default();
-    let (topic, group) = topic_and_group(&call, queue.topic.as_ref(), request.group.as_ref()).await;
+    let queue = request.message_queue.as_ref();
+    let topic = queue.and_then(|queue| queue.topic.as_ref());
+    let (topic, group) = topic_and_group(&call, topic, request.group.as_ref()).await;
     call.caller.check_consumer(&topic, &group).map_err(refused)?;
     let size = request.encoded_len();
     let room = call.broker.long_polls.room_for(size);
     let _room = room.ok_or_else(|| status(Code::TooManyRequests, "too many consumers wait"))?;
-    let broker = queue.broker.as_ref().map_or("", |broker| &broker.name);
+    let broker = queue.and_then(|queue| queue.broker.as_ref()).map_or("", |broker| &broker.name);
     let passed = Passed { name: "ReceiveMessage", request: &request, topic: &topic, broker };
     let here = || receive_here(&call, &request, (&topic, &group), until);
     let mut phase = call.broker.phase.subscribe();
@@ -92,7 +93,11 @@ fn nothing() -> Vec<Received> {
     vec![Received::Status(status(Code::MessageNotFound, "no new message"))]
 }
 
-pub fn in_parts(mut parts: Vec<Received>) -> Vec<ReceiveMessageResponse> {
+pub fn refusal(status: Status) -> Vec<ReceiveMessageResponse> {
+    in_parts(vec![Received::Status(status)])
+}
+
+fn in_parts(mut parts: Vec<Received>) -> Vec<ReceiveMessageResponse> {
     parts.push(Received::DeliveryTimestamp(timestamp(TimestampMs::now())));
     parts.into_iter().map(|part| ReceiveMessageResponse { content: Some(part) }).collect()
 }

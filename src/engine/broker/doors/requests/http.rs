@@ -8,7 +8,7 @@ use hyper::{Method, Request};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::grpc;
 use crate::engine::broker::doors::grpc::Sessions;
-use crate::engine::remoting::http::{Answering, Arrival, HttpService, boxed};
+use crate::engine::remoting::http::{Answering, HttpService, boxed};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::monitor::Monitor;
 
@@ -26,10 +26,9 @@ impl BrokerHttp {
 }
 
 impl HttpService for BrokerHttp {
-    fn answer(&self, mut request: Request<Incoming>, ends: Ends) -> Answering {
+    fn answer(&self, request: Request<Incoming>, ends: Ends) -> Answering {
         // Pages are requested with GET or HEAD.
         if request.method() == Method::POST {
-            Arrival::attach_to_call(&mut request);
             return grpc::answer(&self.sessions, ends, request);
         }
         let (sessions, monitor) = (self.sessions.clone(), self.monitor.clone());

@@ -153,7 +153,7 @@ impl<'a> Search<'a> {
         loop {
             self.pause().await?;
             let address = match self.other {
-                Some(name) => self.address_of(name).await,
+                Some(name) => Box::pin(self.address_of(name)).await,
                 None => None,
             };
             if address.is_none() {

@@ -1,0 +1,121 @@
+//! Runs the HTTP/2 calls of a connection in the task of that connection.
+//!
+//! All calls of a connection share one lock. With a task for each call, threads would wake each other
+//! and compete for it. Here, a round reads the requests that have arrived, runs them, and writes their
+//! answers together. A connection therefore uses one core at a time, like one of the remoting protocol.
+
+use std::future::poll_fn;
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::task::AtomicWaker;
+use futures_util::{FutureExt, StreamExt};
+use parking_lot::Mutex;
+
+/// Rounds after which other tasks get their turn.
+const MOST_ROUNDS: usize = 4;
+
+/// The calls that a connection has started since its last round.
+#[derive(Clone, Default)]
+pub struct Calls(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Calls {
+    fn execute(&self, call: F) {
+        self.0.lock().push(Box::pin(call));
+    }
+}
+
+impl Calls {
+    /// Runs `connection` together with the calls that it starts. Those that are open at its end are dropped.
+    pub async fn run_with<T>(&self, connection: impl Future<Output = T>) -> T {
+        let (mut connection, mut open) = (pin!(connection), FuturesUnordered::new());
+        let news = Arc::new(News::default());
+        let waker = Waker::from(news.clone());
+        poll_fn(|task| {
+            let mut round = Context::from_waker(&waker);
+            for _ in 0..MOST_ROUNDS {
+                news.begin_round();
+                advance(&mut open, &mut round);
+                let ended = connection.as_mut().poll(&mut round);
+                // A panic is already reported, and ends only its own call.
+                open.extend(
+                    self.0.lock().drain(..).map(|call| AssertUnwindSafe(call).catch_unwind()),
+                );
+                advance(&mut open, &mut round);
+                if ended.is_ready() || news.may_sleep(task.waker()) {
+                    return ended;
+                }
+            }
+            task.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await
+    }
+}
+
+fn advance(open: &mut FuturesUnordered<impl Future>, round: &mut Context<'_>) {
+    while let Poll::Ready(Some(_)) = open.poll_next_unpin(round) {}
+}
+
+/// Wakes the task only between its rounds. A task that woke itself would make Tokio wake another thread.
+#[derive(Default)]
+struct News {
+    is_there: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl News {
+    fn begin_round(&self) {
+        self.task.take();
+        // A swap, so that the round sees what was written before the last wake-up.
+        self.is_there.swap(false, Ordering::AcqRel);
+    }
+
+    /// Whether nothing has happened since the round began. Later news wakes `task`.
+    fn may_sleep(&self, task: &Waker) -> bool {
+        self.task.register(task);
+        !self.is_there.load(Ordering::Acquire)
+    }
+}
+
+impl Wake for News {
+    fn wake(self: Arc<Self>) {
+        self.is_there.swap(true, Ordering::AcqRel);
+        self.task.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::rt::Executor;
+    use tokio::sync::mpsc::channel;
+
+    use super::Calls;
+
+    #[tokio::test]
+    async fn calls_go_on_beside_one_that_waits_and_one_that_panics() {
+        let (calls, (sender, mut numbers)) = (Calls::default(), channel(1));
+        let connection = async {
+            calls.execute(std::future::pending());
+            calls.execute(async { panic!("on purpose") });
+            for number in 0..1000 {
+                let sender = sender.clone();
+                calls.execute(async move {
+                    let number = tokio::task::spawn_blocking(move || number).await.unwrap();
+                    sender.send(number).await.unwrap();
+                });
+            }
+            let mut sum = 0;
+            for _ in 0..1000 {
+                sum += numbers.recv().await.unwrap();
+            }
+            sum
+        };
+        assert_eq!(calls.run_with(connection).await, 499_500);
+    }
+}
