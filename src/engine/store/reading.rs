@@ -162,6 +162,14 @@ impl Store {
         }
     }
 
+    /// Like [`Store::record_at`] for a thread that must not block. `None` unless an intact record is in memory.
+    pub(crate) fn record_in_memory(&self, offset: PhysicalOffset) -> Option<Bytes> {
+        match (!self.is_maybe_cold(offset)).then(|| Records::new(&self.log).get(offset))? {
+            Stored::Record(bytes) if !is_lost_record(&bytes) => Some(bytes),
+            _ => None,
+        }
+    }
+
     /// The record of `unit`, like [`Store::record_at`].
     pub fn record_of(&self, unit: &Unit) -> Result<Option<Bytes>, StoreError> {
         if unit.is_blank() {

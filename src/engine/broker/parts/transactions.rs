@@ -8,11 +8,15 @@
 //! Every half message before this progress is decided, given up, or has a later copy.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
+
+/// Time in which another network thread has made its decision.
+const BRIEFLY: Duration = Duration::from_micros(100);
 
 /// What a producer has decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +107,7 @@ impl Ledger {
     }
 }
 
-/// The ledger of a master. Only blocking threads lock it, also while they store a copy.
+/// The ledger of a master. Blocking threads also hold it while they store a copy, so others must not wait for it.
 #[derive(Default)]
 pub struct Transactions(Mutex<Option<Ledger>>);
 
@@ -116,6 +120,11 @@ impl Transactions {
         let mut ledger = self.0.lock();
         let loaded = ledger.take().map_or_else(load, Ok)?;
         Ok(MutexGuard::map(ledger, |ledger| ledger.insert(loaded)))
+    }
+
+    /// Locks the ledger if it is loaded and free.
+    pub fn try_lock(&self) -> Option<MappedMutexGuard<'_, Ledger>> {
+        MutexGuard::try_map(self.0.try_lock_for(BRIEFLY)?, Option::as_mut).ok()
     }
 
     /// Drops the ledger, because another master may have changed the log.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::blocking::run_blocking;
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::transactions::decide;
+use crate::engine::broker::operations::caller::{Caller, Refusal};
+use crate::engine::broker::operations::transactions::{Submitted, decide, decide_at_once};
 use crate::engine::broker::parts::transactions::Decision;
 use crate::engine::protocol::headers::messages::transaction::EndTransactionHeader;
 use crate::engine::protocol::message::sys_flag;
@@ -19,47 +19,58 @@ use crate::engine::util::generics::spawn;
 
 /// END_TRANSACTION (37). If the producer has not decided yet, there is no answer.
 pub fn end(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
-    run_blocking(broker, connection, request, |broker, connection, request| {
-        let submit = || -> Result<_, Reply> {
-            let header: EndTransactionHeader = request.header()?;
-            check_decision(&request)?;
-            let decision = match header.commit_or_rollback {
-                sys_flag::TRANSACTION_COMMIT => Decision::Commit,
-                sys_flag::TRANSACTION_ROLLBACK => Decision::Rollback,
-                _ if broker.config().is_slave() => {
-                    return Err(Reply::refuse(ResponseCode::SlaveNotAvailable, NO_REMARK));
-                }
-                _ => return Ok(None),
-            };
-            let caller = Caller::of(&broker.acl, connection, &request);
-            Ok(Some((decision, decide(broker, &caller, &header, decision)?)))
-        };
-        match submit() {
-            Ok(None) => {}
-            Err(refusal) => connection.reply(&request, &refusal),
-            Ok(Some((decision, None))) => connection.reply(&request, &ended(decision)),
-            Ok(Some((decision, Some(submitted)))) => {
-                let (connection, request) = (connection.clone(), request.for_answer());
-                spawn(async move {
-                    let answer =
-                        submitted.stored().await.map_or_else(Reply::from, |()| ended(decision));
-                    connection.reply(&request, &answer);
-                });
-            }
+    let (header, decision) = match decode(&request) {
+        Ok((header, Some(decision))) => (header, decision),
+        Ok(_) if broker.config().is_slave() => {
+            return connection
+                .reply(&request, &Reply::refuse(ResponseCode::SlaveNotAvailable, NO_REMARK));
         }
-    });
+        Ok(_) => return,
+        Err(refusal) => return connection.reply(&request, &refusal),
+    };
+    let caller = Caller::of(&broker.acl, connection, &request);
+    match decide_at_once(broker, &caller, &header, decision) {
+        Some(result) => answer(connection, &request, decision, result),
+        None => run_blocking(broker, connection, request, move |broker, connection, request| {
+            answer(connection, &request, decision, decide(broker, &caller, &header, decision));
+        }),
+    }
 }
 
-/// Refuses a request without the field for the decision. This is an error, not an open decision.
-fn check_decision(request: &Frame) -> Result<(), Reply> {
-    const FIELD: &str = "commitOrRollback";
-    match request.fields().get(FIELD)? {
-        Some(_) => Ok(()),
-        None => {
-            let remark = format!("the custom field <{FIELD}> is null");
-            Err(Reply::refuse(ResponseCode::SystemError, remark))
+fn answer(
+    connection: &Arc<Connection>,
+    request: &Frame,
+    decision: Decision,
+    result: Result<Option<Submitted>, Refusal>,
+) {
+    match result {
+        Err(refusal) => connection.reply(request, &refusal.into()),
+        Ok(None) => connection.reply(request, &ended(decision)),
+        Ok(Some(submitted)) => {
+            let (connection, request) = (connection.clone(), request.for_answer());
+            spawn(async move {
+                let answer =
+                    submitted.stored().await.map_or_else(Reply::from, |()| ended(decision));
+                connection.reply(&request, &answer);
+            });
         }
     }
+}
+
+/// A request without the field for the decision is an error, not an open decision.
+fn decode(request: &Frame) -> Result<(EndTransactionHeader, Option<Decision>), Reply> {
+    const FIELD: &str = "commitOrRollback";
+    let header: EndTransactionHeader = request.header()?;
+    let decision = match header.commit_or_rollback {
+        sys_flag::TRANSACTION_COMMIT => Some(Decision::Commit),
+        sys_flag::TRANSACTION_ROLLBACK => Some(Decision::Rollback),
+        _ if request.fields().get(FIELD)?.is_some() => None,
+        _ => {
+            let remark = format!("the custom field <{FIELD}> is null");
+            return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        }
+    };
+    Ok((header, decision))
 }
 
 fn ended(decision: Decision) -> Reply {

@@ -18,7 +18,7 @@ use crate::engine::broker::parts::appends::hidden_messages::real_topic;
 use crate::engine::broker::parts::appends::{Appender, NotPut, Outcome, Puts};
 use crate::engine::broker::parts::timers;
 use crate::engine::broker::parts::timers::levels::Delay;
-use crate::engine::broker::parts::transactions::{Decision, Half, Standing};
+use crate::engine::broker::parts::transactions::{Decision, Half, Ledger, Standing};
 use crate::engine::broker::parts::waiting::busy::busy_for;
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::protocol::headers::messages::transaction::EndTransactionHeader;
@@ -105,7 +105,7 @@ pub fn decide(
         let mut state = broker.timers.state.lock();
         drop(broker.rescue().restore(state.get_or_insert_with(|| broker.load_timers())));
     }
-    let missing = || wrong("Find prepared transaction message failed");
+
     let mut ledger = broker.ledger()?;
     let read = |offset| match broker.store.record_at(offset, None) {
         // No record begins there.
@@ -119,10 +119,32 @@ pub fn decide(
         bytes = read(newest.physical)?;
     }
     let bytes = bytes.ok_or_else(missing)?;
-    caller.check_record(&bytes, Actions::PUB)?;
-    let record = Record::decode(&bytes).map_err(|_| missing())?;
-    check_half(&record, header, is_named)?;
-    let half = Half::of(&record);
+    submit(broker, &mut ledger, &checked_half(&bytes, caller, header, is_named)?, decision)
+}
+
+/// Like [`decide`] for a thread that must not block. `None` if it would have to.
+pub fn decide_at_once(
+    broker: &Arc<Broker>,
+    caller: &Caller,
+    header: &EndTransactionHeader,
+    decision: Decision,
+) -> Option<Result<Option<Submitted>, Refusal>> {
+    if broker.config().is_slave() || !broker.store.rescued().is_empty() {
+        return None;
+    }
+    let bytes = broker.store.record_in_memory(header.commit_log_offset)?;
+    let half = checked_half(&bytes, caller, header, true);
+    let mut ledger = broker.transactions.try_lock()?;
+    Some(half.and_then(|half| submit(broker, &mut ledger, &half, decision)))
+}
+
+fn submit(
+    broker: &Arc<Broker>,
+    ledger: &mut Ledger,
+    record: &Record<'_>,
+    decision: Decision,
+) -> Result<Option<Submitted>, Refusal> {
+    let half = Half::of(record);
     let current = ledger.newest(half.origin).unwrap_or(half);
     match ledger.standing(&current) {
         Standing::Ended(Some(first)) if first == decision => return Ok(None),
@@ -132,14 +154,14 @@ pub fn decide(
     let mut puts =
         broker.appender.flushed().for_client(Class::Transaction.patience(&broker.config()));
     let delivers =
-        decision == Decision::Commit && !broker.store.is_deleted(real_topic(&record), half.origin);
+        decision == Decision::Commit && !broker.store.is_deleted(real_topic(record), half.origin);
     let mut added = Ok(());
     if delivers {
         added = add_commit(
             &mut puts,
             (&broker.delay, broker.store.now()),
-            &record,
-            real_place(&record).ok_or_else(missing)?,
+            record,
+            real_place(record).ok_or_else(missing)?,
         );
     }
     let added =
@@ -147,23 +169,30 @@ pub fn decide(
     let submitted = added.map_err(NotPut::from).and_then(|()| puts.submit());
     let outcome = submitted.map_err(|error| not_ended(&broker.config(), &error))?;
     ledger.end(current.offset, Some(decision));
-    broker.stats.events.count(real_topic(&record), |totals| match decision {
+    broker.stats.events.count(real_topic(record), |totals| match decision {
         Decision::Commit => totals.commits += 1,
         Decision::Rollback => totals.rollbacks += 1,
     });
     Ok(Some(Submitted { broker: broker.clone(), half: current.offset, outcome }))
 }
 
+fn missing() -> Refusal {
+    wrong("Find prepared transaction message failed")
+}
+
 fn wrong(remark: &'static str) -> Refusal {
     Refusal::new(ResponseCode::SystemError, remark)
 }
 
-/// Checks that `half` is the half message that `header` names, or a copy of it unless `is_named`.
-fn check_half(
-    half: &Record<'_>,
+/// Decodes the half message that `header` names, or a copy of it unless `is_named`.
+fn checked_half<'b>(
+    bytes: &'b [u8],
+    caller: &Caller,
     header: &EndTransactionHeader,
     is_named: bool,
-) -> Result<(), Refusal> {
+) -> Result<Record<'b>, Refusal> {
+    caller.check_record(bytes, Actions::PUB)?;
+    let half = Record::decode(bytes).map_err(|_| missing())?;
     // Every half message has a producer group. For other messages, Apache answers with an
     // exception.
     if property_value(half.properties, property::PRODUCER_GROUP) != Some(&*header.producer_group) {
@@ -177,9 +206,9 @@ fn check_half(
     }
     // Only half messages can be committed. Any other message would be stored a second time.
     if half.topic != HALF_TOPIC {
-        return Err(wrong("Find prepared transaction message failed"));
+        return Err(missing());
     }
-    Ok(())
+    Ok(half)
 }
 
 /// Adds the final message.
