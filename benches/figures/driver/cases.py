@@ -1,11 +1,13 @@
 """The cases: what is measured, in which setup, and for which systems."""
 
 import itertools
+import json
 import os
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .clusters import KINDS, Setup
+from .clusters import ADMINISTRATOR, APPLICATION, KINDS, Setup
 from .loads import Sample, Turn, read_line
 from .processes import Failure
 
@@ -19,6 +21,7 @@ REPLICATED = ("rmq", "nats", "kafka")
 MAX_BYTES = 2_000_000_000
 # Bytes that a server stores for a message in addition to its body, at most.
 OVERHEAD = 350
+SUSTAINED_SECS = 600
 
 TOPIC_NUMBERS = itertools.count()
 
@@ -31,6 +34,8 @@ class Case:
     setup: Setup = "one"
     # The case needs a new cluster and no warm-up.
     is_cold: bool = False
+    # The case runs only once.
+    is_long: bool = False
     java_load: str | None = None
 
 
@@ -59,6 +64,29 @@ def sends(size: int = 128, connections: int = 4, window: int = 64, batch: int = 
 
 def application(messages: str) -> Measure:
     return lambda turn, secs: turn.load("application", secs, topic=new_topic(), size=1024, window=16, messages=messages)
+
+
+def sustained(turn: Turn, secs: float) -> Sample:
+    highest = checked(application("plain")(turn, secs))
+    if turn.is_warm_up:
+        return highest
+    rate = int(highest.figures["rate"] / 2)
+    return turn.load("application", SUSTAINED_SECS, topic=new_topic(), size=1024, window=4096, rate=rate)
+
+
+def bench_command(turn: Turn, secs: float) -> Sample:
+    times = (f"--duration={secs * 1000:.0f}ms", *(["--warm-up=0s"] if turn.is_warm_up else []))
+    result = json.loads(turn.command("bench", "produce", *times, "-o", "json"))
+    return Sample({"rate": result["messagesPerSecond"], "p99_us": result["latency"]["p99Us"]})
+
+
+def produce_command(*options: str) -> Measure:
+    def measure(turn: Turn, _secs: float) -> Sample:
+        count, began = 1000 if turn.is_warm_up else 100_000, time.monotonic()
+        turn.command("produce", "Produced", "--size=128", f"--count={count}", "-o", "name", *options)
+        return Sample({"rate": count / (time.monotonic() - began)})
+
+    return measure
 
 
 def fill(turn: Turn, count: int, size: int = 128) -> str:
@@ -93,11 +121,15 @@ def deliveries(kind: str, consumers: int, rate: int) -> Measure:
 def java_clients(name: str) -> Measure:
     def measure(turn: Turn, secs: float) -> Sample:
         cluster, topic = turn.cluster, new_topic()
+        account = [APPLICATION] if cluster.setup == "secured" else []
         if not turn.java_client:
-            read_line(turn.start(cluster.load_command("create", topic=topic)), "{")
+            if account:
+                turn.command("topic", "create", topic, "--queues=4", "--access-key", ADMINISTRATOR, "--secret-key", ADMINISTRATOR)
+            else:
+                read_line(turn.start(cluster.load_command("create", topic=topic)), "{")
             cluster.wait_for_route(topic)
         port = cluster.grpc_port if name == "SdkLoad" else cluster.namesrv_port
-        return turn.java_load(name, secs, f"127.0.0.1:{port}", topic)
+        return turn.java_load(name, secs, f"127.0.0.1:{port}", topic, *account)
 
     return measure
 
@@ -122,14 +154,16 @@ def beside_old_reader(turn: Turn, secs: float) -> Sample:
         return single_sends(turn, secs)
     count = 640_000
     topic = fill(turn, count, size=1024)
-    # A restart unmaps the log, so that its pages can be dropped from the cache.
-    turn.cluster.restart_broker(topic)
+    # A restart unmaps the log, so that its pages can be dropped from the cache. The floor cannot restart.
+    if turn.cluster.system.kind == "rmq":
+        turn.cluster.restart_broker(topic)
     os.sync()
     for path in turn.cluster.home.glob("*/store/commitlog/*"):
         with path.open("rb") as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     alone = checked(single_sends(turn, secs))
-    reader = turn.start(turn.cluster.load_command("pull", topic=topic, size=1024, count=count, repeat=True, secs=secs + 60))
+    reading = turn.cluster.load_command("pull", topic=topic, count=count, repeat=True, secs=secs + 60)
+    reader = turn.start(["taskset", "--cpu-list", max(os.sched_getaffinity(0)), *reading])
     read_line(reader, "begin")
     beside = single_sends(turn, secs)
     reader.check()
@@ -158,33 +192,38 @@ def start_with_many_topics(turn: Turn, _secs: float) -> Sample:
 CASES = [
     Case("start", ("rmq", "apache4", "apache5", "nats", "kafka"), start_and_idle, is_cold=True),
     Case("send128", KINDS, sends()),
+    Case("bench", ("rmq", "apache4"), bench_command),
     Case("rtt", KINDS, sends(connections=1, window=1)),
     Case("send1k", REMOTING, sends(size=1024)),
     Case("send4k", REMOTING, sends(size=4096)),
     Case("batch32", REMOTING, sends(connections=2, window=8, batch=32)),
     Case("conns256", REMOTING, sends(connections=256, window=1)),
     Case("pull", REMOTING, pulls),
+    Case("produce", ("rmq",), produce_command()),
+    Case("produce-delay", ("rmq",), produce_command("--delay=2h")),
     Case("latency", REMOTING, deliveries("deliver", consumers=1, rate=5000)),
-    Case("java4", ("rmq", "apache4"), java_clients("RemotingLoad"), java_load="RemotingLoad"),
     Case("groups1000", ("rmq", "floor", "apache4"), deliveries("deliver", consumers=1000, rate=10)),
     Case("grpc-send", GRPC, grpc_sends),
     Case("grpc-receive", GRPC, grpc_receives),
-    Case("java5", ("rmq", "apache5"), java_clients("SdkLoad"), java_load="SdkLoad"),
     Case("consumers1000", GRPC, deliveries("grpc-deliver", consumers=1000, rate=500)),
     Case("orders", BROKERS, application("plain"), "defaults"),
     Case("delayed", BROKERS, application("delayed"), "defaults"),
     Case("transactions", BROKERS, application("transactions"), "defaults"),
+    Case("java4", ("rmq", "apache4"), java_clients("RemotingLoad"), "defaults", java_load="RemotingLoad"),
+    Case("java5", ("rmq", "apache5"), java_clients("SdkLoad"), "defaults", java_load="SdkLoad"),
+    Case("secured", ("rmq", "apache4"), java_clients("RemotingLoad"), "secured", java_load="RemotingLoad"),
+    Case("sustained", ("rmq",), sustained, "cleaning", is_long=True),
     Case("syncflush", ("rmq", "floor", "apache4"), sends(size=1024, connections=64, window=1), "sync-flush"),
     Case("three-send128", REPLICATED, sends(), "three"),
     Case("three-rtt", REPLICATED, sends(connections=1, window=1), "three"),
     Case("pair-rtt", ("rmq",), sends(connections=1, window=1), "pair"),
-    Case("old-reader", ("rmq",), beside_old_reader, "old"),
+    Case("old-reader", ("rmq", "floor"), beside_old_reader, "old"),
     Case("topics20k", ("rmq",), many_topics),
     Case("start100k", ("rmq",), start_with_many_topics, is_cold=True),
 ]
 
 GROUPS = {
     "all": [case.name for case in CASES],
-    "real": ["orders", "delayed", "transactions", "java4", "java5"],
+    "real": ["orders", "delayed", "transactions", "java4", "java5", "secured"],
     "main": ["send128", "rtt", "send1k", "send4k", "batch32", "conns256", "pull", "syncflush", "grpc-send", "grpc-receive"],
 }

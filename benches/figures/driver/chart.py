@@ -4,16 +4,16 @@ from html import escape
 from pathlib import Path
 
 from .documents import RMQ, Page
-from .results import Results
+from .results import Results, number
 
-CASES = ["send128", "three-send128", "conns256", "pull", "syncflush", "grpc-send"]
-SYSTEMS = [RMQ, "apache4", "apache5", "nats", "kafka", "floor"]
+CASES = ["java4", "java5", "secured", "orders", "delayed", "transactions", "bench", "send128"]
+SYSTEMS = [RMQ, "apache4", "apache5", "nats", "kafka"]
 # Sizes in pixels.
-MARGIN, PANEL, LABEL, BAR, ROW = 20, 420, 150, 180, 20
+MARGIN, PANEL, LABEL, BAR, ROW = 20, 430, 150, 140, 20
 STYLE = """
 text { font: 12px system-ui, sans-serif; fill: #1f2328 }
 .title { font-size: 15px } .title, .case, text.rmq { font-weight: 600 } .note { fill: #59636e }
-rect { fill: #9198a1 } rect.page { fill: #fff } rect.rmq { fill: #0969da } rect.floor { fill: none; stroke: #9198a1 }
+rect { fill: #9198a1 } rect.page { fill: #fff } rect.rmq { fill: #0969da }
 @media (prefers-color-scheme: dark) {
   text { fill: #f0f6fc } .note { fill: #9198a1 } rect.page { fill: #0d1117 } rect.rmq { fill: #4493f8 }
 }
@@ -30,10 +30,11 @@ def panel(page: Page, case: str, x: int, y: int) -> list[str]:
     for system, rate in rates.items():
         y += ROW
         width = max(1, BAR * rate / max(rates.values()))
+        cpu = number(page.results.value(system, case, "cpu_us"))
         parts += [
             text(x, y, system, page.word(system)),
             f'<rect x="{x + LABEL}" y="{y - 11}" width="{width:.1f}" height="14" class="{system}"/>',
-            text(x + LABEL + width + 6, y, system, page.cell(system, case, "rate")),
+            text(x + LABEL + width + 6, y, system, page.cell(system, case, "rate") + (cpu and f" · {cpu} µs")),
         ]
     return parts
 
@@ -47,7 +48,7 @@ def draw(page: Page) -> str:
         for column, case in enumerate(row):
             parts += panel(page, case, MARGIN + column * PANEL, y)
         y += ROW * (2 + max(len(page.measured(SYSTEMS, [case])) for case in row))
-    notes = [page.word("floor explained"), page.results.machine]
+    notes = [page.word("chart explained"), page.results.machine]
     if any("†" in part for part in parts):
         notes.append(page.word("not steady"))
     for note in notes:

@@ -20,8 +20,17 @@ from .processes import Failure, Process, free_port, listens, wait_until
 
 # one: one node. sync-flush: one node that flushes before it answers. old: one node for which all messages are old.
 # pair: a SYNC_MASTER with a slave. three: three replicas with an elected leader.
-# defaults: one node that rejects sends as early as it does by default.
-Setup = Literal["one", "sync-flush", "old", "pair", "three", "defaults"]
+# defaults: one node that rejects sends as early as it does by default. secured: the same with access control.
+# cleaning: the same, but it deletes each log file soon after it is full.
+Setup = Literal["one", "sync-flush", "old", "pair", "three", "defaults", "secured", "cleaning"]
+REJECTING_SETUPS = ("defaults", "secured", "cleaning")
+
+# The accounts of the setup `secured`. The secret of each is its name.
+APPLICATION, ADMINISTRATOR = "application", "administrator"
+ACCOUNTS = f"""accounts:
+- {{accessKey: {APPLICATION}, secretKey: {APPLICATION}, defaultTopicPerm: PUB|SUB, defaultGroupPerm: SUB}}
+- {{accessKey: {ADMINISTRATOR}, secretKey: {ADMINISTRATOR}, admin: true}}
+"""
 
 KINDS = ("rmq", "floor", "apache4", "apache5", "nats", "kafka")
 JVM_KINDS = ("apache4", "apache5", "kafka")
@@ -158,11 +167,15 @@ def broker_settings(cluster: Cluster, ports: list[int], number: int) -> dict[str
         "storePathRootDir": store,
         "storePathCommitLog": store / "commitlog",
     }
-    if cluster.setup != "defaults":
+    if cluster.setup not in REJECTING_SETUPS:
         # By default, sends that have waited 200 ms are rejected, and such a run would have no figure.
         settings |= {"waitTimeMillsInSendQueue": 10000, "osPageCacheBusyTimeOutMills": 10000}
     if cluster.setup == "sync-flush":
         settings["flushDiskType"] = "SYNC_FLUSH"
+    elif cluster.setup == "secured":
+        settings["aclEnable"] = "true"
+    elif cluster.setup == "cleaning":
+        settings |= {"fileReservedTime": 0, "deleteWhen": ";".join(f"{hour:02}" for hour in range(24))}
     elif cluster.setup == "old":
         settings["accessMessageInMemoryMaxRatio"] = 0
     elif cluster.setup == "pair":
@@ -197,6 +210,9 @@ def start_rocketmq(cluster: Cluster) -> None:
     ports = [free_port() for _ in range({"pair": 2, "three": 3}.get(cluster.setup, 1))]
     for number in range(len(ports)):
         name = f"broker{number}"
+        if cluster.setup == "secured":
+            (cluster.home / name / "conf").mkdir(parents=True)
+            (cluster.home / name / "conf/plain_acl.yml").write_text(ACCOUNTS)
         config = write_properties(cluster.home / f"{name}.properties", broker_settings(cluster, ports, number))
         cluster.spawn(name, rocketmq_command(cluster, "broker", name, config))
     cluster.wait_for_route("TBW102")

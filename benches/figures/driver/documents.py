@@ -80,22 +80,23 @@ class Page:
         others = [RMQ, "nats", "kafka"]
         return {
             "run": self.run(),
-            "real": self.by_figure(["orders", "delayed", "transactions"], ["rate", "cpu_us", "p99_us", "rejected"], ROCKETMQ),
+            "real": self.by_figure(["orders", "delayed", "transactions", "sustained"], ["rate", "cpu_us", "p99_us", "rejected"], ROCKETMQ),
             "rates": self.by_case(LOADS, "rate", "apache4"),
             "cpu": self.by_case(LOADS, "cpu_us", "floor"),
             "p99": self.by_case(LOADS, "p99_us", "apache4"),
             "threads": self.threads(),
             "delivery": self.by_figure(["latency", "groups1000", "consumers1000"], PERCENTILES, ROCKETMQ),
             "start": self.by_figure(["start"], ["start_secs", "idle_mib", "idle_cpu_ms"], [*ROCKETMQ, "nats", "kafka"]),
-            "java": self.by_figure(["java4", "java5"], ["rate", "cpu_us", "p50_us", "p99_us"], ROCKETMQ),
+            "java": self.by_figure(["java4", "secured", "java5"], ["rate", "cpu_us", "p99_us", "rejected"], ROCKETMQ),
+            "commands": self.by_figure(["bench", "produce", "produce-delay"], ["rate"], ROCKETMQ),
             "peers": self.by_figure(["send128", "rtt", "three-send128", "three-rtt"], ["rate", "cpu_us", "p50_us"], others),
             "scale": self.by_figure(
                 ["topics20k", "old-reader", "start100k"],
                 ["cpu_against_one_topic", "p99_alone_us", "p99_against_alone", "start_secs"],
-                [RMQ],
+                [RMQ, "floor"],
             ),
             "failover": self.by_figure(["rtt", "pair-rtt", "three-rtt"], ["p50_us", "p99_us"], [RMQ]),
-            "grpc": self.by_figure(GRPC_LOADS, ["rate", "cpu_us", "p99_us"], ROCKETMQ),
+            "grpc": self.by_figure(GRPC_LOADS, ["rate", "cpu_us", "p99_us", "p999_us"], ROCKETMQ),
         }
 
 

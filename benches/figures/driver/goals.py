@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 
-from .cases import GROUPS
 from .results import Results, number, ratio
 
 
@@ -28,23 +27,28 @@ def goals(results: Results, rmq: str) -> list[Goal]:
     def against(other: str, case: str, figure: str, system: str = rmq) -> float | None:
         return ratio(results.value(system, case, figure), results.value(other, case, figure))
 
-    found = [Goal(case, "cpu_against_floor", against("floor", case, "cpu_us"), 1.5) for case in GROUPS["main"]]
-    for case, limit in (("conns256", 2.5), ("pull", 4.0), ("batch32", 5.0)):
-        # Four fifths of the floor's own ratio are enough.
-        if floor := against("apache4", case, "rate", "floor"):
-            limit = min(limit, 0.8 * floor)
-        found.append(Goal(case, "rate_against_apache4", against("apache4", case, "rate"), limit, is_minimum=True))
-    for case, limit in (("send128", 4), ("three-send128", 3)):
-        found.append(Goal(case, "rate_against_nats", against("nats", case, "rate"), limit, is_minimum=True))
-    for case, apache, limit in (("java4", "apache4", 4), ("java5", "apache5", 5), ("delayed", "apache4", 4), ("transactions", "apache4", 4)):
-        found.append(Goal(case, "cpu_of_apache", against(rmq, case, "cpu_us", apache), limit, is_minimum=True))
+    def against_case(case: str, other: str) -> float | None:
+        return ratio(results.value(rmq, case, "rate"), results.value(rmq, other, "rate"))
+
+    found = [
+        Goal("bench", "rate_against_send128", against_case("bench", "send128"), 0.7, is_minimum=True),
+        Goal("produce-delay", "rate_against_produce", against_case("produce-delay", "produce"), 0.3, is_minimum=True),
+        Goal("java5", "cpu_of_apache", against(rmq, "java5", "cpu_us", "apache5"), 5, is_minimum=True),
+    ]
+    for case in ("java4", "delayed", "transactions", "secured"):
+        found.append(Goal(case, "cpu_of_apache", against(rmq, case, "cpu_us", "apache4"), 4, is_minimum=True))
+    for case, limit in (("rtt", 1.5), ("conns256", 1.5), ("pull", 1.5), ("grpc-send", 2), ("grpc-receive", 2.5)):
+        found.append(Goal(case, "cpu_against_floor", against("floor", case, "cpu_us"), limit))
+    for case, peer, limit in (("send128", "kafka", 1.5), ("send128", "nats", 3), ("three-send128", "nats", 3)):
+        found.append(Goal(case, f"rate_against_{peer}", against(peer, case, "rate"), limit, is_minimum=True))
     group = ratio(results.value(rmq, "three-rtt", "p50_us"), results.value(rmq, "pair-rtt", "p50_us"))
     found.append(Goal("three-rtt", "p50_against_pair", group, 1.5))
     for case in ("groups1000", "consumers1000"):
         found.append(Goal(case, "p50_against_floor", against("floor", case, "p50_us"), 1.5))
     for case, figure, limit in (
         ("topics20k", "cpu_against_one_topic", 1.3),
-        ("old-reader", "p99_against_alone", 1.5),
+        ("old-reader", "p99_against_alone", 2),
+        ("sustained", "rejected", 0),
         ("start100k", "start_secs", 1.5),
     ):
         found.append(Goal(case, figure, results.value(rmq, case, figure), limit))

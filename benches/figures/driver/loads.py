@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from . import tools
-from .clusters import Cluster
+from .clusters import REJECTING_SETUPS, Cluster
 from .processes import Failure, Process
 
 # Seconds after which a load counts as hung, in addition to its own duration.
@@ -31,8 +31,10 @@ class Sample:
 class Turn:
     """The loads of one system in one case: the warm-up, and then the measured run."""
 
-    def __init__(self, cluster: Cluster, profile: Path | None) -> None:
+    def __init__(self, cluster: Cluster, rmq: Path, profile: Path | None) -> None:
         self.cluster = cluster
+        # The binary whose commands serve as clients.
+        self.rmq = rmq
         # The file for the profile of the last measured load.
         self.profile = profile
         self.is_warm_up = True
@@ -52,6 +54,14 @@ class Turn:
     def load(self, kind: str, secs: float, **options: object) -> Sample:
         """Runs `figures load KIND`."""
         return self.observe(self.start(self.cluster.load_command(kind, secs=secs, **options)), secs)
+
+    def command(self, *words: object) -> str:
+        """Runs a command of rmq on the cluster, and returns its output."""
+        client = self.start([self.rmq, "-n", f"127.0.0.1:{self.cluster.namesrv_port}", *words])
+        output: str = client.child.communicate(timeout=PATIENCE)[0]
+        if client.child.returncode != 0:
+            client.check()
+        return output
 
     def java_load(self, name: str, secs: float, *arguments: object) -> Sample:
         """Runs a load in java/. The JVM stays for the whole turn, so that it is warmed up too."""
@@ -81,7 +91,7 @@ class Turn:
         self.rate = messages / result["secs"]
         figures = {"rate": self.rate, "cpu_us": (cpu - cpu_before) / messages * 1e6, "secs": result["secs"]}
         figures |= {key: result[key] for key in ("p50_us", "p99_us", "p999_us")}
-        if self.cluster.setup == "defaults":
+        if self.cluster.setup in REJECTING_SETUPS:
             figures["rejected"] = result["rejected"]
         return Sample(figures, {name: ns / messages / 1e3 for name, ns in (threads - threads_before).items()}, error)
 

@@ -42,7 +42,7 @@ class Plan:
         try:
             for position, case in enumerate(self.cases):
                 systems = [system for system in self.systems if system.kind in case.kinds]
-                for system in systems * self.rounds:
+                for system in systems * (1 if case.is_long else self.rounds):
                     yield system, case, self.take_turn(system, case)
                 for system, setup in list(self.running):
                     if not any(system.kind in c.kinds and setup == c.setup for c in self.cases[position + 1 :]):
@@ -64,7 +64,8 @@ class Plan:
                 self.running[key] = Cluster(system, case.setup, self.scratch)
                 self.running[key].start()
             profile = self.profiles / f"{case.name}.{system.name}" if self.profiles and system.kind == "rmq" else None
-            with closing(Turn(self.running[key], profile)) as turn:
+            rmq = next((s.binary for s in [system, *reversed(self.systems)] if s.kind == "rmq"), Path("rmq"))
+            with closing(Turn(self.running[key], rmq, profile)) as turn:
                 sample = self.measure(turn, case)
         except (Failure, OSError, subprocess.TimeoutExpired) as failure:
             sample = Sample({}, error=str(failure))

@@ -13,6 +13,8 @@ import java.util.concurrent.atomic.AtomicLong;
 abstract class Load {
     /** Threads that send in the loads with RocketMQ's clients. */
     static final int SENDERS = 16;
+    static final byte[] BODY = new byte[1024];
+    static final String TAG = "paid";
     private static final long PATIENCE_NS = 60_000_000_000L;
 
     /** Messages that the consumer has received since the start of the program. */
@@ -20,6 +22,7 @@ abstract class Load {
     private final List<Long> times = new ArrayList<>();
     private long acknowledged;
     private int errors;
+    private int rejected;
     private String firstError = "";
 
     /** Sends until {@code deadline}, a value of System.nanoTime, and waits for all answers. */
@@ -30,11 +33,17 @@ abstract class Load {
         return consumed.get();
     }
 
+    static String newKey() {
+        return "order-" + System.nanoTime();
+    }
+
     /** Records the answer to a send that began at {@code began}. */
     synchronized void record(long began, Exception error) {
         if (error == null) {
             times.add(System.nanoTime() - began);
             acknowledged++;
+        } else if (error.toString().contains("start flow control") || String.valueOf(error.getCause()).contains("start flow control")) {
+            rejected++;
         } else if (errors++ == 0) {
             firstError = error.toString().replaceAll("[\"\\\\\\p{Cntrl}]", " ");
         }
@@ -100,10 +109,12 @@ abstract class Load {
     private synchronized void report(double seconds) {
         times.sort(null);
         System.out.printf(Locale.ROOT,
-            "{\"messages\":%d,\"secs\":%f,\"p50_us\":%.1f,\"p99_us\":%.1f,\"p999_us\":%.1f,\"errors\":%d,\"first_error\":\"%s\"}%n",
-            times.size(), seconds, percentile(0.5), percentile(0.99), percentile(0.999), errors, firstError);
+            "{\"messages\":%d,\"secs\":%f,\"p50_us\":%.1f,\"p99_us\":%.1f,\"p999_us\":%.1f,"
+                + "\"rejected\":%d,\"errors\":%d,\"first_error\":\"%s\"}%n",
+            times.size(), seconds, percentile(0.5), percentile(0.99), percentile(0.999), rejected, errors, firstError);
         times.clear();
         errors = 0;
+        rejected = 0;
     }
 
     private double percentile(double share) {

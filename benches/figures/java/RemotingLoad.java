@@ -1,19 +1,25 @@
+import org.apache.rocketmq.acl.common.AclClientRPCHook;
+import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendStatus;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 
-/** RemotingLoad NAMESRV TOPIC: a producer and a push consumer of RocketMQ 4. The topic must be empty. */
+/**
+ * RemotingLoad NAMESRV TOPIC [ACCOUNT]: a producer and a push consumer of RocketMQ 4. The topic must be empty. With an
+ * account, whose secret is its name, they use TLS and sign their requests.
+ */
 public class RemotingLoad extends Load {
     private final DefaultMQProducer producer;
     private final String topic;
 
-    RemotingLoad(String namesrv, String topic) throws Exception {
+    RemotingLoad(String namesrv, String topic, AclClientRPCHook signer) throws Exception {
         this.topic = topic;
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(topic);
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(topic, signer, new AllocateMessageQueueAveragely());
         consumer.setNamesrvAddr(namesrv);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(topic, "*");
@@ -22,7 +28,7 @@ public class RemotingLoad extends Load {
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
         consumer.start();
-        producer = new DefaultMQProducer(topic);
+        producer = new DefaultMQProducer(topic, signer);
         producer.setNamesrvAddr(namesrv);
         // A retry would hide an error.
         producer.setRetryTimesWhenSendFailed(0);
@@ -32,7 +38,7 @@ public class RemotingLoad extends Load {
     @Override
     void send(int thread, long deadline) {
         repeat(deadline, () -> {
-            SendStatus status = producer.send(new Message(topic, new byte[128])).getSendStatus();
+            SendStatus status = producer.send(new Message(topic, TAG, newKey(), BODY)).getSendStatus();
             if (status != SendStatus.SEND_OK) {
                 throw new IllegalStateException(status.name());
             }
@@ -41,6 +47,9 @@ public class RemotingLoad extends Load {
     }
 
     public static void main(String[] arguments) {
-        serve(SENDERS, () -> new RemotingLoad(arguments[0], arguments[1]));
+        boolean isSecured = arguments.length > 2;
+        System.setProperty("tls.enable", String.valueOf(isSecured));
+        AclClientRPCHook signer = isSecured ? new AclClientRPCHook(new SessionCredentials(arguments[2], arguments[2])) : null;
+        serve(SENDERS, () -> new RemotingLoad(arguments[0], arguments[1], signer));
     }
 }

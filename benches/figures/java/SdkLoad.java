@@ -3,16 +3,16 @@ import org.apache.rocketmq.client.apis.ClientConfiguration;
 import org.apache.rocketmq.client.apis.ClientServiceProvider;
 import org.apache.rocketmq.client.apis.consumer.ConsumeResult;
 import org.apache.rocketmq.client.apis.consumer.FilterExpression;
-import org.apache.rocketmq.client.apis.message.Message;
 import org.apache.rocketmq.client.apis.producer.Producer;
 
 /** SdkLoad ENDPOINT TOPIC: a producer and a push consumer of the gRPC SDK of RocketMQ 5. The topic must be empty. */
 public class SdkLoad extends Load {
     private final Producer producer;
-    private final Message message;
+    private final ClientServiceProvider provider = ClientServiceProvider.loadService();
+    private final String topic;
 
     SdkLoad(String endpoint, String topic) throws Exception {
-        ClientServiceProvider provider = ClientServiceProvider.loadService();
+        this.topic = topic;
         ClientConfiguration configuration = ClientConfiguration.newBuilder().setEndpoints(endpoint).enableSsl(false).build();
         provider.newPushConsumerBuilder()
             .setClientConfiguration(configuration)
@@ -25,12 +25,12 @@ public class SdkLoad extends Load {
             .build();
         // A retry would hide an error.
         producer = provider.newProducerBuilder().setClientConfiguration(configuration).setTopics(topic).setMaxAttempts(1).build();
-        message = provider.newMessageBuilder().setTopic(topic).setBody(new byte[128]).build();
     }
 
     @Override
     void send(int thread, long deadline) {
-        repeat(deadline, () -> producer.send(message));
+        repeat(deadline, () -> producer.send(
+            provider.newMessageBuilder().setTopic(topic).setTag(TAG).setKeys(newKey()).setBody(BODY).build()));
     }
 
     public static void main(String[] arguments) {

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::connection::{Connection, describe};
+use super::sends::Producer;
 use super::tally::{Tally, join, measure};
 use super::{Options, QUEUES, now_ms, pulls};
 use crate::Result;
-use crate::wire::frame::{self, Frame, put_oneway, put_request};
+use crate::wire::frame::{self, Frame, put_oneway};
 
 /// Time after the last send at which a missing message counts as lost.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -46,20 +47,25 @@ pub async fn run(options: &'static Options) -> Result<Tally> {
 }
 
 async fn produce(options: &Options, mut connection: Connection, number: usize) -> Result<Tally> {
-    let (body, deadline) = (vec![b'x'; options.size], options.deadline());
-    let (prefix, mut requests) = (format!("{:012X}{number:04X}", now_ms()), 0..);
-    let id_of = |request: i64| format!("{prefix}{request:016X}");
+    let (producer, began, deadline) =
+        (Producer::new(options, number), Instant::now(), options.deadline());
+    // With a fixed rate, the time of a send counts from the moment at which it is due.
+    let pace = options.rate.map(|rate| Duration::from_secs(options.connections as u64) / rate);
+    let due = |request: i64| pace.map_or_else(Instant::now, |pace| began + pace * request as u32);
+    let mut next = 0;
     let (mut tally, mut in_flight, mut halves) = (Tally::default(), HashMap::new(), Vec::new());
     loop {
-        let room = if Instant::now() < deadline { options.window - in_flight.len() } else { 0 };
-        for request in requests.by_ref().take(room) {
-            put_send(&mut connection.out, options, (request, &id_of(request)), &body);
-            in_flight.insert(request, Instant::now());
+        while in_flight.len() < options.window && due(next) <= Instant::now().min(deadline) {
+            put_send(&mut connection.out, options, &producer, next);
+            in_flight.insert(next, due(next));
+            next += 1;
             connection.flush().await?;
         }
-        if in_flight.is_empty() {
+        let is_over = due(next) > deadline;
+        if is_over && in_flight.is_empty() {
             return Ok(tally);
         }
+        let has_room = !is_over && in_flight.len() < options.window;
         let exchange = connection.exchange(|answer| {
             match (in_flight.remove(&answer.opaque()), answer.code()) {
                 (Some(sent), frame::SUCCESS) => {
@@ -72,29 +78,28 @@ async fn produce(options: &Options, mut connection: Connection, number: usize) -
                 _ => tally.fail(|| describe(answer)),
             }
         });
-        exchange.await?;
+        if has_room {
+            tokio::time::timeout_at(due(next).into(), exchange).await.unwrap_or(Ok(()))?;
+        } else {
+            exchange.await?;
+        }
         for (request, offsets) in halves.drain(..) {
             let offsets = offsets.ok_or("an answer lacks the offsets of its message")?;
-            put_commit(&mut connection.out, &id_of(request), offsets);
+            put_commit(&mut connection.out, &producer.id(request), offsets);
             connection.flush().await?;
         }
     }
 }
 
-fn put_send(out: &mut Vec<u8>, options: &Options, (request, id): (i64, &str), body: &[u8]) {
+fn put_send(out: &mut Vec<u8>, options: &Options, producer: &Producer, request: i64) {
     let (flags, more) = match options.messages {
         Messages::Plain => (0, ""),
         Messages::Delayed => (0, r"DELAY\u00011\u0002"),
         Messages::Transactions => (4, r"TRAN_MSG\u0001true\u0002PGROUP\u0001loadgen\u0002"),
     };
-    let (topic, queue, born_ms) = (&options.topic, request as usize % QUEUES, now_ms());
-    let fields = format_args!(
-        "\"a\":\"loadgen\",\"b\":\"{topic}\",\"c\":\"TBW102\",\"d\":\"4\",\"e\":\"{queue}\",\
-         \"f\":\"{flags}\",\"g\":\"{born_ms}\",\"h\":\"0\",\"j\":\"0\",\"k\":\"false\",\"m\":\"false\",\
-         \"i\":\"UNIQ_KEY\\u0001{id}\\u0002WAIT\\u0001true\\u0002TAGS\\u0001paid\\u0002\
-         KEYS\\u0001order-{id}\\u0002{more}\""
-    );
-    put_request(out, frame::SEND, request, fields, body);
+    let (queue, id) = ((&*options.topic, request as usize % QUEUES), producer.id(request));
+    let properties = format_args!(r"TAGS\u0001paid\u0002KEYS\u0001order-{id}\u0002{more}");
+    producer.put_with(out, request, queue, now_ms(), (flags, properties));
 }
 
 /// The offsets of a stored message in its queue and in the log. The second one ends its id.

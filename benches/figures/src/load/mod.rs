@@ -72,9 +72,9 @@ pub struct Options {
     /// Stop after this time [seconds]
     #[arg(long, default_value_t = 5.0)]
     secs: f64,
-    /// Messages per second
-    #[arg(long, default_value_t = 1000)]
-    rate: u32,
+    /// Messages per second [default: 1000; for the application: as many as possible]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: Option<u32>,
     /// Pull the same messages again until the time is over
     #[arg(long)]
     repeat: bool,

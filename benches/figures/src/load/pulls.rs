@@ -93,7 +93,7 @@ pub async fn read_stored(options: &'static Options) -> Result<Tally> {
     measure(join(tasks)).await
 }
 
-/// Connects to each queue. The result reads the new messages, and adds their number to `counter`.
+/// Notes the end of each queue. Returns a future that reads all later messages, and counts them in `counter`.
 pub async fn count_arrivals(
     options: &'static Options,
     counter: watch::Sender<usize>,

@@ -25,8 +25,9 @@ pub struct Schedule {
 
 impl Schedule {
     pub fn new(options: &Options) -> Self {
-        let messages = (options.secs * f64::from(options.rate)).ceil() as usize;
-        Self { start: Instant::now() + LEAD, rate: options.rate, messages }
+        let rate = options.rate.unwrap_or(1000);
+        let messages = (options.secs * f64::from(rate)).ceil() as usize;
+        Self { start: Instant::now() + LEAD, rate, messages }
     }
 
     pub fn due(&self, number: usize) -> Instant {

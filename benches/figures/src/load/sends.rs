@@ -1,6 +1,7 @@
 //! Sends messages with the remoting protocol, with a fixed number of requests in flight.
 
 use std::collections::HashMap;
+use std::fmt::Arguments;
 use std::time::Instant;
 
 use super::connection::{Connection, describe};
@@ -28,12 +29,28 @@ impl Producer {
         Self { is_batch, body, id_prefix: format!("{:012X}{connection:04X}", now_ms()) }
     }
 
-    pub fn put(&self, out: &mut Vec<u8>, opaque: i64, (topic, queue): (&str, usize), born_ms: u64) {
+    pub fn id(&self, opaque: i64) -> String {
+        format!("{}{opaque:016X}", self.id_prefix)
+    }
+
+    pub fn put(&self, out: &mut Vec<u8>, opaque: i64, queue: (&str, usize), born_ms: u64) {
+        self.put_with(out, opaque, queue, born_ms, (0, format_args!("")));
+    }
+
+    /// Like [`Producer::put`], with system flags and further properties.
+    pub fn put_with(
+        &self,
+        out: &mut Vec<u8>,
+        opaque: i64,
+        (topic, queue): (&str, usize),
+        born_ms: u64,
+        (flags, properties): (u8, Arguments),
+    ) {
         let Self { is_batch, body, id_prefix } = self;
         let fields = format_args!(
             "\"a\":\"loadgen\",\"b\":\"{topic}\",\"c\":\"TBW102\",\"d\":\"4\",\"e\":\"{queue}\",\
-             \"f\":\"0\",\"g\":\"{born_ms}\",\"h\":\"0\",\
-             \"i\":\"UNIQ_KEY\\u0001{id_prefix}{opaque:016X}\\u0002WAIT\\u0001true\\u0002\",\
+             \"f\":\"{flags}\",\"g\":\"{born_ms}\",\"h\":\"0\",\
+             \"i\":\"UNIQ_KEY\\u0001{id_prefix}{opaque:016X}\\u0002WAIT\\u0001true\\u0002{properties}\",\
              \"j\":\"0\",\"k\":\"false\",\"m\":\"{is_batch}\""
         );
         let code = if *is_batch { frame::SEND_BATCH } else { frame::SEND };
