@@ -30,17 +30,20 @@ use super::administration::export::{
 use super::administration::find::Find;
 use super::administration::group::{
     clients::GroupClients, create::GroupCreate, delete::GroupDelete, describe::GroupDescribe,
-    lag::GroupLag, list::GroupList, progress::GroupProgress, running_info::GroupRunningInfo,
+    keep::GroupKeep, lag::GroupLag, list::GroupList, progress::GroupProgress,
+    running_info::GroupRunningInfo,
 };
 use super::administration::kv::{delete::KvDelete, get::KvGet, list::KvList, put::KvPut};
 use super::administration::namesrv_config::{get::NamesrvConfigGet, set::NamesrvConfigSet};
 use super::administration::offset::{
     clone::OffsetClone, reset::OffsetReset, show::OffsetShow, skip::OffsetSkip,
 };
+use super::administration::policies::limit::{LimitList, LimitSet};
 use super::administration::stats::Stats;
 use super::administration::topic::{
     clusters::TopicClusters, create::TopicCreate, delete::TopicDelete, describe::TopicDescribe,
-    list::TopicList, order::TopicOrder, perm::TopicPerm, route::TopicRoute, status::TopicStatus,
+    list::TopicList, order::TopicOrder, perm::TopicPerm, purge::TopicPurge,
+    retention::TopicRetention, route::TopicRoute, sizes::TopicSizes, status::TopicStatus,
     update::TopicUpdate,
 };
 use super::cli::command::Command;
@@ -158,6 +161,9 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<TopicUpdate>             ("topic update",             "updateTopic"),
         command::<TopicPerm>               ("topic perm",               "updateTopicPerm").hidden(),
         command::<TopicOrder>              ("topic order",              "updateOrderConf"),
+        view::<TopicSizes>                 ("topic sizes",              ""),
+        command::<TopicRetention>          ("topic retention",          ""),
+        command::<TopicPurge>              ("topic purge",              ""),
         command::<TopicDelete>             ("topic delete",             "deleteTopic"),
         view::<GroupList>                  ("group list",               ""),
         view::<GroupLag>                   ("group lag",                ""),
@@ -168,8 +174,11 @@ const SECTIONS: &[(&str, &[Row])] = &[
         view::<GroupLosses>                ("group losses",             ""),
         command::<GroupAcknowledge>        ("group acknowledge",        ""),
         command::<GroupUnblock>            ("group unblock",            ""),
+        command::<GroupKeep>               ("group keep",               ""),
         command::<GroupCreate>             ("group create",             "updateSubGroup"),
         command::<GroupDelete>             ("group delete",             "deleteSubGroup"),
+        view::<LimitList>                  ("limit list",               ""),
+        command::<LimitSet>                ("limit set",                ""),
         view::<ClientList>                 ("client list",              ""),
         view::<OffsetShow>                 ("offset show",              ""),
         command::<OffsetReset>             ("offset reset",             "resetOffsetByTime"),
@@ -246,6 +255,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("export",         "Export a cluster file, or the metadata, settings and metrics of a cluster"),
     ("group",          "Show the lag and members of consumer groups, and manage them"),
     ("kv",             "Manage the key-value configuration of the name servers"),
+    ("limit",          "Limit the rates of topics, consumer groups and accounts"),
     ("message",        "Look at stored messages; trace, resend and recall them"),
     ("namesrv-config", "Show and change the settings of running name servers"),
     ("offset",         "Move consumer groups, to consume messages again or skip them"),

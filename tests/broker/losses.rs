@@ -81,7 +81,7 @@ impl Shop {
         self.ok(keep(72)).await;
     }
 
-    async fn pop(&self, count: i32) -> Frame {
+    pub async fn pop(&self, count: i32) -> Frame {
         let fields = format!(
             "consumerGroup=g,topic=T,queueId=0,maxMsgNums={count},invisibleTime=600000,pollTime=0,bornTime=0,initMode=0"
         );
@@ -102,7 +102,7 @@ pub async fn survey(peer: &Peer, group: &str) -> Value {
 }
 
 /// Waits until the ledger of `g` has these entries. One that is not acknowledged ends with `!`.
-async fn expect(peer: &Peer, expected: &[&str]) {
+pub async fn expect(peer: &Peer, expected: &[&str]) {
     let mut wait = Wait::begin();
     loop {
         let group = survey(peer, "g").await;

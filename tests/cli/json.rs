@@ -40,6 +40,8 @@ const OF_CLUSTERS: &[Use] = &[
     plain("topic status", "Busy"),
     plain("topic describe", "Busy"),
     plain("topic clusters", "Busy"),
+    plain("topic sizes", ""),
+    plain("limit list", ""),
     plain("find", "busy"),
     plain("client list", ""),
     plain("group list", ""),
@@ -123,8 +125,10 @@ fn busy() -> (World, [Client; 2], String) {
     let sent: Value = serde_json::from_slice(&sent).expect("JSON");
     let id = sent[0]["msgId"].as_str().expect("an id").to_owned();
     let member = world.command(&["consume", "Busy", "--group", "busy", "--from", "first"]).spawn();
+    let member = Client(member.expect("rmq starts"));
     for line in [
         "group create skipping",
+        "limit set topic Busy --receive-messages 9000",
         "offset reset skipping Busy --to first --yes --new",
         "offset reset skipping Busy --to last --yes",
     ] {
@@ -135,7 +139,7 @@ fn busy() -> (World, [Client; 2], String) {
     let mut producer = Client(producer.expect("rmq starts"));
     let input = producer.0.stdin.as_mut().expect("a pipe");
     std::io::Write::write_all(input, b"more\n").expect("rmq reads");
-    (world, [Client(member.expect("rmq starts")), producer], id)
+    (world, [member, producer], id)
 }
 
 /// Returns the output of a view as soon as it is not empty: brokers index messages and add members

@@ -37,6 +37,7 @@ mod messaging;
 mod mqadmin;
 mod mqadmin_for_apache;
 mod offsets;
+mod policies;
 mod released;
 mod shims;
 mod standalone;
@@ -82,6 +83,12 @@ fn plain() {
 fn cluster() {
     let world = World::with_cluster();
     cases(&world).case("tests/cli/cluster/*.trycmd").run();
+}
+
+#[test]
+fn keep_purge_and_limit() {
+    let world = World::with_cluster();
+    cases(&world).case("tests/cli/policies/*.trycmd").run();
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::support::waiting::until;
 use crate::world::World;
 
 /// The exit code, and all that is printed.
-fn run(world: &World, line: &str) -> (i32, String) {
+pub fn run(world: &World, line: &str) -> (i32, String) {
     let output = world.rmq(&line.split(' ').collect::<Vec<_>>());
     (
         output.status.code().unwrap(),
@@ -17,7 +17,7 @@ fn run(world: &World, line: &str) -> (i32, String) {
     )
 }
 
-fn rows(world: &World, line: &str) -> Vec<Value> {
+pub fn rows(world: &World, line: &str) -> Vec<Value> {
     serde_json::from_str(&world.ok(&format!("{line} -o json"))).unwrap()
 }
 

@@ -65,3 +65,15 @@ pub fn committed(group: &str, (topic, id): (&str, i32)) -> Request {
     let fields = format!("consumerGroup={group},topic={topic},queueId={id}");
     request(RequestCode::QueryConsumerOffset, &fields)
 }
+
+/// Changes the policies of `owner`, such as `topic T`.
+pub fn set_policy(owner: &str, changes: &str) -> Request {
+    let (kind, name) = owner.split_once(' ').unwrap();
+    let mut request = request(51_131.into(), &format!("ownerKind={kind},owner={name}"));
+    request.fields.set("attributes", changes);
+    request
+}
+
+pub fn purge(fields: &str) -> Request {
+    request(51_129.into(), fields)
+}

@@ -12,5 +12,6 @@ pub mod group;
 pub mod kv;
 pub mod namesrv_config;
 pub mod offset;
+pub(crate) mod policies;
 pub mod stats;
 pub mod topic;

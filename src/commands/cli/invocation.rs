@@ -187,6 +187,19 @@ impl Cli {
         result
     }
 
+    /// Like [`Cli::inquire`] for `work` that then changes the servers which have answered.
+    pub(crate) fn inquire_and_change(
+        &self,
+        is_preview: bool,
+        work: impl AsyncFnOnce(Admin) -> CommandResult,
+    ) -> CommandResult {
+        self.inquire(work)?;
+        if is_preview {
+            self.out.only_warn_of_gaps();
+        }
+        Ok(())
+    }
+
     /// Runs a short task on this thread. Ctrl-C cancels the task, and the exit code is 130.
     pub fn block_on<T>(&self, task: impl Future<Output = CommandResult<T>>) -> CommandResult<T> {
         result_of(Box::pin(task), |task| run_here(Box::pin(until_ctrl_c(task))))

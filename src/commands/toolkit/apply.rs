@@ -20,6 +20,7 @@ use crate::engine::admin::toolkit::apply::ClusterFile;
 use crate::engine::admin::toolkit::apply::files::{FileError, Wanted};
 use crate::engine::admin::toolkit::apply::plan::{Action, Change, Difference, Plan};
 use crate::engine::client::error::ClientError;
+use crate::engine::protocol::bodies::policy::Owner;
 use crate::engine::util::generics::SortIndirect;
 
 const FILE_HELP: &str = "\
@@ -100,6 +101,10 @@ impl Command for Apply {
             self.check_queues(&plan)?;
             confirm_stranding(cli, &plan.stranding, false)?;
             confirm_deletions(cli, &plan, &wanted)?;
+            if !plan.expiring.is_empty() {
+                let names = Vec::from_iter(plan.expiring.iter().map(Owner::to_string)).join(", ");
+                cli.confirm(&format!("Let the messages of {names} expire sooner?"))?;
+            }
             let rows = make(cli, &admin, &plan).await;
             cli.out.list(&rows)?;
             verify(&admin, (&target, &wanted, self.prune), &rows).await

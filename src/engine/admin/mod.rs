@@ -53,7 +53,7 @@ pub struct Admin {
     gaps: Option<Arc<Mutex<Gaps>>>,
 }
 
-/// Sentences about what the results of an inquiry lack.
+/// Why the results of an inquiry are incomplete. Each entry is a sentence for the user.
 #[derive(Default)]
 pub(crate) struct Gaps {
     /// What could not be found out.

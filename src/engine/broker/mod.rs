@@ -50,6 +50,7 @@ use self::parts::waiting::lanes::BlockingLanes;
 use self::parts::waiting::long_poll::LongPolls;
 use self::stats::Stats;
 use crate::engine::broker::parts::audit::Audit;
+use crate::engine::broker::parts::limiters::Limiters;
 use crate::engine::broker::stats::paces::Paces;
 use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
@@ -99,6 +100,8 @@ pub struct Broker {
     pub stats: Arc<Stats>,
     /// How fast the consumer groups finish messages.
     paces: Paces,
+    /// How much of each rate limit is used.
+    limiters: Limiters,
     /// Who has changed what, and who was refused.
     audit: Arc<Audit>,
     tls: Arc<ServerTls>,
@@ -114,6 +117,8 @@ pub struct Broker {
     long_polls: Arc<LongPolls>,
     /// Memory for requests that wait for the answer of another client.
     relayed: Room,
+    /// Memory for answers that wait for a rate limit.
+    held_answers: Room,
     /// Requests that wait for a thread that may access files.
     blocking: BlockingLanes,
     /// Creates ids for the messages stored here. The ids contain the address of the broker.

@@ -256,7 +256,7 @@ pub(in crate::engine) fn unreadable_body(
 }
 
 /// Returns `None` if a server answered with `code`, and otherwise the value or error in `outcome`.
-pub(in crate::engine) fn none_on<T>(code: ResponseCode, outcome: Result<T>) -> Result<Option<T>> {
+pub(crate) fn none_on<T>(code: ResponseCode, outcome: Result<T>) -> Result<Option<T>> {
     match outcome {
         Ok(value) => Ok(Some(value)),
         Err(ClientError::Broker { code: answered, .. }) if answered == code => Ok(None),

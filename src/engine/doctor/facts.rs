@@ -9,6 +9,7 @@ use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use crate::engine::protocol::bodies::policy::PoliciesOnBroker;
 use crate::engine::protocol::bodies::stats::{ConsumeStats, OffsetWrapper};
 use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
@@ -199,6 +200,7 @@ impl Facts {
 #[derive(Debug, Default)]
 pub(super) struct Further {
     pub groups: BTreeMap<GroupName, GroupState>,
+    pub policies: Vec<(BrokerAt, PoliciesOnBroker)>,
     /// Brokers that are gone without unregistering.
     pub vanished: Vec<AbsentBroker>,
     /// Brokers that have unregistered a moment ago.

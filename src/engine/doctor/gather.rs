@@ -60,10 +60,20 @@ pub(super) async fn gather(admin: &Admin, seen: &[AbsentBroker]) -> Result<(Fact
 }
 
 async fn further(admin: &Admin, facts: &Facts, survey: Survey, seen: &[AbsentBroker]) -> Further {
-    let mut further = Further { groups: survey.groups, ..Further::default() };
+    let masters = Vec::from_iter(
+        facts.told().map(|(broker, _)| broker.at.clone()).filter(BrokerAt::is_master),
+    );
+    let mut further = Further {
+        groups: survey.groups,
+        policies: admin.policies(&masters).await,
+        ..Further::default()
+    };
     for (address, answer) in admin.survey_name_servers().await {
         let Some(own) = admin.or_gap(answer).flatten() else { continue };
         further.is_remembered = true;
+        if own.has_forgotten {
+            admin.note_gap(&forgotten_by(&address));
+        }
         further.vanished.extend(own.vanished);
         further.stopped.extend(own.stopped);
         further.certificates.extend(own.certificate_expires.map(|time| (address, time)));
@@ -289,4 +299,11 @@ async fn look_again(
         }
     }
     Some(found)
+}
+
+/// The gap for a name server whose list of vanished brokers was unreadable.
+fn forgotten_by(name_server: &str) -> String {
+    format!(
+        "{name_server} cannot read its list of vanished brokers; remove the file that its log names, and restart it"
+    )
 }

@@ -39,7 +39,7 @@ pub struct Examination {
 /// # Errors
 /// No name server answers.
 pub async fn examine(admin: &Admin, wanted: impl Fn(&Rule) -> bool) -> Result<Examination> {
-    Ok(check_up(admin.session().config.clone(), wanted, &[]).await?.examination)
+    Ok(check_up(admin.session().config.clone(), wanted, Ok(Vec::new())).await?.examination)
 }
 
 /// An examination, and the brokers that it has met.
@@ -50,13 +50,15 @@ pub(crate) struct Checkup {
     pub(crate) seen: Vec<AbsentBroker>,
 }
 
-/// Like [`examine`]. `seen` is from an earlier call.
+/// Like [`examine`]. `seen` is from an earlier call, or says why that result cannot be read.
 pub(crate) async fn check_up(
     config: ClientConfig,
     wanted: impl Fn(&Rule) -> bool,
-    seen: &[AbsentBroker],
+    seen: std::result::Result<Vec<AbsentBroker>, String>,
 ) -> Result<Checkup> {
-    let (facts, further) = gather::gather(&Admin::for_inquiry(config), seen).await?;
+    let (unreadable, seen) = (seen.as_ref().err(), seen.as_deref().unwrap_or_default());
+    let (facts, mut further) = gather::gather(&Admin::for_inquiry(config), seen).await?;
+    further.gaps.extend(unreadable.filter(|_| !further.is_remembered).cloned());
     let examination =
         Examination { findings: findings(&facts, &further, wanted), counts: facts.counts() };
     let present = facts.told().map(|(broker, told)| {

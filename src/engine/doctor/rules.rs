@@ -4,7 +4,8 @@
 //! provides. Thresholds are defined next to the checks.
 
 use super::checks::{
-    absences, backlogs, brokers, damage, groups, losses, name_servers, replication, topics,
+    absences, backlogs, brokers, damage, groups, losses, name_servers, policies, replication,
+    topics,
 };
 use super::facts::Facts;
 use super::rule::{Hit, Rule};
@@ -36,6 +37,8 @@ pub(super) const FURTHER: &[(&str, FurtherCheck)] = &[
     ("queue-stranded", losses::stranded),
     ("group-expiring", losses::expiring),
     ("queue-blocked", losses::blocked),
+    ("group-holds-disk", policies::holds),
+    ("limit-reached", policies::limits),
 ];
 
 /// Returns the rule with this code. Ignores upper and lower case.
@@ -196,8 +199,16 @@ pub static RULES: &[Rule] = &[
         "`rmq topic update <TOPIC> --read-queues <COUNT>` makes them readable; `rmq group acknowledge <GROUP>` gives them up"),
     rule("group-expiring", further_only,
         "Messages will be deleted before a consumer group has read them",
-        "Brokers delete log files after fileReservedTime, and earlier when the disk fills, whether or not they were read.",
+        "Brokers delete log files after fileReservedTime, and earlier when the disk fills, whether or not they were read. A topic can have a shorter retention. On rmq, a group can be marked to keep its unread messages.",
         "Start or add consumers. To gain time, free disk space, or run `rmq broker config set fileReservedTime=<HOURS> --broker <BROKER>`"),
+    rule("group-holds-disk", further_only,
+        "A consumer group keeps log files from being deleted",
+        "The group is marked to keep its unread messages, and does not keep up. On a full disk, the broker refuses all sends, or deletes these messages if deleteUnreadWhenDiskFull is true.",
+        "Start or add consumers, or enlarge the disk. `rmq group keep <GROUP> --off` lets the messages expire"),
+    rule("limit-reached", further_only,
+        "A rate limit is reached",
+        "In the last minute, clients have sent or received faster than an operator allows.",
+        "Slow down the clients, or raise the limit. `rmq limit list` shows all limits, and `rmq limit set --help` how to change one"),
     rule("group-offline", groups::offline,
         "A consumer group has a lag and no members online",
         "Its consumers are down, or connected to another cluster.",

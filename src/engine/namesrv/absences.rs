@@ -37,6 +37,8 @@ struct Saved {
 pub struct Absences {
     /// `None` for a name server without a fixed port.
     file: Option<PathBuf>,
+    /// Whether the file was unreadable at the start.
+    pub has_forgotten: bool,
     current: Mutex<Saved>,
     /// Locked during a save.
     saved: Mutex<Saved>,
@@ -45,7 +47,7 @@ pub struct Absences {
 }
 
 impl Absences {
-    /// A file that cannot be read is only logged: clients need the name server more than operators need the list.
+    /// A file that cannot be read does not stop the start: clients need the name server more than operators need the list.
     pub fn load(config: &NamesrvConfig) -> Self {
         let port = config.listen_port;
         let file = (port != 0)
@@ -54,8 +56,15 @@ impl Absences {
         let loaded = loaded.inspect_err(
             |error| tracing::error!(%error, "the brokers that had vanished are forgotten"),
         );
+        let has_forgotten = loaded.is_err();
         let saved = loaded.ok().flatten().unwrap_or_default();
-        Self { file, current: saved.clone().into(), saved: saved.into(), stopped: Mutex::default() }
+        Self {
+            file,
+            has_forgotten,
+            current: saved.clone().into(),
+            saved: saved.into(),
+            stopped: Mutex::default(),
+        }
     }
 
     /// Notes the brokers that are in `before` only.

@@ -160,7 +160,16 @@ pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Rep
     let registered = server.routes.read().cluster_info().broker_addr_table.into_keys().collect();
     let (vanished, stopped) = server.absences.at(TimestampMs::now());
     let certificate_expires = server.certificate.0.get().and_then(|tls| tls.expires());
-    Reply::with_body(NamesrvSurvey { vanished, stopped, registered, certificate_expires }.encode())
+    Reply::with_body(
+        NamesrvSurvey {
+            vanished,
+            stopped,
+            registered,
+            certificate_expires,
+            has_forgotten: server.absences.has_forgotten,
+        }
+        .encode(),
+    )
 }
 
 /// FORGET_BROKER (51127). The name is that of a master, or `NAME:ID`.

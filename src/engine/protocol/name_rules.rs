@@ -24,6 +24,8 @@ pub const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
 pub(crate) const TIMER_PROGRESS_TOPIC: &str = "rmq_sys_timer_progress";
 /// Topic with the progress of groups that acknowledge messages one by one.
 pub(crate) const POP_PROGRESS_TOPIC: &str = "rmq_sys_pop_progress";
+/// Topic with the notes about purged messages.
+pub(crate) const PURGE_TOPIC: &str = "rmq_sys_purges";
 /// Prefix of the topic in which Apache 5 notes deliveries and acknowledgements of POP consumers. The
 /// name of the cluster follows.
 pub(crate) const REVIVE_TOPIC_PREFIX: &str = "rmq_sys_REVIVE_LOG_";
@@ -66,7 +68,7 @@ enum Purpose {
 
 /// The system topics that are the same on every broker. Those without [`SYSTEM_TOPIC_PREFIX`] come
 /// first.
-const INTERNAL_TOPICS: [(&str, Purpose); 12] = [
+const INTERNAL_TOPICS: [(&str, Purpose); 13] = [
     (AUTO_CREATE_TOPIC, Purpose::Open),
     (SCHEDULE_TOPIC, Purpose::Hiding),
     (BENCHMARK_TOPIC, Purpose::Open),
@@ -79,6 +81,7 @@ const INTERNAL_TOPICS: [(&str, Purpose); 12] = [
     (TIMER_TOPIC, Purpose::Hiding),
     (TIMER_PROGRESS_TOPIC, Purpose::Notes),
     (POP_PROGRESS_TOPIC, Purpose::Notes),
+    (PURGE_TOPIC, Purpose::Notes),
 ];
 
 /// System topics that are the same on every broker and lack [`SYSTEM_TOPIC_PREFIX`]. The names of

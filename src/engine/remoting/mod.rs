@@ -11,7 +11,6 @@ pub mod outbox;
 
 pub mod connection;
 
-mod calls;
 mod stalled;
 
 pub mod http;

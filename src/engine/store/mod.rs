@@ -25,6 +25,7 @@ pub mod inspect;
 mod layout;
 mod log;
 mod mending;
+mod purges;
 mod queues;
 mod read;
 mod reading;
@@ -57,6 +58,7 @@ pub(crate) use self::layout::{GROUP_MARKS_DIR, timer_code};
 pub(crate) use self::log::records::has_lost_records;
 pub use self::log::scan::EndCause;
 pub(crate) use self::mending::Health;
+pub(crate) use self::purges::{Purge, Purger, RETENTION_NOTES, topics_behind};
 pub use self::queues::consume_queue::queue::Queue;
 pub use self::read::query::IndexQuery;
 pub(crate) use self::recovery::ownership::{check_format, was_served};
@@ -146,7 +148,7 @@ impl Store {
         arrivals: Arc<dyn ArrivalListener>,
     ) -> Result<Arc<Self>, StoreError> {
         let config = config.checked()?;
-        match Self::open_once(&disk, &config, &arrivals) {
+        let store = match Self::open_once(&disk, &config, &arrivals) {
             // The first flush of a file also reports write errors from before it was opened. The
             // second attempt no longer sees them, and rewrites what the first one wrote.
             Err(error) if error.is_failed_flush() => {
@@ -154,7 +156,11 @@ impl Store {
                 Self::open_once(&disk, &config, &arrivals)
             }
             opened => opened,
+        }?;
+        if let Err(error) = store.follow_purges(&|_, _| ()) {
+            tracing::error!(%error, "purged messages can be read until the store is repaired");
         }
+        Ok(store)
     }
 
     fn open_once(
@@ -452,7 +458,7 @@ impl Store {
 
     /// First offset of a queue; 0 if the queue does not exist.
     pub fn min_offset(&self, topic: &str, id: QueueId) -> QueueOffset {
-        self.find_queue(topic, id).map(|queue| queue.min()).unwrap_or_default()
+        self.find_queue(topic, id).map(|queue| queue.start()).unwrap_or_default()
     }
 
     /// The offset after the last readable message; 0 if the queue does not exist.

@@ -200,7 +200,7 @@ impl Store {
         let Some(index) = &self.index else { return Default::default() };
         let failure = Cell::new(None);
         let record_at = |offset| {
-            self.record_at(offset, None).unwrap_or_else(|error| {
+            self.message_at(offset).unwrap_or_else(|error| {
                 // An entry that leads to no record is left to the scrubber.
                 if !matches!(error, StoreError::Record { .. }) {
                     failure.set(Some(error));
@@ -235,6 +235,17 @@ impl Store {
             time,
             |offset| self.time_at(topic, id, offset),
         )
+    }
+
+    /// The offset of the first message that was stored at `time` or later, or the end of the queue. Blocks.
+    pub(crate) fn first_stored_since(
+        &self,
+        (topic, id): (&str, QueueId),
+        time: TimestampMs,
+    ) -> Result<QueueOffset, StoreError> {
+        let closest = self.search_time(topic, id, time)?;
+        let is_earlier = self.time_at(topic, id, closest)?.is_some_and(|stored| stored < time);
+        Ok(closest.plus(is_earlier.into()))
     }
 
     /// Store time of the message at an offset of a queue; `None` if there is no such message.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::error::{Fault, IoContext};
 use super::mending::Mender;
-use super::{AppendStatus, Rescued, Store, StoreError};
+use super::{AppendStatus, Rescued, Store, StoreError, UNIT_LEN, Unit};
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 
 /// Largest end of a queue that another broker may report. Its position in the files must not overflow.
@@ -59,10 +59,40 @@ impl Store {
         self.rescued.names().into_iter().fold(self.log.min(), PhysicalOffset::min)
     }
 
-    /// Whether the queue still has its first message, and that message counts as in memory.
-    pub(crate) fn is_young(&self, topic: &str, queue: QueueId) -> bool {
-        let first = QueueOffset(0);
-        self.min_offset(topic, queue) <= first && !self.is_on_disk(topic, queue, first)
+    /// Whether cleaning has taken nothing from the queue, and its first message counts as in memory.
+    pub(crate) fn is_young(&self, topic: &str, id: QueueId) -> bool {
+        self.find_queue(topic, id)
+            .is_none_or(|queue| queue.min().0 <= 0 && !self.is_on_disk(topic, id, queue.start()))
+    }
+
+    /// Whether the disk is so full that files are deleted before they expire, or that sends are refused.
+    pub(crate) fn is_short_of_room(&self) -> bool {
+        self.space.is_full() || self.config.load().cleaning.is_short_of_room(self.space.most_used())
+    }
+
+    /// Number of readable messages in all queues of `topic`.
+    pub(crate) fn messages_in(&self, topic: &str) -> i64 {
+        self.queue_ids(topic)
+            .into_iter()
+            .map(|id| self.max_offset(topic, id).since(self.min_offset(topic, id)))
+            .sum()
+    }
+
+    /// Bytes of the readable records of a queue. Those of a long queue are estimated from samples. Blocks.
+    pub(crate) fn bytes_in(&self, topic: &str, id: QueueId) -> Result<i64, StoreError> {
+        const SAMPLES: i64 = 4;
+        const SAMPLE_UNITS: i64 = 64;
+        let Some(queue) = self.find_queue(topic, id) else { return Ok(0) };
+        let (start, end) = (queue.start(), queue.max());
+        let step = (end.since(start) / SAMPLES).max(SAMPLE_UNITS) as usize;
+        let (mut sample, mut units, mut bytes) = ([0; SAMPLE_UNITS as usize * UNIT_LEN], 0, 0);
+        for at in (start.0..end.0).step_by(step).map(QueueOffset) {
+            let len = self.queues.files.read(&queue, at, &mut sample)?;
+            for unit in Unit::decode_all(&sample[..len]).filter(|unit| !unit.is_blank()) {
+                (units, bytes) = (units + 1, bytes + i64::from(unit.size));
+            }
+        }
+        Ok(bytes.saturating_mul(end.since(start)) / units.max(1))
     }
 
     /// The queues that `topic` has in the store, whatever its settings say.

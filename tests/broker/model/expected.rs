@@ -41,8 +41,12 @@ pub struct Message {
     pub fate: Fate,
     /// Where it is in its queue.
     pub copies: Vec<(QueueOffset, PhysicalOffset)>,
-    /// Whether its log file was deleted after it had arrived in its queue.
+    /// Whether its log file was deleted, or it was purged, after it had arrived in its queue.
     is_cleaned: bool,
+    /// Whether no copy of it may exist any more.
+    is_purged: bool,
+    /// The groups that have been marked ever since it was sent.
+    pub kept_for: Vec<Group>,
     /// Whether it waits in the log before the broker copies it to its queue.
     pub is_deferred: bool,
     /// How many further copies it may have: one for each crash, if it is deferred.
@@ -73,6 +77,8 @@ impl Message {
             fate,
             copies,
             is_cleaned: false,
+            is_purged: false,
+            kept_for: Vec::new(),
             is_deferred: false,
             repeats: 0,
             behind: Vec::new(),
@@ -106,6 +112,18 @@ impl Message {
         }
     }
 
+    fn remove(&mut self) {
+        GROUPS.into_iter().for_each(|group| self.miss(group));
+        self.is_cleaned = true;
+    }
+
+    fn check_not_kept(&self) -> Result<(), Finding> {
+        let keeper = self.kept_for.iter().find(|group| self.is_owed(**group));
+        keeper.map_or(Ok(()), |group| {
+            Err(format!("has expired, although {group:?} keeps it: {self:?}"))
+        })
+    }
+
     fn set(&mut self, group: Group, claim: Claim) {
         self.claims.entry(group).and_modify(|old| *old = claim);
     }
@@ -135,11 +153,12 @@ impl Expected {
     ) -> Result<(), Finding> {
         for (number, message) in self.0.iter_mut().enumerate() {
             if message.copies.iter().any(|(_, at)| *at < log_start) {
-                GROUPS.into_iter().for_each(|group| message.miss(group));
-                message.is_cleaned = true;
+                message.check_not_kept()?;
+                message.remove();
             }
             message.copies = copies.remove(&number).unwrap_or_default();
         }
+        self.find("is purged, but in its queue", |m| m.is_purged && !m.copies.is_empty())?;
         self.find("stored too often", |m| m.copies.len() > 1 + m.repeats)?;
         self.find("must not be in its queue", |message| match message.fate {
             _ if message.copies.is_empty() => false,
@@ -222,6 +241,7 @@ impl Expected {
             let is_sure = matches!(message.fate, Fate::Due(..)) && message.copies.len() < 2;
             let wrong = match message.claims.get(&group) {
                 None => Some("which its filter rejects"),
+                Some(_) if message.is_purged => Some("which is purged"),
                 Some(_) if !is_sure || message.is_cleaned => None,
                 Some(Claim::Done) => Some("again"),
                 Some(Claim::Held(until)) if *until > now => Some("while it is invisible"),
@@ -286,6 +306,8 @@ impl Expected {
     }
 
     pub fn reset(&mut self, group: Group, topic: &str, to_end: bool) {
+        // A follower may have deleted what the group had finished.
+        self.unmarked(group);
         for message in self.of(topic).filter(|message| message.may_be_stored()) {
             if to_end {
                 message.miss(group);
@@ -296,12 +318,45 @@ impl Expected {
         }
     }
 
+    pub fn purged(&mut self, topic: &str) {
+        for message in self.of(topic) {
+            message.remove();
+            message.is_purged = true;
+        }
+    }
+
+    /// Notes that a queue begins at `start` after a purge, or because its messages have `expired`.
+    pub fn purged_to(
+        &mut self,
+        (topic, queue): (&str, QueueId),
+        start: QueueOffset,
+        expired: bool,
+    ) -> Result<(), Finding> {
+        for message in self
+            .of(topic)
+            .filter(|m| m.queue == queue && m.copies.iter().any(|(at, _)| *at < start))
+        {
+            if expired {
+                message.check_not_kept()?;
+            }
+            message.remove();
+            // After a crash, a deferred message can be delivered again.
+            message.is_purged = !message.is_deferred;
+        }
+        Ok(())
+    }
+
+    pub fn unmarked(&mut self, group: Group) {
+        self.0.iter_mut().for_each(|message| message.kept_for.retain(|own| *own != group));
+    }
+
     pub fn topic_deleted(&mut self, topic: &str) {
         self.of(topic).for_each(|message| message.fate = Fate::Never);
     }
 
     pub fn group_deleted(&mut self, group: Group) {
         self.forget_missed(group);
+        self.unmarked(group);
         let stored = self.0.iter_mut().filter(|message| message.may_be_stored());
         stored.for_each(|message| message.set(group, Claim::Free));
     }

@@ -136,7 +136,9 @@ impl Machine {
     pub async fn fill(&self, is_full: bool) {
         self.conditions.is_full.store(is_full, Ordering::SeqCst);
         let (store, now) = (self.running.broker.store.clone(), self.conditions.now());
-        tokio::task::spawn_blocking(move || store.clean(Moment::at(now)).unwrap()).await.unwrap();
+        // In the hour of `deleteWhen`, purged files would go too.
+        let noon = Moment { time: now, hour: 12 };
+        tokio::task::spawn_blocking(move || store.clean(noon).unwrap()).await.unwrap();
     }
 
     /// Like [`Machine::fill`], for a broker that is idle.

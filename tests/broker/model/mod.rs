@@ -10,9 +10,9 @@
 mod concurrent;
 mod expected;
 mod history;
-mod machine;
+pub mod machine;
 mod members;
-mod steps;
+pub mod steps;
 
 use std::time::{Duration, Instant};
 

@@ -107,8 +107,20 @@ pub enum Step {
     Promote,
     /// Only histories with this step run with `ASYNC_FLUSH`. Their machines never lose power.
     FlushLater,
+    Policy(PolicyStep),
     /// A step that only a group with automatic failover can take.
     Member(MemberStep),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum PolicyStep {
+    Purge(&'static str),
+    /// Purges the first half of a queue.
+    PurgeHalf(&'static str, u8),
+    /// Gives the topic a retention for a moment.
+    Expire(&'static str),
+    /// Sets or removes the mark of a group.
+    Keep(Group, bool),
 }
 
 /// The numbers select a follower.
@@ -126,7 +138,7 @@ pub enum MemberStep {
 /// Steps for a group. One history in four gets a late member, which can take 10 s to catch up.
 pub fn for_group(seed: u64) -> Vec<Step> {
     let random = &mut StdRng::seed_from_u64(seed);
-    let mut steps = steps(random);
+    let mut steps = steps(random, seed % 2 == 1);
     for step in &mut steps {
         *step = Step::Member(match *step {
             Step::Restart(stop) => MemberStep::RestartLeader(stop),
@@ -146,7 +158,7 @@ pub fn for_group(seed: u64) -> Vec<Step> {
 
 pub fn random(seed: u64) -> Vec<Step> {
     let random = &mut StdRng::seed_from_u64(seed);
-    let mut steps = steps(random);
+    let mut steps = steps(random, seed % 2 == 1);
     if seed.is_multiple_of(3) {
         let promotion = random.random_range(STEPS / 4..STEPS);
         steps[promotion] = Step::Promote;
@@ -164,6 +176,7 @@ fn reaches_slave(step: &Step) -> bool {
         Step::Reset { .. }
             | Step::RecreateTopic(_)
             | Step::RecreateGroup(_)
+            | Step::Policy(PolicyStep::Keep(..) | PolicyStep::Expire(_))
             | Step::Restart(Stop::Kill | Stop::PowerCut | Stop::LostProgress)
     )
 }
@@ -172,8 +185,11 @@ pub fn one_of<T: Copy>(random: &mut StdRng, all: &[T]) -> T {
     *all.choose(random).unwrap()
 }
 
-fn steps(random: &mut StdRng) -> Vec<Step> {
+fn steps(random: &mut StdRng, has_policies: bool) -> Vec<Step> {
     let mut steps: Vec<Step> = (0..STEPS).map(|_| step(random)).collect();
+    for _ in 0..if has_policies { STEPS / 10 } else { 0 } {
+        steps[random.random_range(0..STEPS)] = Step::Policy(policy_step(random));
+    }
     if random.random_bool(0.3) {
         steps[0] = Step::FlushLater;
         for step in &mut steps {
@@ -183,6 +199,16 @@ fn steps(random: &mut StdRng) -> Vec<Step> {
         }
     }
     steps
+}
+
+fn policy_step(random: &mut StdRng) -> PolicyStep {
+    let topic = one_of(random, &TOPICS);
+    match random.random_range(0..8) {
+        0 => PolicyStep::Purge(topic),
+        1 | 2 => PolicyStep::PurgeHalf(topic, random.random()),
+        3 | 4 => PolicyStep::Expire(topic),
+        _ => PolicyStep::Keep(one_of(random, &GROUPS), random.random_bool(0.8)),
+    }
 }
 
 fn step(random: &mut StdRng) -> Step {

@@ -1,4 +1,4 @@
-//! `rmq broker forget`: stop missing a broker that has vanished.
+//! `rmq broker forget`: remove a vanished broker from the brokers that commands expect.
 
 use futures_util::future::join_all;
 

@@ -14,9 +14,10 @@ use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::groups::trouble::{BLOCKED_MS, Blocker, LossRow};
 use crate::engine::admin::view::{GroupConfigRow, GroupRow};
+use crate::engine::protocol::bodies::policy::{CONSUMED_TOPICS, KEEP_UNREAD, Limit};
 
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::names::{ClientId, GroupName};
+use crate::engine::protocol::names::{BrokerName, ClientId, GroupName};
 use crate::engine::util::text::escaping::{one_line, quoted};
 
 /// Show a consumer group: settings, lag, losses and blocked queues
@@ -45,6 +46,7 @@ impl Command for GroupDescribe {
         cli.out.list(&found)?;
         if cli.out.is_table() {
             tell_state(cli, &self.group, &found);
+            found.iter().for_each(|row| tell_policies(cli, row));
         }
         ending
     }
@@ -78,6 +80,8 @@ pub(crate) struct GroupOnOne {
     pub(crate) losses: Vec<LossRow>,
     /// The messages that block queues of this broker.
     pub(crate) blockers: Vec<Blocker>,
+    /// The limits for receiving of the group and of its topics on this broker.
+    limits: Vec<Limit>,
 }
 
 async fn describe(admin: &Admin, group: &GroupName) -> CommandResult<Vec<GroupOnOne>> {
@@ -87,8 +91,18 @@ async fn describe(admin: &Admin, group: &GroupName) -> CommandResult<Vec<GroupOn
     for blocker in &mut blockers {
         admin.identify(&state, blocker).await;
     }
+    let total = state.row(group.clone(), &members);
+    let limits_on = |name: &BrokerName| {
+        state
+            .parts
+            .iter()
+            .filter(|(at, _)| at.name == *name)
+            .flat_map(|(_, part)| part.limits.clone())
+            .collect()
+    };
     let rows = settings.into_iter().map(|settings| GroupOnOne {
-        total: state.row(group.clone(), &members),
+        total: total.clone(),
+        limits: limits_on(&settings.broker_name),
         members: members.keys().cloned().collect(),
         losses: losses.extract_if(.., |loss| loss.broker_name == settings.broker_name).collect(),
         blockers: blockers
@@ -140,6 +154,21 @@ fn tell_state(cli: &Cli, group: &str, rows: &[GroupOnOne]) {
     }
     if blockers().next().is_some() {
         cli.out.note(&format!("hint: rmq group unblock {}", quoted(group)));
+    }
+}
+
+fn tell_policies(cli: &Cli, GroupOnOne { settings, limits, .. }: &GroupOnOne) {
+    let broker = &settings.broker_name;
+    if let Some(topics) = settings.config.as_ref().and_then(|own| own.attributes.get(KEEP_UNREAD)) {
+        let topics = if topics == CONSUMED_TOPICS { "all its topics" } else { topics };
+        cli.out.note(&format!("Kept on {broker}: the unread messages of {}", one_line(topics)));
+    }
+    for limit in limits {
+        let (owner, lead) = (
+            one_line(&limit.owner.to_string()).into_owned(),
+            if limit.reached { "Limit reached" } else { "Limit" },
+        );
+        cli.out.note(&format!("{lead} on {broker}: {} a second for {owner}", limit.amount()));
     }
 }
 

@@ -17,8 +17,8 @@ use crate::engine::protocol::names::GroupName;
 /// List the messages that consumer groups have not got, and why
 ///
 /// CAUSE is expired (the broker deleted them), stranded (in a queue that consumers do not read) or damaged; or,
-/// by an operator, skipped, deleted (with their topic) or unblocked (now dead letters). Apache keeps no ledger:
-/// it shows expired messages only until the group moves on.
+/// by an operator, skipped, purged, deleted (with their topic) or unblocked (now dead letters). Apache keeps no
+/// ledger: it shows expired messages only until the group moves on.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GroupLosses {
     /// Only this consumer group
@@ -54,7 +54,10 @@ impl Command for GroupLosses {
 }
 
 /// Fails if no broker that answers knows `group`.
-pub(super) async fn known_state(admin: &Admin, group: &GroupName) -> CommandResult<GroupState> {
+pub(in crate::commands::administration) async fn known_state(
+    admin: &Admin,
+    group: &GroupName,
+) -> CommandResult<GroupState> {
     let state = admin.group_state(group).await?;
     if state.parts.is_empty() {
         conclude(
@@ -107,7 +110,7 @@ impl Command for GroupAcknowledge {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let group = GroupName::from(self.group.as_str());
-        cli.inquire(async |admin| {
+        cli.inquire_and_change(self.dry_run, async |admin| {
             let (state, mut plan, mut seen) =
                 (known_state(&admin, &group).await?, Vec::new(), Vec::new());
             for (broker, part) in &state.parts {
@@ -144,10 +147,6 @@ impl Command for GroupAcknowledge {
                 )),
                 ending => ending,
             }
-        })?;
-        if self.dry_run {
-            cli.out.only_warn_of_gaps();
-        }
-        Ok(())
+        })
     }
 }

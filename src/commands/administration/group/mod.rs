@@ -4,6 +4,7 @@ pub mod clients;
 pub mod create;
 pub mod delete;
 pub mod describe;
+pub(crate) mod keep;
 pub(crate) mod lag;
 pub mod list;
 pub(crate) mod losses;

@@ -8,6 +8,7 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::counted;
 use crate::commands::output::changes::{ChangeRow, conclude_outcomes};
+use crate::engine::admin::Admin;
 use crate::engine::admin::groups::trouble::{BLOCKED_MS, Blocker};
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::protocol::names::GroupName;
@@ -50,36 +51,64 @@ impl Command for GroupUnblock {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let group = GroupName::from(self.group.as_str());
-        cli.inquire(async |admin| {
-let state = known_state(&admin, &group).await?;
-let least_ms = if self.offset.is_some() { 0 } else { BLOCKED_MS };
-let mut blockers = state.blockers(&admin.member_infos(&group, &state).await, least_ms);
-blockers.retain(|blocker| self.selects(blocker));
-if blockers.is_empty() {
-return Err(CommandError::not_found(format!("no such message blocks consumer group `{group}`")).hint(format!("rmq group progress {}", quoted(&group)))); }
-if !self.dry_run { cli.confirm(&format!("Move {} to the dead letters of {group}?", counted(blockers.len(), "message")))?; }
-let (mut rows, mut outcomes, mut hanging) = (Vec::new(), Vec::new(), BTreeSet::new());
-for blocker in &blockers {
-let Some(broker) = state.broker(&blocker.queue.broker_name) else { continue };
-let own = if self.dry_run { Vec::new() } else { admin.unblock(broker, &group, blocker).await };
-let row = ChangeRow::planned(&broker.name, &broker.address, Some(blocker.place()), Some("dead letter".to_owned()));
-rows.push(own.iter().fold(row, ChangeRow::with_outcome));
-hanging.extend(blocker.client_id.as_ref().filter(|_| blocker.in_order && own.iter().all(Outcome::is_done)));
-outcomes.extend(own); }
-cli.out.list(&rows)?;
-for client in hanging { cli.out.warn(&format!("restart {} if its listener hangs: it consumes in order, and waits for that call", one_line(client))); }
-conclude_outcomes(&outcomes).map_err(|error| match state.is_on_apache {
-true => error.hint("on Apache, stop the members, and move the group with `rmq offset reset`"),
-false => error, }) })?;
-        if self.dry_run {
-            cli.out.only_warn_of_gaps();
-        }
-        Ok(())
+        cli.inquire_and_change(self.dry_run, async |admin| self.unblock(cli, &admin).await)
     }
 }
 
 impl GroupUnblock {
+    async fn unblock(&self, cli: &Cli, admin: &Admin) -> CommandResult {
+        let group = GroupName::from(self.group.as_str());
+        let state = known_state(admin, &group).await?;
+        let least_ms = if self.offset.is_some() { 0 } else { BLOCKED_MS };
+        let mut blockers = state.blockers(&admin.member_infos(&group, &state).await, least_ms);
+        blockers.retain(|blocker| self.selects(blocker));
+        if blockers.is_empty() {
+            return Err(CommandError::not_found(format!(
+                "no such message blocks consumer group `{group}`"
+            ))
+            .hint(format!("rmq group progress {}", quoted(&group))));
+        }
+        if !self.dry_run {
+            cli.confirm(&format!(
+                "Move {} to the dead letters of {group}?",
+                counted(blockers.len(), "message")
+            ))?;
+        }
+        let (mut rows, mut outcomes, mut hanging) = (Vec::new(), Vec::new(), BTreeSet::new());
+        for blocker in &blockers {
+            let Some(broker) = state.broker(&blocker.queue.broker_name) else { continue };
+            let own = if self.dry_run {
+                Vec::new()
+            } else {
+                admin.unblock(broker, &group, blocker).await
+            };
+            let row = ChangeRow::planned(
+                &broker.name,
+                &broker.address,
+                Some(blocker.place()),
+                Some("dead letter".to_owned()),
+            );
+            rows.push(own.iter().fold(row, ChangeRow::with_outcome));
+            hanging.extend(
+                blocker
+                    .client_id
+                    .as_ref()
+                    .filter(|_| blocker.in_order && own.iter().all(Outcome::is_done)),
+            );
+            outcomes.extend(own);
+        }
+        cli.out.list(&rows)?;
+        for client in hanging {
+            let reason = "it consumes in order, and waits for that call";
+            cli.out.warn(&format!("restart {} if its listener hangs: {reason}", one_line(client)));
+        }
+        conclude_outcomes(&outcomes).map_err(|error| match state.is_on_apache {
+            true => error
+                .hint("on Apache, stop the members, and move the group with `rmq offset reset`"),
+            false => error,
+        })
+    }
+
     fn selects(&self, Blocker { queue, offset, .. }: &Blocker) -> bool {
         self.topic.as_deref().is_none_or(|topic| *queue.topic == *topic)
             && self.broker.as_deref().is_none_or(|name| *queue.broker_name == *name)

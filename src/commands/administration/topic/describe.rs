@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::perm_text;
+use crate::commands::administration::policies::summary;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -12,6 +13,7 @@ use crate::commands::output::report::Report;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
 use crate::engine::admin::view::{QueueRow, TopicStatus};
+use crate::engine::protocol::bodies::policy::{Attributes, policies_in};
 use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
 use crate::engine::protocol::names::{BrokerName, ClusterName, GroupName, TopicName};
 use crate::engine::util::clock::TimestampMs;
@@ -42,7 +44,13 @@ impl Command for TopicDescribe {
         cli.out.text(&format!("Topic:   {}", found.topic))?;
         cli.out.text(&format!("Groups:  {}", super::list::joined(&found.groups)))?;
         cli.out.text(&format!("Order:   {}\n", or_dash(found.order.as_ref())))?;
-        cli.out.list(&found.brokers).and(ending)
+        cli.out.list(&found.brokers)?;
+        for row in &found.brokers {
+            if let Some(text) = row.policies.as_ref().and_then(summary) {
+                cli.out.note(&format!("On {}: {text}", row.broker_name));
+            }
+        }
+        ending
     }
 }
 
@@ -56,8 +64,11 @@ pub(crate) fn fetch(cli: &Cli, topic: &str) -> CommandResult<Report<Description>
         let mut brokers = rows(&route, &status);
         for row in &mut brokers {
             let broker = route.broker(&row.broker_name);
-            if let Some(address) = broker.and_then(BrokerData::master_addr) {
-                row.message_type = admin.topic_type(&topic, address).await.map(|kind| kind.name());
+            if let Some(address) = broker.and_then(BrokerData::master_addr)
+                && let Some(settings) = admin.topic_config_at(address, &topic).await
+            {
+                row.message_type = settings.message_type().map(|kind| kind.name());
+                row.policies = Some(policies_in(&settings.attributes));
             }
         }
         Ok((Description { topic: topic.clone(), order, groups, brokers }, status))
@@ -111,6 +122,8 @@ pub(crate) struct HoldRow {
     pub(crate) messages: Option<i64>,
     /// Store time of the newest message.
     pub(crate) last_updated: Option<TimestampMs>,
+    /// Retention and rate limits, as attributes; null if the broker does not tell them.
+    policies: Option<Attributes>,
 }
 
 fn rows(route: &TopicRouteData, status: &TopicStatus) -> Vec<HoldRow> {
@@ -128,6 +141,7 @@ fn rows(route: &TopicRouteData, status: &TopicStatus) -> Vec<HoldRow> {
             perm: queues.perm,
             topic_sys_flag: queues.topic_sys_flag,
             message_type: None,
+            policies: None,
             messages: (!own.is_empty()).then_some(messages),
             last_updated: own.iter().filter_map(|queue| queue.last_updated).max(),
         }

@@ -7,7 +7,10 @@ pub mod describe;
 pub mod list;
 pub mod order;
 pub mod perm;
+pub(crate) mod purge;
+pub(crate) mod retention;
 pub mod route;
+pub(crate) mod sizes;
 pub mod status;
 pub mod update;
 

@@ -6,6 +6,7 @@ use std::marker::PhantomData;
 use super::expression;
 use super::source::{AnySource, Given, ON_DEMAND, Source};
 use crate::commands::administration::broker::entries::EntryRow;
+use crate::commands::administration::policies::limit;
 use crate::commands::administration::{acl, broker, clients, cluster, find, group, stats, topic};
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
@@ -79,6 +80,12 @@ sources! {
         |cli, given| topic::route::fetch(cli, given.text("topic")?);
     TOPIC: topic::describe::Description, 5, "topic describe -- {topic}",
         |cli, given| topic::describe::fetch(cli, given.text("topic")?);
+    TOPIC_SPACE: Vec<topic::sizes::SizeRow>, 10, "topic sizes -- {topic}",
+        |cli, given| topic::sizes::fetch(cli, &everywhere(), Some(given.text("topic")?));
+    BROKER_SPACE: Vec<topic::sizes::SizeRow>, 30, "topic sizes --broker={broker}",
+        |cli, given| topic::sizes::fetch(cli, &TargetArgs::of_broker(given.text("broker")?), None);
+    LIMITS: Vec<limit::LimitRow>, 10, "limit list",
+        |cli, _| limit::fetch(cli, &everywhere());
     QUEUES: Vec<QueueRow>, 5, "topic status -- {topic}",
         |cli, given| topic::status::fetch(cli, given.text("topic")?);
     RATES: Vec<stats::FlowRow>, 5, "stats -- {topic}",

@@ -30,6 +30,9 @@ pub const PAGES: &[(Content, Page)] = &[
             .filled_by(sources::ROUTE.any),
         change("Change the queues",      "topic update --queues={queues} -- {topic}"),
         change("Delete the topic",       "topic delete -- {topic}").named().leading_to("/topics"),
+        change("Set the retention",      "topic retention -- {topic} {retention}").named(),
+        change("Set rate limits",        "limit set --send-messages={send-messages?} --send-bytes={send-bytes?} --receive-messages={receive-messages?} --receive-bytes={receive-bytes?} -- topic {topic}"),
+        change("Purge messages",         "topic purge --before={until?} -- {topic}").named(),
     ])),
     (message::page, page("/topics/{topic}/messages/{id}", "Message", &[
         change("Send it again",          "message resend --topic={topic} --to={to?} -- {id}"),
@@ -48,6 +51,9 @@ pub const PAGES: &[(Content, Page)] = &[
         change("Delete the group",       "group delete --offsets -- {group}").named().leading_to("/groups"),
         change("Acknowledge the losses", "group acknowledge -- {group}"),
         change("Move to the dead letters", "group unblock --topic={topic} --broker={broker} --queue={queue} --offset={offset} -- {group}"),
+        change("Keep unread messages",   "group keep --topic={topic?} -- {group}"),
+        change("Let unread messages expire", "group keep --off -- {group}").named(),
+        change("Set rate limits",        "limit set --receive-messages={receive-messages?} --receive-bytes={receive-bytes?} -- group {group}"),
     ])),
     (undelivered::groups, page("/dead-letters", "Dead letters", &[])),
     (undelivered::letters, page("/dead-letters/{group}", "Dead letters", &[
@@ -63,6 +69,7 @@ pub const PAGES: &[(Content, Page)] = &[
     (access::page, page("/access", "Access", &[])),
     (access::account, page("/access/{account}", "Account", &[
         change("Change a permission for a topic", "acl set --topic={permission} -- {account}"),
+        change("Set rate limits",        "limit set --send-messages={send-messages?} --send-bytes={send-bytes?} --receive-messages={receive-messages?} --receive-bytes={receive-bytes?} -- account {account}"),
     ])),
     (search::explanations, page("/explain", "Explain", &[])),
     (search::found, page(FIND, "Search", &[])),

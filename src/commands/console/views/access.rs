@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 
+use super::policies;
 use crate::commands::administration::acl::show::{Resource, RightRow};
 use crate::commands::console::data::sources::{
     ACCOUNT_FILES, ACCOUNTS, CHANGES, CLUSTER_SETTINGS, RIGHTS, WHITE_LIST,
@@ -12,6 +13,7 @@ use crate::commands::console::ui::frame::{actions, head, missing, tabs};
 use crate::commands::console::ui::numbers::DASH;
 use crate::commands::console::ui::parts::{Tone, badge, empty, results};
 use crate::commands::console::ui::table::Table;
+use crate::engine::protocol::bodies::policy::OwnerKind;
 use crate::engine::util::text::escaping::one_line;
 
 /// The settings that switch access control on.
@@ -120,7 +122,7 @@ pub fn account(s: &Scene) -> Markup {
         }
     };
     html! {
-        (head(s, "", actions(s, &[0], &[])))
+        (head(s, "", actions(s, &[0, 1], &[])))
         (results(s, s.say("Permissions"), &rights, || {
             Table::new(s, rights.rows())
                 .text("Broker", "brokerName", |row| &row.broker_name)
@@ -129,5 +131,6 @@ pub fn account(s: &Scene) -> Markup {
                 .text("Permission", "right", |row| &row.right)
                 .list(check, Markup::default())
         }))
+        (policies::limits(s, OwnerKind::Account))
     }
 }

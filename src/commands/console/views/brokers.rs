@@ -2,9 +2,10 @@
 
 use maud::{Markup, html};
 
+use super::policies;
 use super::{findings, settings};
 use crate::commands::console::data::nodes::{Broker, Node, answers, brokers};
-use crate::commands::console::data::sources::{BROKER_STATE, BROKERS, FINDINGS};
+use crate::commands::console::data::sources::{BROKER_SPACE, BROKER_STATE, BROKERS, FINDINGS};
 use crate::commands::console::scene::Scene;
 use crate::commands::console::ui::frame::{actions, head, missing, tabs};
 use crate::commands::console::ui::numbers::{DASH, percent, period, rate, relative, size};
@@ -179,6 +180,7 @@ pub fn page(s: &Scene) -> Markup {
         s,
         &[
             ("nodes", "Nodes", None),
+            ("space", "Disk space", None),
             ("settings", "Settings", None),
             ("state", "Runtime figures", None),
         ],
@@ -199,6 +201,7 @@ pub fn page(s: &Scene) -> Markup {
         (links)
         @match tab {
             "settings" => (settings::card(s)),
+            "space" => (policies::space(s, &s.ask(BROKER_SPACE))),
             "state" => (runtime(s)),
             _ => (results(s, s.say("Nodes"), &nodes, || html! { (picture(s, &rows)) (table(s, &rows)) })),
         }

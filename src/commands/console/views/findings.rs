@@ -83,6 +83,11 @@ fn subject(finding: &Finding) -> (&'static str, &str) {
     match finding.code {
         "dead-letters" => ("/groups", place.trim_start_matches(DEAD_LETTER_TOPIC_PREFIX)),
         "topic-queues-differ" => ("/topics", place),
+        "limit-reached" => match place.split_once(' ') {
+            Some(("topic", name)) => ("/topics", name),
+            Some(("group", name)) => ("/groups", name),
+            _ => ("", place),
+        },
         "no-broker" | "not-checked" | "certificate-expires" => ("", place),
         "member-gone" | "member-abstains" | "group-no-leader" | "group-no-majority" => {
             ("/brokers", place)

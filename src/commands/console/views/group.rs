@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use maud::{Markup, html};
 
+use super::policies;
 use super::{findings, lists};
 use crate::commands::administration::group::clients::MemberRow;
 use crate::commands::administration::group::describe::GroupOnOne;
@@ -21,6 +22,7 @@ use crate::commands::console::ui::table::Table;
 use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
 use crate::engine::admin::groups::trouble::{Blocker, LossRow};
 use crate::engine::admin::view::ProgressRow;
+use crate::engine::protocol::bodies::policy::{KEEP_UNREAD, OwnerKind};
 use crate::engine::protocol::bodies::survey::LossCause;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
 use crate::engine::util::generics::SortIndirect;
@@ -42,16 +44,23 @@ pub fn page(s: &Scene) -> Markup {
         &[
             ("queues", "Queues", None),
             ("members", "Members", (!members.is_late()).then(|| members.rows().len())),
+            ("limits", "Rate limits", None),
             ("settings", "Settings", None),
         ],
     );
+    let is_marked = settings
+        .rows()
+        .iter()
+        .flat_map(|row| &row.settings.config)
+        .any(|own| own.attributes.contains_key(KEEP_UNREAD));
+    let more = [1, 2, if is_marked { 9 } else { 8 }, 10, 5];
     let state = match own.map(|own| own.row.members) {
         Some(0) => badge(Tone::Warning, s.say("Offline")),
         Some(_) => badge(Tone::Good, s.say("Online")),
         None => Markup::default(),
     };
     html! {
-        (head(s, state, actions(s, &[0], &[1, 2, 5])))
+        (head(s, html! { (state) @if is_marked { " " (badge(Tone::Plain, s.say("Keeps unread messages"))) } }, actions(s, &[0], &more)))
         (figures(s, own, &progress))
         @if let Some(own) = own { (reason(s, own, &progress)) }
         (blockers(s, settings.rows()))
@@ -60,6 +69,7 @@ pub fn page(s: &Scene) -> Markup {
         (links)
         @match tab {
             _ if !s.get("client").is_empty() => (stacks(s)),
+            "limits" => (policies::limits(s, OwnerKind::Group)),
             "members" => (member_list(s, &members)),
             "settings" => (results(s, s.say("Settings"), &settings, || setting_list(s, settings.rows()))),
             _ => {
@@ -166,6 +176,7 @@ fn losses(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
                 LossCause::Skipped => "Skipped by an operator",
                 LossCause::Deleted => "Deleted with the topic",
                 LossCause::Unblocked => "Became a dead letter",
+                LossCause::Purged => "Purged by an operator",
                 LossCause::Other => "State unknown",
             }),
         )

@@ -3,10 +3,11 @@
 use maud::{Markup, html};
 
 use super::browser::{Browser, Kind};
+use super::policies;
 use crate::commands::administration::stats::FlowRow;
 use crate::commands::administration::topic::describe::HoldRow;
 use crate::commands::administration::topic::route::RouteRow;
-use crate::commands::console::data::sources::{QUEUES, RATES, ROUTE, TOPIC};
+use crate::commands::console::data::sources::{QUEUES, RATES, ROUTE, TOPIC, TOPIC_SPACE};
 use crate::commands::console::scene::{Scene, address};
 use crate::commands::console::ui::chart::{bar, chart};
 use crate::commands::console::ui::frame::{actions, dialog, head, missing, tabs};
@@ -14,6 +15,7 @@ use crate::commands::console::ui::numbers::{count, counted, rate, relative, sum}
 use crate::commands::console::ui::parts::{Tone, badge, empty, figure, link, page_of, results};
 use crate::commands::console::ui::table::Table;
 use crate::engine::admin::view::QueueRow;
+use crate::engine::protocol::bodies::policy::OwnerKind;
 
 pub fn page(s: &Scene) -> Markup {
     let (name, route) = (s.get("topic"), s.require(ROUTE));
@@ -30,17 +32,19 @@ pub fn page(s: &Scene) -> Markup {
             ("groups", "Consumer groups", rates.is_known().then_some(groups.len())),
             ("queues", "Queues", queues),
             ("rates", "Rate", None),
+            ("limits", "Space and limits", None),
             ("settings", "Settings", None),
         ],
     );
     let brokers = topic.get().map_or(&[][..], |topic| &topic.brokers);
     let kind = brokers.iter().find_map(|row| row.message_type);
     html! {
-        (head(s, html! { @if let Some(kind) = kind { (badge(Tone::Plain, kind)) } }, actions(s, &[0], &[1, 2])))
+        (head(s, html! { @if let Some(kind) = kind { (badge(Tone::Plain, kind)) } }, actions(s, &[0], &[1, 3, 4, 5, 2])))
         (figures(s, brokers, rates.rows(), route.rows()))
         (links)
         @match tab {
             "groups" => (results(s, s.say("Consumer groups"), &rates, || consumers(s, groups))),
+            "limits" => { (policies::space(s, &s.ask(TOPIC_SPACE))) (policies::limits(s, OwnerKind::Topic)) },
             "queues" => (queue_list(s)),
             "rates" => (chart(s, s.say("Traffic"), s.say("Messages per second"), &[(s.say("In"), &format!("in of {name}"))])),
             "settings" => (results(s, s.say("Settings"), &topic, || settings(s, brokers))),

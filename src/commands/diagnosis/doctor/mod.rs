@@ -94,11 +94,9 @@ impl Command for Doctor {
 
 pub(crate) fn fetch(cli: &Cli, wanted: &dyn Fn(&Rule) -> bool) -> CommandResult<Checkup> {
     let config = cli.client_config()?;
-    let seen = SeenBrokers::of(&config.namesrv.to_string()).load().unwrap_or_else(|error| {
-        cli.out.warn(&error.to_string());
-        Vec::new()
-    });
-    cli.block_on(async { Ok(check_up(config, wanted, &seen).await?) })
+    let seen =
+        SeenBrokers::of(&config.namesrv.to_string()).load().map_err(|error| error.to_string());
+    cli.block_on(async { Ok(check_up(config, wanted, seen).await?) })
 }
 
 impl Doctor {

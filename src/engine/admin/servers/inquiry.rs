@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
 use crate::engine::admin::{Admin, Gaps};
-use crate::engine::client::error::{Result, none_on, unreadable_body};
+use crate::engine::client::error::{ClientError, Result, none_on, unreadable_body};
 use crate::engine::client::session::config::ClientConfig;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::survey::{AbsentBroker, NamesrvSurvey, SurveyPage};
@@ -43,7 +43,13 @@ impl Admin {
         let answer =
             self.body_of_namesrv::<NamesrvSurvey>(&Request::bare(RequestCode::SurveyNamesrv)).await;
         // Apache remembers no brokers, and without a name server the inquiry itself fails.
-        let Ok(NamesrvSurvey { vanished, registered, .. }) = answer else { return };
+        let answer = match answer {
+            Err(ClientError::NoNameServer { .. }) => return,
+            answer => none_on(ResponseCode::RequestCodeNotSupported, answer),
+        };
+        let Some(NamesrvSurvey { vanished, registered, .. }) = self.or_gap(answer).flatten() else {
+            return;
+        };
         for absent in
             vanished.iter().filter(|absent| !registered.contains(&absent.name) || is_missed(absent))
         {

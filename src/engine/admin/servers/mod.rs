@@ -5,6 +5,7 @@ mod inquiry;
 pub(crate) mod maintenance;
 pub mod one_server;
 pub mod outcome;
+pub(crate) mod policies;
 
 use self::outcome::{Failure, Outcome};
 use super::{Admin, for_all};
@@ -43,7 +44,7 @@ impl BrokerAt {
         self.id == MASTER_ID
     }
 
-    fn named(&self) -> Option<&BrokerName> {
+    pub(super) fn named(&self) -> Option<&BrokerName> {
         Some(&self.name).filter(|name| !name.is_empty())
     }
 }

@@ -27,7 +27,7 @@ impl Admin {
     }
 
     /// Returns the settings of `topic` on the broker at `address`. Apache 4 does not know the request.
-    pub(super) async fn topic_config_at(
+    pub(crate) async fn topic_config_at(
         &self,
         address: &str,
         topic: &TopicName,

@@ -226,6 +226,12 @@ impl Acl {
         self.check_holder(asker, None, |_| Ok(()))
     }
 
+    /// Whether there is an account or an enabled user with this name.
+    pub(in crate::engine::broker) fn knows(&self, name: &str) -> bool {
+        let rules = self.rules.read().clone();
+        self.holder(&rules, Some(name)).is_ok()
+    }
+
     /// Whether `asker` may see and change super users.
     pub(in crate::engine::broker) fn is_super(&self, asker: Asker<'_>) -> bool {
         let rules = self.rules.read().clone();

@@ -17,6 +17,7 @@ config_keys! {
     "scrubBytesPerSecond" scrub_bytes_per_second: u64 = 8 << 20, Bytes, Live, "Rate at which the broker checks its store for damage; 0 stops the check (rmq only).";
     "scrubIntervalHours" scrub_interval_hours: u64 = 24, Hours, Live, "Pause between two checks of the whole store, at least one hour (rmq only).";
     "transactionMaxUnaskedHours" transaction_max_unasked_hours: i32 = 24, Hours, Start, "Age at which a transaction is given up if no producer is online to be asked (rmq only).";
+    "deleteUnreadWhenDiskFull" delete_unread_when_disk_full: bool = false, None, Live, "On a full disk, delete the unread messages that groups keep, instead of refusing sends (rmq only).";
     "strictAuthorization" strict_authorization: bool = false, None, Start, "With access control, lists of all topics, groups, offsets and settings need a right (rmq only).";
     "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers and consoles whose word about the address of a client counts, separated by `;` (rmq only).";
     "grpcClientConsumerMinLongPollingTimeoutMillis" grpc_client_consumer_min_long_polling_timeout_millis: u64 = 5000, Milliseconds, Live, "Shortest wait of a gRPC consumer (a key of Apache 5).";

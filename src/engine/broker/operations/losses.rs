@@ -6,13 +6,17 @@ use std::ops::Range;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::operations::policies::keeping::{kept_topics, readers_of};
 use crate::engine::broker::operations::progress::{
     has_unsubscribed, is_of_users, oldest_unfinished,
 };
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
+use crate::engine::protocol::bodies::policy::retention_of;
 use crate::engine::protocol::bodies::survey::{Loss, LossCause};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::Wanted;
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::hides_messages;
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX};
+use crate::engine::store::{Purge, Purger, Wanted};
 
 /// Counts losses.
 #[derive(Clone, Copy)]
@@ -24,11 +28,13 @@ impl Broker {
     }
 }
 
-/// A filter that counts the damaged messages which a read passes.
+/// A filter that rejects purged copies, and counts them and the damaged messages which a read passes.
 pub struct CountingFilter<'b> {
     bookkeeper: Bookkeeper<'b>,
     place: GroupQueue<'b>,
     filter: Option<&'b MessageFilter>,
+    /// Whether the queue has messages of other topics, which their purges can take.
+    has_copies: bool,
 }
 
 impl Wanted for CountingFilter<'_> {
@@ -37,6 +43,17 @@ impl Wanted for CountingFilter<'_> {
     }
 
     fn by_record(&self, record: &[u8]) -> bool {
+        if self.has_copies
+            && let Ok(copy) = Record::decode(record)
+            && self.bookkeeper.0.store.is_purged(&copy)
+        {
+            self.bookkeeper.count(
+                self.place,
+                LossCause::Purged,
+                copy.queue_offset..copy.queue_offset.plus(1),
+            );
+            return false;
+        }
         self.filter.is_none_or(|filter| filter.by_record(record))
     }
 
@@ -51,7 +68,8 @@ impl<'b> Bookkeeper<'b> {
         place: GroupQueue<'b>,
         filter: Option<&'b MessageFilter>,
     ) -> CountingFilter<'b> {
-        CountingFilter { bookkeeper: self, place, filter }
+        let has_copies = place.1.starts_with(RETRY_TOPIC_PREFIX) || hides_messages(place.1);
+        CountingFilter { bookkeeper: self, place, filter, has_copies }
     }
 
     /// Counts the messages at `offsets` that the group has not finished. Does not block.
@@ -89,9 +107,9 @@ impl<'b> Bookkeeper<'b> {
         is_master && is_of_users(&self.0.groups, group)
     }
 
-    /// Calls `visit` for each stored queue of each topic in which a group has offsets.
+    /// Calls `visit` for each stored queue of each topic in which a group has offsets, or which it keeps.
     fn for_each_queue(self, mut visit: impl FnMut(GroupQueue<'_>)) {
-        for (topic, group) in self.0.offsets.pairs() {
+        for (topic, group) in self.0.offsets.pairs().into_iter().chain(kept_topics(self.0)) {
             self.0
                 .store
                 .queue_ids(&topic)
@@ -116,18 +134,50 @@ impl<'b> Bookkeeper<'b> {
         self.publish();
     }
 
+    /// Call it before `purges` take effect: afterwards, consumers move on at once. Blocks.
+    pub fn before_purges(self, purger: Purger, purges: &[Purge]) {
+        let cause = if purger == Purger::Operator { LossCause::Purged } else { LossCause::Expired };
+        let kept = kept_topics(self.0);
+        for Purge { topic, starts, .. } in purges {
+            for group in readers_of(self.0, &kept, topic) {
+                for (queue, start) in starts {
+                    self.count(
+                        (&group, topic, *queue),
+                        cause,
+                        self.0.store.min_offset(topic, *queue)..*start,
+                    );
+                }
+            }
+        }
+        self.publish();
+    }
+
+    /// Counts purged messages that had not reached their queues.
+    pub fn count_unqueued(self, names: (&str, &str), messages: i64) {
+        if messages > 0 {
+            let (offsets, time) = (Range::default(), self.0.store.now());
+            self.0.offsets.losses.add_unqueued(
+                names,
+                Loss { cause: LossCause::Purged, offsets, messages, time, acknowledged: true },
+            );
+        }
+    }
+
     /// For a new master, whose log can begin before or after that of the previous one.
     pub fn check_against_log(self) {
         let Broker { offsets, store, .. } = self.0;
         self.for_each_queue(|place @ (_, topic, queue)| {
             let min = store.min_offset(topic, queue);
             // A crash can also undo a move.
-            let causes = [LossCause::Expired, LossCause::Skipped];
+            let causes = [LossCause::Expired, LossCause::Skipped, LossCause::Purged];
             offsets.losses.take_back(
                 place,
                 &causes,
                 oldest_unfinished(offsets, store, place).max(min),
             );
+            if self.0.topics.get(topic).is_some_and(|own| retention_of(&own.attributes).is_none()) {
+                self.count(place, LossCause::Purged, QueueOffset(0)..store.purged_to(topic, queue));
+            }
             self.count(place, LossCause::Expired, QueueOffset(0)..min);
         });
     }

@@ -5,6 +5,7 @@ pub mod blocking;
 pub mod caller;
 pub mod lifecycle;
 pub mod losses;
+pub mod policies;
 pub mod pop;
 pub mod presence;
 pub mod progress;

@@ -9,6 +9,7 @@ use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::stats::paces::QueueMark;
 use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeFromWhere, ConsumeType};
+use crate::engine::protocol::bodies::policy::kept_by_name;
 use crate::engine::protocol::bodies::topic_config::PERM_READ;
 use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
 use crate::engine::protocol::names::{
@@ -72,8 +73,15 @@ pub fn start_of(
     place @ (group, topic, queue): GroupQueue<'_>,
 ) -> Option<QueueOffset> {
     let Broker { offsets, store, .. } = broker;
+    if broker
+        .groups
+        .get(group)
+        .is_some_and(|own| kept_by_name(&own.attributes).any(|kept| kept == topic))
+    {
+        return Some(store.min_offset(topic, queue));
+    }
     if broker.is_young(topic, queue) {
-        return Some(QueueOffset(0));
+        return Some(store.purged_to(topic, queue));
     }
     let committed = offsets.of_group(group, topic);
     let wish = broker.consumers.connections(group).map(|online| online.consume_from_where);

@@ -16,7 +16,9 @@ use bytes::Bytes;
 use super::transactions::half_messages::{HALF_QUEUE, check_progress, load_ledger};
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::appends::copies::store_each;
-use crate::engine::broker::parts::appends::hidden_messages::{INDEXING, real_topic, units_from};
+use crate::engine::broker::parts::appends::hidden_messages::{
+    INDEXING, is_withdrawn, real_topic, units_from,
+};
 use crate::engine::broker::parts::appends::{Appender, NotPut, Puts};
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::timers::Timers;
@@ -63,7 +65,7 @@ impl Census<'_> {
             _ => !self.delivered.covers(&entry_of_record(record)),
         };
         let topic = real_topic(record);
-        is_open && !topic.starts_with(REVIVE_TOPIC_PREFIX) && !self.store.is_deleted(topic, offset)
+        is_open && !topic.starts_with(REVIVE_TOPIC_PREFIX) && !is_withdrawn(self.store, record)
     }
 
     fn next_in(&self, queue: QueueId) -> QueueOffset {
@@ -79,20 +81,19 @@ impl Census<'_> {
         Ok((records, are_all))
     }
 
-    /// The records before `end` in the log that still wait, in the order of the log.
-    fn waiting_before(
+    /// Visits the records before `end` in the log that still wait.
+    fn visit_waiting(
         &self,
-        delay: &Delay,
-        offsets: &Offsets,
+        (delay, offsets): (&Delay, &Offsets),
         end: PhysicalOffset,
-    ) -> Result<Vec<Unit>, StoreError> {
-        let levels = delay.levels_in(self.store).into_iter().map(|(level, _)| queue_of(level));
-        let queues = levels.map(|queue| (SCHEDULE_TOPIC, queue, self.next_in(queue))).chain([
-            (TIMER_TOPIC, QueueId(0), QueueOffset(0)),
-            (HALF_TOPIC, HALF_QUEUE, check_progress(self.store, offsets, HALF_TOPIC)),
-        ]);
-        let mut waiting = Vec::new();
-        for (topic, queue, from) in queues {
+        visit: &mut dyn FnMut(Unit, &Record<'_>),
+    ) -> Result<(), StoreError> {
+        for (topic, queue) in hidden_queues(self.store, delay) {
+            let from = match topic {
+                SCHEDULE_TOPIC => self.next_in(queue),
+                HALF_TOPIC => check_progress(self.store, offsets, HALF_TOPIC),
+                _ => QueueOffset(0),
+            };
             for unit in units_from(self.store, (topic, queue), from) {
                 let unit = unit?;
                 if unit.physical_offset >= end {
@@ -102,15 +103,25 @@ impl Census<'_> {
                 let is_covered = |entry| self.delivered.covers(&entry);
                 if (topic != TIMER_TOPIC || !entry_of(self.store, &unit).is_some_and(is_covered))
                     && let Some(bytes) = self.store.record_of(&unit)?
-                    && Record::decode(&bytes).is_ok_and(|record| self.waits(&record))
+                    && let Ok(record) = Record::decode(&bytes)
+                    && self.waits(&record)
                 {
-                    waiting.push(unit);
+                    visit(unit, &record);
                 }
             }
         }
-        waiting.order_by_key(|unit| unit.physical_offset);
-        Ok(waiting)
+        Ok(())
     }
+}
+
+/// The queues in which messages can wait.
+pub fn hidden_queues(
+    store: &Store,
+    delay: &Delay,
+) -> impl Iterator<Item = (&'static str, QueueId)> + use<> {
+    let levels =
+        delay.levels_in(store).into_iter().map(|(level, _)| (SCHEDULE_TOPIC, queue_of(level)));
+    levels.chain([(TIMER_TOPIC, QueueId(0)), (HALF_TOPIC, HALF_QUEUE)])
 }
 
 /// The parts that know which hidden messages still wait.
@@ -180,7 +191,9 @@ impl Rescue<'_> {
                 (_, true) => {}
             }
         }
-        let waiting = census.waiting_before(self.delay, self.offsets, end)?;
+        let mut waiting = Vec::new();
+        census.visit_waiting((self.delay, self.offsets), end, &mut |unit, _| waiting.push(unit))?;
+        waiting.order_by_key(|unit| unit.physical_offset);
         if delivery
             .zip(waiting.first())
             .is_some_and(|(state, first)| !gains_space(store, state, first))
@@ -204,13 +217,26 @@ impl Rescue<'_> {
 
     /// Whether the store has ever had a timer, delayed or half message.
     pub fn hides_any(&self) -> bool {
-        let levels = self
-            .delay
-            .levels_in(&self.appender.store)
-            .into_iter()
-            .map(|(level, _)| (SCHEDULE_TOPIC, queue_of(level)));
-        let mut queues = levels.chain([(TIMER_TOPIC, QueueId(0)), (HALF_TOPIC, HALF_QUEUE)]);
-        queues.any(|(topic, queue)| self.appender.store.find_queue(topic, queue).is_some())
+        let store = &self.appender.store;
+        hidden_queues(store, self.delay)
+            .any(|(topic, queue)| store.find_queue(topic, queue).is_some())
+    }
+
+    /// Visits the hidden messages before `end` in the log that wait, if the timers are `delivered` so far. Blocks.
+    pub fn visit_waiting(
+        &self,
+        delivered: &Delivered,
+        end: PhysicalOffset,
+        mut visit: impl FnMut(&Record<'_>),
+    ) -> Result<(), StoreError> {
+        let store = &*self.appender.store;
+        let (levels, ledger) =
+            (self.delay.to_table().offset_table, &load_ledger(store, self.offsets)?);
+        Census { store, delivered, levels, ledger }.visit_waiting(
+            (self.delay, self.offsets),
+            end,
+            &mut |_, record| visit(record),
+        )
     }
 
     /// Appends the rescued messages to the log, and deletes their files. Only for a master. Blocks.

@@ -28,6 +28,9 @@ pub fn bury(
     let topic = broker.announcer().dead_letters(&group.group_name).ok_or(NotPut::Unknown)?;
     // The record was read from the log.
     let Ok(record) = Record::decode(record) else { return Ok(()) };
+    if broker.store.is_purged(&record) {
+        return Ok(());
+    }
     // A resent dead letter goes to the consumers of the topic that the record names.
     let first_topic = topic_of_pop_retries(&group.group_name, record.topic);
     let record = Record { topic: first_topic.unwrap_or(record.topic), ..record };

@@ -33,7 +33,7 @@ const MOST_NAMES: usize = 20;
 /// The fields that say what a request changes.
 const TOLD: &str = "topic topicName topicList group groupName groupNameList consumerGroup srcGroup destGroup queueId offset \
     commitOffset timestamp readQueueNums writeQueueNums perm readable mode msgId accessKey admin topicPerms groupPerms \
-    globalWhiteAddrs username userType subject resource transfereeId add remove lost";
+    globalWhiteAddrs username userType subject resource transfereeId add remove lost ownerKind owner attributes";
 
 /// Whether only operators send this request, and it changes something.
 pub fn is_change(code: RequestCode) -> bool {
@@ -54,6 +54,8 @@ pub fn is_change(code: RequestCode) -> bool {
             | R::CloneGroupOffset
             | R::AcknowledgeLosses
             | R::UnblockQueue
+            | R::PurgeTopic
+            | R::SetPolicy
             | R::UpdateBrokerConfig
             | R::CleanExpiredConsumeQueue
             | R::CleanUnusedTopic

@@ -7,6 +7,7 @@ pub mod failover;
 pub mod pop;
 pub mod timers;
 
+pub mod limiters;
 pub mod online;
 pub mod registration;
 

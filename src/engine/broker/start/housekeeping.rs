@@ -10,6 +10,8 @@ use tokio::time::MissedTickBehavior;
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::clients;
 use crate::engine::broker::doors::failover::shared;
+use crate::engine::broker::operations::policies::limits;
+use crate::engine::broker::operations::policies::purge;
 use crate::engine::broker::operations::progress::sample_paces;
 use crate::engine::util::generics::spawn_blocking;
 
@@ -41,6 +43,7 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
         if seconds.is_multiple_of(EXPIRY_PERIOD_S) {
             clients::expire(&broker, now);
             broker.announcer().expire_routes();
+            limits::forget_removed(&broker);
         }
         shared::note_clients(&broker, now, seconds.is_multiple_of(EXPIRY_PERIOD_S));
         let is_due = seconds.is_multiple_of(PROGRESS_PERIOD_S);
@@ -77,6 +80,19 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
         if seconds.is_multiple_of(FILTER_PERIOD_S) {
             let saver = broker.clone();
             drop(spawn_blocking(move || saver.save_filters()).await);
+        }
+    }
+}
+
+/// Lets a master apply the retention of topics, and every broker follow the purges in its log.
+pub(super) async fn purge_regularly(broker: Arc<Broker>) {
+    for second in 1_u64.. {
+        tokio::time::sleep(SECOND).await;
+        let expires = second.is_multiple_of(PROGRESS_PERIOD_S) && *broker.pops.is_ready.borrow();
+        if expires || broker.store.has_new_purges() {
+            let broker = broker.clone();
+            let round = if expires { purge::retention::expire } else { purge::follow_or_warn };
+            drop(spawn_blocking(move || round(&broker)).await);
         }
     }
 }

@@ -43,6 +43,8 @@ use crate::engine::broker::doors::timers::delay;
 use crate::engine::broker::doors::{failover, grpc, pull};
 use crate::engine::broker::filter::filters::Filters;
 use crate::engine::broker::operations::lifecycle::{self, tables};
+use crate::engine::broker::operations::policies::keeping;
+use crate::engine::broker::operations::policies::purge;
 use crate::engine::broker::operations::{pop::receive_modes, timers};
 use crate::engine::broker::parts::appends::Appender;
 use crate::engine::broker::parts::audit::Audit;
@@ -51,6 +53,7 @@ use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::catalog::new_topics::NewTopics;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::catalog::wake::Wake;
+use crate::engine::broker::parts::limiters::Limiters;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::order_locks::OrderLocks;
 use crate::engine::broker::parts::online::producers::Producers;
@@ -128,8 +131,12 @@ impl ArrivalListener for Listener {
     }
 
     fn removing(&self, end: PhysicalOffset) -> bool {
-        let may_go = self.timers.keep_before(end);
-        if may_go && let Some(broker) = self.broker.get().and_then(Weak::upgrade) {
+        // Cleaning can begin while the broker starts.
+        let Some(broker) = self.broker.get().and_then(Weak::upgrade) else { return false };
+        // The file may have the note that purges a rescued message. A damaged note must not fill the disk.
+        purge::follow_or_warn(&broker);
+        let may_go = !keeping::holds_log(&broker, end) && self.timers.keep_before(end);
+        if may_go {
             broker.bookkeeper().before_cleaning(end);
         }
         may_go
@@ -292,6 +299,7 @@ impl Broker {
             store,
             stats,
             paces: Paces::default(),
+            limiters: Limiters::default(),
             audit: Audit::new(config.root()),
             tls: server_tls,
             registration: Registration::new(&config, wake, tls),
@@ -299,6 +307,7 @@ impl Broker {
             live_config,
             long_polls,
             relayed: Room::new(limits::RELAYED),
+            held_answers: Room::new(limits::HELD_ANSWERS),
             blocking: BlockingLanes::new(),
             message_ids: OffsetMessageIds::of(store_host),
             group: OnceLock::new(),
@@ -397,6 +406,7 @@ impl Broker {
     ) -> (JoinSet<()>, JoinSet<()>) {
         let mut tasks = JoinSet::new();
         tasks.spawn(boxed(housekeeping::run(self.clone(), stop.subscribe())));
+        tasks.spawn(boxed(housekeeping::purge_regularly(self.clone())));
         tasks.spawn(boxed(flow_control::run(self.clone(), stop.subscribe())));
         tasks.spawn(boxed(grpc::expire(sessions)));
         if let Some(acl) = &self.acl {

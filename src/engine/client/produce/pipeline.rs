@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use super::outgoing::Message;
 use super::producer::{Producer, QueueChoice, SendResult};
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::bodies::policy::RATE_LIMIT;
 use crate::engine::protocol::message::compression::COMPRESS_FROM_LEN;
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::names::{MessageQueue, RETRY_TOPIC_PREFIX};
@@ -31,13 +32,9 @@ const BATCH_LEN: usize = 128 << 10;
 const BUSY_PAUSES_MS: [u64; 10] = [10, 40, 150, 400, 1400, 3000, 5000, 5000, 5000, 10_000];
 /// Properties that brokers ignore or refuse in a batch.
 const ONLY_SINGLE: [&str; 2] = [property::PRIORITY, property::LITE_TOPIC];
-/// Properties that only brokers of rmq accept in a batch.
-const DELAYS: [&str; 4] = [
-    property::DELAY,
-    property::TIMER_DELAY_SECONDS,
-    property::TIMER_DELAY_MS,
-    property::TIMER_DELIVER_MS,
-];
+
+/// Pause after a refusal by a rate limit, which the broker usually holds for longer.
+const LIMIT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A message that waits for its request.
 struct Queued {
@@ -107,7 +104,7 @@ impl Pipeline {
         queue: &MessageQueue,
         may_move: bool,
     ) {
-        let is_delayed = DELAYS.iter().any(|name| message.property(name).is_some());
+        let is_delayed = property::DELAYS.iter().any(|name| message.property(name).is_some());
         let fits_batch = self.uses_batches[usize::from(is_delayed)].load(Ordering::Relaxed)
             && message.body.len() < COMPRESS_FROM_LEN
             && !message.topic.starts_with(RETRY_TOPIC_PREFIX)
@@ -201,13 +198,17 @@ async fn send(
     Ok(())
 }
 
-/// Repeats `attempt` while the broker answers SYSTEM_BUSY, which means that it has stored nothing.
+/// Repeats `attempt` while the broker answers SYSTEM_BUSY, which means that it has stored nothing. A rate limit
+/// is no fault, so it is waited for without an end.
 async fn while_busy<F: Future<Output = Result<SendResult>>>(
     attempt: impl Fn() -> F,
 ) -> Result<SendResult> {
     let mut pauses = BUSY_PAUSES_MS.into_iter().map(Duration::from_millis);
     loop {
         match (attempt().await, pauses.next()) {
+            (Err(error), _) if error.to_string().contains(RATE_LIMIT) => {
+                tokio::time::sleep(LIMIT_PAUSE).await
+            }
             (Err(error), Some(pause))
                 if error.response_code() == Some(ResponseCode::SystemBusy) =>
             {

@@ -2,16 +2,14 @@
 
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::groups::trouble::{BLOCKED_MS, Blocker, LossRow};
-use crate::engine::doctor::checks::span;
+use crate::engine::doctor::checks::{MS_AN_HOUR, NOTABLE_AGE_MS, policies, span};
 use crate::engine::doctor::facts::{Facts, Further, Group};
 use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::bodies::policy::{OwnerKind, retention_of};
 use crate::engine::protocol::bodies::survey::LossCause;
 
-const MS_AN_HOUR: i64 = 3_600_000;
 /// Unread messages are reported when the disk is this close to the mark for deleting early, in percent.
 const NEAR_MARK: i64 = 5;
-/// Messages of a lower age are probably being consumed.
-const NOTABLE_AGE_MS: i64 = 30_000;
 
 fn hit(severity: Severity, group: &str, found: String) -> Hit {
     Hit::new(severity, group, found).with("GROUP", group)
@@ -66,6 +64,11 @@ pub(in crate::engine::doctor) fn expiring(facts: &Facts, further: &Further) -> V
     let mut hits = Vec::new();
     for (group, state) in &further.groups {
         for (at, own) in state.topics() {
+            let marked = policies::of(further, at, OwnerKind::Group, group);
+            if marked.is_some_and(|marked| marked.holds.iter().any(|hold| hold.topic == own.topic))
+            {
+                continue;
+            }
             let age_ms = own
                 .queues
                 .iter()
@@ -81,7 +84,11 @@ pub(in crate::engine::doctor) fn expiring(facts: &Facts, further: &Further) -> V
                 told.setting("fileReservedTime", 72),
                 told.setting("diskSpaceCleanForciblyRatio", 85),
             );
-            let kept_ms = hours.saturating_mul(MS_AN_HOUR);
+            let retention = policies::of(further, at, OwnerKind::Topic, &own.topic)
+                .and_then(|own| retention_of(&own.policies));
+            let kept_ms = hours
+                .saturating_mul(MS_AN_HOUR)
+                .min(retention.map_or(i64::MAX, |time| time.as_millis() as i64));
             let percent = (told.figures.ratio("commitLogDiskRatio").unwrap_or(0.0) * 100.0) as i64;
             let (topic, broker) = (&own.topic, &at.name);
             let found = match kept_ms.saturating_sub(age_ms) {

@@ -8,8 +8,15 @@ pub(super) mod damage;
 pub(super) mod groups;
 pub(super) mod losses;
 pub(super) mod name_servers;
+pub(super) mod policies;
 pub(super) mod replication;
 pub(super) mod topics;
+
+use crate::engine::util::text::size_text as bytes;
+
+const MS_AN_HOUR: i64 = 3_600_000;
+/// Messages of a lower age are probably being consumed.
+const NOTABLE_AGE_MS: i64 = 30_000;
 
 /// Maximum number of names in a finding.
 const MOST_NAMES: usize = 5;
@@ -32,14 +39,5 @@ fn span(ms: i64) -> String {
     match STEPS.iter().find(|(from, ..)| ms >= *from) {
         Some((_, unit_ms, unit)) => format!("{} {unit}", ms / unit_ms),
         None => format!("{} s", ms / 1000),
-    }
-}
-
-/// Formats a number of bytes: `900 B`, `3.0 MiB`.
-fn bytes(bytes: i64) -> String {
-    const UNITS: [(i64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    match UNITS.iter().find(|(size, _)| bytes >= *size) {
-        Some((size, unit)) => format!("{:.1} {unit}", bytes as f64 / *size as f64),
-        None => format!("{bytes} B"),
     }
 }

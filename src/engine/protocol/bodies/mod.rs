@@ -13,6 +13,7 @@ pub(crate) mod five;
 pub mod groups;
 pub mod json;
 pub mod lists;
+pub(crate) mod policy;
 pub mod register_broker;
 pub mod route;
 pub mod stats;

@@ -5,6 +5,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::bodies::policy::Limit;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::names::{
@@ -18,7 +19,7 @@ use crate::engine::util::clock::TimestampMs;
 )]
 #[serde(rename_all = "camelCase")]
 pub enum LossCause {
-    /// The broker has deleted their log file.
+    /// The broker has deleted their log file, or they have outlived the retention of their topic.
     Expired,
     /// They are in a queue that consumers do not read.
     Stranded,
@@ -30,6 +31,8 @@ pub enum LossCause {
     Deleted,
     /// An operator has moved them to the dead letters.
     Unblocked,
+    /// An operator has purged them.
+    Purged,
     /// A cause that a later release has recorded.
     #[serde(other)]
     Other,
@@ -37,7 +40,7 @@ pub enum LossCause {
 
 impl LossCause {
     pub fn is_asked_for(self) -> bool {
-        matches!(self, Self::Skipped | Self::Deleted | Self::Unblocked)
+        matches!(self, Self::Skipped | Self::Deleted | Self::Unblocked | Self::Purged)
     }
 
     pub fn name(self) -> &'static str {
@@ -48,6 +51,7 @@ impl LossCause {
             Self::Skipped => "skipped",
             Self::Deleted => "deleted",
             Self::Unblocked => "unblocked",
+            Self::Purged => "purged",
             Self::Other => "other",
         }
     }
@@ -58,7 +62,7 @@ impl LossCause {
 #[serde(rename_all = "camelCase")]
 pub struct Loss {
     pub cause: LossCause,
-    /// Contains them, and possibly others. Empty after the topic was deleted.
+    /// Contains them, and possibly others. Empty after the topic was deleted, and for messages that were still waiting.
     pub offsets: Range<QueueOffset>,
     pub messages: i64,
     /// When the last of them was counted.
@@ -83,6 +87,9 @@ pub struct GroupOnBroker {
     pub online: Option<ConsumerConnection>,
     pub topics: Vec<ConsumedTopic>,
     pub losses: Vec<(TopicName, QueueId, Loss)>,
+    /// The limits for receiving of the group and of its topics.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<Limit>,
 }
 
 /// The progress of a group in a topic. The rates are those of the last minute.
@@ -180,6 +187,8 @@ pub struct NamesrvSurvey {
     /// The broker names of which any node is registered.
     pub registered: Vec<BrokerName>,
     pub certificate_expires: Option<TimestampMs>,
+    /// Whether the list of vanished brokers was unreadable at the start.
+    pub has_forgotten: bool,
 }
 
 impl<T: Serialize + serde::de::DeserializeOwned> Body for SurveyPage<T> {

@@ -1,4 +1,4 @@
-//! Fields that only rmq has: for repairs, surveys and the ledger of losses.
+//! Fields that only rmq has: for repairs, surveys, purges, policies and the ledger of losses.
 
 use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
 use crate::engine::protocol::request::header_macro::header;
@@ -13,7 +13,7 @@ pub const IS_PROGRESS: &str = "isProgress";
 pub const HAS_MORE: &str = "hasMore";
 
 header! {
-    /// SURVEY_GROUPS (51128) and SURVEY_TOPICS (51121).
+    /// The surveys that have pages (51121, 51128, 51132, 51133).
     SurveyHeader {
         /// The last name of the previous answer.
         after: Option<String> = "after",
@@ -55,5 +55,31 @@ header! {
         offset: PhysicalOffset = "offset",
         /// Number of bytes.
         length: i64 = "length",
+    }
+}
+
+header! {
+    /// PURGE_TOPIC (51129) and PREVIEW_PURGE (51130). Without further fields, they mean all messages.
+    PurgeHeader {
+        /// The topic.
+        topic: TopicName = "topic",
+        /// Only this queue.
+        queue_id: Option<QueueId> = "queueId",
+        /// Only the messages before this offset.
+        offset: Option<QueueOffset> = "offset",
+        /// Only the messages that were stored before this time.
+        timestamp: Option<TimestampMs> = "timestamp",
+    }
+}
+
+header! {
+    /// SET_POLICY (51131).
+    SetPolicyHeader {
+        /// `topic`, `group` or `account`.
+        kind: String = "ownerKind",
+        /// Its name.
+        name: String = "owner",
+        /// `+name=value` and `-name`, separated by commas.
+        changes: String = "attributes",
     }
 }

@@ -10,6 +10,9 @@ pub const PROPERTY_SEPARATOR: char = '\u{2}';
 
 /// Well-known property names.
 pub mod property {
+    /// The properties with which a producer delays a message.
+    pub(crate) const DELAYS: [&str; 4] =
+        [DELAY, TIMER_DELAY_SECONDS, TIMER_DELAY_MS, TIMER_DELIVER_MS];
     /// Space-separated business keys.
     pub const KEYS: &str = "KEYS";
     /// The tag.

@@ -74,6 +74,8 @@ const OPEN: &[RequestCode] = &[
     RequestCode::SurveyTopics,
     RequestCode::SurveyGroup,
     RequestCode::SurveyMessage,
+    RequestCode::SurveyPolicies,
+    RequestCode::SurveySpace,
 ];
 
 impl RequestCode {

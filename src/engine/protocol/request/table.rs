@@ -175,6 +175,11 @@ macro_rules! and_added {
             51125 UnblockQueue "UNBLOCK_QUEUE" admin namesrv [-] broker [offsets::trouble::unblock] client [-];
             51126 SurveyNamesrv "SURVEY_NAMESRV" admin namesrv [handlers::survey] broker [-] client [-];
             51127 ForgetBroker "FORGET_BROKER" admin namesrv [handlers::forget_broker] broker [-] client [-];
+            51129 PurgeTopic "PURGE_TOPIC" admin namesrv [-] broker [admin::policies::space::purge] client [-];
+            51130 PreviewPurge "PREVIEW_PURGE" query namesrv [-] broker [admin::policies::space::preview] client [-];
+            51131 SetPolicy "SET_POLICY" admin namesrv [-] broker [admin::policies::set] client [-];
+            51132 SurveyPolicies "SURVEY_POLICIES" query namesrv [-] broker [admin::policies::survey] client [-];
+            51133 SurveySpace "SURVEY_SPACE" query namesrv [-] broker [admin::policies::space::survey] client [-];
         }
     };
 }

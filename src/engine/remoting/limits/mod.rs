@@ -12,6 +12,8 @@ pub const HELD_PULLS: usize = 512 << 20;
 pub const SUBSCRIPTIONS: usize = 512 << 20;
 /// Requests that wait in a broker for the answer of another client or of the leader.
 pub const RELAYED: usize = 128 << 20;
+/// Bytes of the answers to producers that wait for a rate limit.
+pub const HELD_ANSWERS: usize = 128 << 20;
 /// Requests that a proxy has not passed on yet.
 pub const PROXIED: usize = 256 << 20;
 

@@ -1,4 +1,4 @@
-//! The cleaning thread deletes old files when they expire or disk space runs out (`store.md` 3.5;
+//! The cleaning thread deletes old files when they expire, are purged or disk space runs out (`store.md` 3.5;
 //! Apache's `CleanCommitLogService` and `CleanConsumeQueueService`).
 //!
 //! The oldest files are deleted first. Each deletion is flushed to disk before the next file is
@@ -11,6 +11,7 @@ pub mod rescued;
 pub mod rules;
 pub mod trusted_clock;
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -25,8 +26,11 @@ use super::dispatch::dispatcher::ArrivalListener;
 use super::dispatch::progress::DispatchProgress;
 use super::error::{IoContext, StoreError};
 use super::index::Index;
+use super::layout::Unit;
 use super::log::CommitLog;
 use super::queues::Queues;
+use super::queues::consume_queue::queue::Queue;
+use super::queues::fit::{Target, UnitReader};
 use super::recovery::checkpointer::Checkpointer;
 use super::threads::wakeup::Wakeup;
 use crate::engine::protocol::name_rules::holds_state;
@@ -186,7 +190,7 @@ impl Cleaning {
             // files that have not expired.
             let may_go =
                 is_removed || is_expired || (allowed == Allowed::Any && !round.is_waiting(rules));
-            if !may_go || first.end() > self.dispatched.to() {
+            if first.end() > self.dispatched.to() || !(may_go || self.is_all_purged(first.end())) {
                 break;
             }
             let (readers, path, end) = (first.readers(), first.path.clone(), first.end());
@@ -222,6 +226,28 @@ impl Cleaning {
         }
         round.remind(rules);
         Ok(removed)
+    }
+
+    /// Whether purges have left no readable message before `end`. The topics with the state of the broker do
+    /// not count: it saves what it needs of them before any deletion.
+    fn is_all_purged(&self, end: PhysicalOffset) -> bool {
+        let queues = &*self.queues;
+        let begins_later = |queue: &Arc<Queue>| {
+            let start = queue.start();
+            let is_later = |unit: Unit| {
+                unit.physical_offset >= end
+                    && matches!(
+                        UnitReader::new(&self.log, queue).follow(start, &unit),
+                        Target::Message(_)
+                    )
+            };
+            holds_state(queue.topic())
+                || start >= queue.max()
+                || queues.files.unit_at(queue, start).is_ok_and(|unit| unit.is_some_and(is_later))
+        };
+        queues.purged.end.load(Ordering::Acquire) > self.log.min().0
+            && !queues.are_incomplete.load(Ordering::Acquire)
+            && queues.all().iter().all(begins_later)
     }
 
     /// Returns the wall-clock time `wall`. If the clock was set forward less than

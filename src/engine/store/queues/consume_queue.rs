@@ -404,6 +404,7 @@ impl QueueFiles {
         }
         queue.flushed.fetch_min(queue.max().0, Ordering::AcqRel);
         queue.min.fetch_min(queue.max().0, Ordering::AcqRel);
+        queue.purged.fetch_min(queue.max().0, Ordering::AcqRel);
         Ok(())
     }
 
@@ -421,6 +422,7 @@ impl QueueFiles {
         *range = FileRange::default();
         self.change_unwritten(queue, Unwritten::clear);
         self.open.forget(queue.uid());
+        queue.purged.store(0, Ordering::Release);
         queue.set_min(QueueOffset(0));
         queue.publish(QueueOffset(0), PhysicalOffset(0));
         self.ext.clear(queue)

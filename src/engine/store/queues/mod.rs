@@ -8,6 +8,7 @@ pub mod extension;
 pub mod fit;
 pub mod last_units;
 pub mod loading;
+pub mod purged;
 pub mod scan;
 
 use std::collections::{BTreeMap, HashMap};
@@ -21,6 +22,7 @@ use self::consume_queue::QueueFiles;
 use self::consume_queue::queue::Queue;
 use self::deleted_topics::DeletedTopics;
 use self::loading::Loading;
+use self::purged::Purged;
 use super::disk::Disk;
 use super::error::{IoContext, StoreError};
 use super::layout::{self, Unit};
@@ -41,6 +43,7 @@ pub struct Queues {
     pub files: QueueFiles,
     /// Topics whose records in the log get no queue units.
     pub deleted_topics: DeletedTopics,
+    pub purged: Purged,
     /// Set while damage in the log keeps the recovery from completing the queues.
     pub are_incomplete: AtomicBool,
     /// Number of missing or wrong units that were rebuilt since the start.
@@ -68,9 +71,9 @@ impl Queues {
             table.entry(queue.topic().clone()).or_default().insert(queue.id(), queue);
         }
         let (unflushed, table) = (Mutex::default(), RwLock::new(table));
-        let (are_incomplete, rebuilt) = Default::default();
+        let (purged, are_incomplete, rebuilt) = Default::default();
         Ok((
-            Self { files, deleted_topics, are_incomplete, rebuilt, unflushed, disk, table },
+            Self { files, deleted_topics, purged, are_incomplete, rebuilt, unflushed, disk, table },
             last_units,
         ))
     }
@@ -168,6 +171,7 @@ impl Queues {
 
     /// Removes all units whose records are at or after `log_end`.
     pub fn cut(&self, log_end: PhysicalOffset) -> Result<(), StoreError> {
+        self.purged.cut(log_end);
         self.all().iter().try_for_each(|queue| self.files.cut(queue, log_end))
     }
 

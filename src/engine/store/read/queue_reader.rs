@@ -72,7 +72,7 @@ impl QueueReader<'_> {
         wanted: &dyn Wanted,
     ) -> Result<ReadResult, Obstacle> {
         let (queue, zero) = (self.queue, QueueOffset(0));
-        let (min, max) = (queue.min(), queue.max());
+        let (min, max) = (queue.start(), queue.max());
         let empty = |status, next| Ok(ReadResult::empty(status, next, min, max));
         if max == zero {
             return empty(ReadStatus::NoMessageInQueue, zero);
@@ -98,7 +98,7 @@ impl QueueReader<'_> {
         config: &StoreConfig,
     ) -> Result<Vec<Unit>, Obstacle> {
         let there = usize::try_from(self.queue.max().since(offset)).unwrap_or(0);
-        if offset < self.queue.min() || there == 0 {
+        if offset < self.queue.start() || there == 0 {
             return Ok(Vec::new());
         }
         let mut bytes = vec![0; max.min(there) * UNIT_LEN];
@@ -154,7 +154,9 @@ impl QueueReader<'_> {
     /// next pulls then do not wait for the disk, and can run on a network thread.
     pub fn load_units(&self, offset: QueueOffset) {
         // With extensions, a pull also reads their files, which this does not load.
-        if offset < self.queue.min() || !self.queue.is_maybe_cold(offset) || self.files.ext.is_on()
+        if offset < self.queue.start()
+            || !self.queue.is_maybe_cold(offset)
+            || self.files.ext.is_on()
         {
             return;
         }
@@ -176,7 +178,7 @@ impl QueueReader<'_> {
         let scan_units = SCAN_BYTES.max(limits.max_messages.saturating_mul(UNIT_LEN)) / UNIT_LEN;
         let (status, queue) = (ReadStatus::NoMatchedMessage, self.queue);
         let mut progress = Progress {
-            result: ReadResult::empty(status, offset, queue.min(), queue.max()),
+            result: ReadResult::empty(status, offset, queue.start(), queue.max()),
             newest_seen: PhysicalOffset(0),
             held_from: offset,
             rejected: [0; 16],

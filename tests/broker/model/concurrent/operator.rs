@@ -12,11 +12,12 @@ use rmq::engine::remoting::frame::{Frame, Request};
 
 use super::clients::{ADMIN, Clients, SECRET, connect};
 use super::ledger::QUEUES;
-use super::plan::Access;
+use super::plan::{Access, Shape};
 use crate::broker::model::{Finding, steps::one_of};
 use crate::broker::support::consumer;
 use crate::support::requests::{self, request};
 
+const MOST_PURGED: usize = 20;
 /// A lock lasts for a minute.
 const SURELY_LOCKED: Duration = Duration::from_secs(55);
 
@@ -67,6 +68,8 @@ pub struct Operator<'a> {
     locks: Vec<(String, Instant)>,
     /// The groups that were reset from offset 3 to 1, and whose member has not noticed it.
     resets: Vec<String>,
+    /// The topics whose only message is purged.
+    purged: Vec<String>,
 }
 
 fn names(answer: &Frame, name: &str) -> bool {
@@ -81,8 +84,8 @@ fn lock(group: &str, client: &str) -> Request {
 
 impl<'a> Operator<'a> {
     pub fn new(clients: &'a Clients) -> Self {
-        let (changes, tables, locks, resets) = Default::default();
-        Self { clients, client: connect(ADMIN), changes, tables, locks, resets }
+        let (changes, tables, locks, resets, purged) = Default::default();
+        Self { clients, client: connect(ADMIN), changes, tables, locks, resets, purged }
     }
 
     async fn confirmed(&self, node: usize, request: Request) -> Option<Frame> {
@@ -99,7 +102,32 @@ impl<'a> Operator<'a> {
             Access::Users => Table::Users,
         };
         let table = one_of(random, &[Table::Topics, Table::Groups, third]);
-        match random.random_range(0..8) {
+        match random.random_range(0..10) {
+            // Damage can destroy both notes of a purge in the only log.
+            8 if self.clients.settings.shape != Shape::Single
+                && self.purged.len() < MOST_PURGED =>
+            {
+                for request in [
+                    requests::create_topic(&name),
+                    requests::send((&name, 0), 0, "purged".to_owned()),
+                    requests::purge(&format!("topic={name}")),
+                ] {
+                    self.confirmed(master.node, request).await?;
+                }
+                self.purged.push(name);
+            }
+            9 => {
+                let limits = [
+                    "+rmq.limit.sendMessages=100",
+                    "+rmq.limit.receiveMessages=2000",
+                    "-rmq.limit.sendMessages,-rmq.limit.receiveMessages",
+                ];
+                self.confirmed(
+                    master.node,
+                    requests::set_policy("topic Busy", one_of(random, &limits)),
+                )
+                .await?;
+            }
             0 => {
                 let asked = Instant::now();
                 let answer = self.confirmed(master.node, lock(&name, "owner")).await?;
@@ -137,6 +165,11 @@ impl<'a> Operator<'a> {
 
     /// Compares the tables of a broker with the confirmed changes.
     pub async fn check_tables(&self, node: usize) -> Result<(), Finding> {
+        for topic in &self.purged {
+            let answer =
+                self.confirmed(node, requests::pull("TOOLS_CONSUMER", (topic, 0), 0)).await;
+            ensure!(answer.is_none(), "n{node} delivers the purged message of {topic}");
+        }
         for (table, known) in &self.tables {
             let answer = self.confirmed(node, table.list()).await;
             let answer = answer.ok_or(format!("n{node} does not list its {table:?}"))?;

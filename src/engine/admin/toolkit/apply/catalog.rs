@@ -1,21 +1,28 @@
 //! Topics and consumer groups in a cluster file, and their forms in the protocol.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::limits::Limits;
 use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::protocol::bodies::groups::retry_policy::GroupRetryPolicy;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::policy::{
+    CONSUMED_TOPICS, KEEP_UNREAD, OwnerKind, RETENTION, is_policy, kept_by_name, parse_retention,
+    retention_of,
+};
 use crate::engine::protocol::bodies::topic_config::{
     MAX_QUEUES, MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig, TopicType,
 };
+use crate::engine::protocol::name_rules::check_topic;
 
 /// Whether brokers set the attribute `name` themselves. Tools neither copy nor remove such an attribute,
 /// because the order of message groups depends on it.
 pub(crate) fn is_set_by_broker(name: &str) -> bool {
-    name.starts_with("rmq.")
+    name.starts_with("rmq.") && !is_policy(name)
 }
 
 /// Attributes with the values that a topic without them has.
@@ -39,6 +46,10 @@ pub(crate) struct Topic {
     /// The only type of message that clients of RocketMQ 5 may send.
     #[serde(rename = "type")]
     kind: Option<Type>,
+    /// Age at which messages are purged, such as `6h`; by default `fileReservedTime`.
+    retention: Option<String>,
+    /// Rate limits for each second and each broker.
+    limits: Limits,
     /// Further attributes of RocketMQ 5.
     attributes: BTreeMap<String, String>,
     /// Names of the brokers that have the topic; by default all.
@@ -102,6 +113,8 @@ impl Topic {
             read_queues: Some(config.read_queue_nums).filter(|n| *n != config.write_queue_nums),
             perm: PERMS.iter().find(|(_, own)| *own == bits).map_or(Perm::None, |(perm, _)| *perm),
             kind: kind.map(|(kind, _)| *kind),
+            retention: attributes.remove(RETENTION),
+            limits: Limits::take_from(&mut attributes),
             attributes,
             brokers: None,
             queues_on: BTreeMap::new(),
@@ -124,12 +137,21 @@ impl Topic {
         self.read_queues.unwrap_or(self.queues)
     }
 
+    pub(super) fn lifetime(&self) -> Duration {
+        retention_of(&self.all_attributes()).unwrap_or(Duration::MAX)
+    }
+
     fn perm_bits(&self) -> i32 {
         PERMS.iter().find(|(perm, _)| *perm == self.perm).map_or(0, |(_, bits)| *bits)
     }
 
     fn all_attributes(&self) -> BTreeMap<String, String> {
         let mut attributes = self.attributes.clone();
+        attributes.extend(
+            self.limits
+                .attributes()
+                .chain(self.retention.clone().map(|time| (RETENTION.to_owned(), time))),
+        );
         let kind = TYPES.iter().find(|(kind, _)| Some(*kind) == self.kind);
         attributes.extend(kind.map(|(_, kind)| (MESSAGE_TYPE.to_owned(), kind.name().to_owned())));
         attributes
@@ -157,6 +179,12 @@ impl Topic {
 
     /// Returns the key of a wrong value, and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
+        self.limits.check(OwnerKind::Topic)?;
+        self.retention
+            .as_deref()
+            .map(parse_retention)
+            .transpose()
+            .map_err(|problem| ("retention", problem))?;
         let counts = [("queues", self.queues), ("readQueues", self.readable())].into_iter();
         for (key, count) in counts.chain(self.queues_on.values().map(|count| ("queuesOn", *count)))
         {
@@ -214,6 +242,12 @@ pub(crate) struct Group {
     read_from_when_behind: i64,
     /// Pauses between the attempts of gRPC push consumers.
     retry_policy: Option<GroupRetryPolicy>,
+    /// Whether the unread messages of the group are kept from expiring.
+    keep_unread: bool,
+    /// The only topics in which they are kept; by default all that the group has consumed.
+    keep_topics: Vec<String>,
+    /// Rate limits for each second and each broker.
+    limits: Limits,
     /// Attributes of RocketMQ 5, such as `priority.factor`.
     attributes: BTreeMap<String, String>,
 }
@@ -226,6 +260,7 @@ impl Default for Group {
 
 impl Group {
     pub(crate) fn of(config: &SubscriptionGroupConfig) -> Self {
+        let mut attributes = config.attributes.clone();
         Self {
             retries: config.retry_max_times,
             retry_queues: config.retry_queue_nums,
@@ -238,13 +273,42 @@ impl Group {
                 .group_retry_policy
                 .clone()
                 .filter(|own| *own != GroupRetryPolicy::default()),
-            attributes: config.attributes.clone(),
+            keep_topics: kept_by_name(&attributes).map(str::to_owned).collect(),
+            keep_unread: attributes.remove(KEEP_UNREAD).is_some(),
+            limits: Limits::take_from(&mut attributes),
+            attributes,
         }
     }
 
     /// The group in the form of [`Group::of`].
     pub(super) fn normalized(&self) -> Self {
-        Self { attributes: self.attributes.clone(), ..Self::of(&self.config("", None)) }
+        Self::of(&SubscriptionGroupConfig {
+            attributes: self.all_attributes(),
+            ..self.config("", None)
+        })
+    }
+
+    fn all_attributes(&self) -> BTreeMap<String, String> {
+        let topics = if self.keep_topics.is_empty() {
+            CONSUMED_TOPICS.to_owned()
+        } else {
+            self.keep_topics.join(" ")
+        };
+        let mut attributes = self.attributes.clone();
+        attributes.extend(
+            self.limits
+                .attributes()
+                .chain(self.keep_unread.then(|| (KEEP_UNREAD.to_owned(), topics))),
+        );
+        attributes
+    }
+
+    pub(super) fn keeps_less_than(&self, old: &Self) -> bool {
+        let has_same_kind =
+            self.keep_unread && self.keep_topics.is_empty() == old.keep_topics.is_empty();
+        old.keep_unread
+            && !(has_same_kind
+                && old.keep_topics.iter().all(|topic| self.keep_topics.contains(topic)))
     }
 
     /// The request that turns `old` into this group. It keeps the settings that a file cannot have.
@@ -264,13 +328,21 @@ impl Group {
             broker_id: self.read_from,
             which_broker_when_consume_slowly: self.read_from_when_behind,
             group_retry_policy: self.retry_policy.clone().or(reset),
-            attributes: attribute_changes(&old.attributes, &self.attributes),
+            attributes: attribute_changes(&old.attributes, &self.all_attributes()),
             ..old
         }
     }
 
     /// Returns the key of a wrong value, and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
+        self.limits.check(OwnerKind::Group)?;
+        self.keep_topics
+            .iter()
+            .try_for_each(|topic| check_topic(topic))
+            .map_err(|error| ("keepTopics", error.to_string()))?;
+        if !self.keep_unread && !self.keep_topics.is_empty() {
+            return Err(("keepTopics", "add `keepUnread: true`".to_owned()));
+        }
         match (self.retries, self.retry_queues) {
             (..0, _) => Err(("retries", "expected a number from 0".to_owned())),
             (_, 0..=MAX_QUEUES) => Ok(()),

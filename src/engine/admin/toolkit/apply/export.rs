@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+use super::limits::Limits;
 use super::rights::{Account, User};
 use super::{ClusterFile, Group, Topic, VERSION};
 use crate::engine::admin::Admin;
@@ -68,11 +69,20 @@ impl Export {
         let missing = others.iter().map(|own| own.name.to_string()).collect_sorted();
         let mut export = Self { file, uneven: Vec::new(), flagged: BTreeSet::new(), missing };
         export.add_topics(admin, &masters).await?;
-        for BrokerAt { address, .. } in &masters {
+        for master @ BrokerAt { address, .. } in &masters {
             let groups = admin.user_groups(address).await?.subscription_group_table;
             let groups = groups.iter().map(|(name, group)| (name.to_string(), Group::of(group)));
             add("group", &mut export.file.groups, groups, &mut export.uneven);
             export.add_rights(admin, address).await?;
+            let limits = Limits::of_accounts(admin, master).await?;
+            if !limits.is_empty() {
+                add(
+                    "the limits of",
+                    &mut export.file.account_limits,
+                    limits.into_iter(),
+                    &mut export.uneven,
+                );
+            }
         }
         for namespace in namespaces.iter().map(String::as_str).chain([ORDER_TOPIC_CONFIG]) {
             let keys = admin.kv_list(namespace).await?;

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use super::{ClusterFile, Group, Topic, VERSION};
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::policy::OwnerKind;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::name_rules::{check_group, check_topic, is_system_topic};
 use crate::engine::util::generics::SortIndirect;
@@ -121,6 +122,13 @@ impl Wanted {
             resolve(&mut user.secret, &mut user.secret_env)?;
             user.check()
         })?;
+        merge(
+            &root,
+            "accountLimits",
+            &mut file.account_limits,
+            new.account_limits,
+            |_, limits| limits.check(OwnerKind::Account),
+        )?;
         merge(&root, "kv", &mut file.kv, new.kv, |_, _| Ok(()))?;
         if let Some(addresses) = &mut new.white_list {
             file.white_list.get_or_insert_default().append(addresses);

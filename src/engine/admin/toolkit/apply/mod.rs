@@ -7,6 +7,7 @@
 pub(crate) mod catalog;
 pub(crate) mod export;
 pub(crate) mod files;
+mod limits;
 pub(crate) mod plan;
 mod rights;
 
@@ -37,6 +38,8 @@ pub(crate) struct ClusterFile {
     white_list: Option<Vec<String>>,
     /// The users of ACL 2.0 by name.
     users: Option<BTreeMap<String, User>>,
+    /// The rate limits of accounts and users, by their names.
+    account_limits: Option<BTreeMap<String, limits::Limits>>,
     /// The key-value configuration of the name servers, by namespace and key.
     kv: Option<BTreeMap<String, BTreeMap<String, String>>>,
 }

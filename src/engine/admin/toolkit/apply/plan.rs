@@ -1,12 +1,13 @@
 //! Compares cluster files with a cluster, and makes the changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use serde_json::Value;
 
 use super::export::{accounts_at, keys, users_at};
 use super::files::Wanted;
+use super::limits::Limits;
 use super::rights::Account;
 use super::{Group, Topic};
 use crate::engine::admin::Admin;
@@ -18,6 +19,7 @@ use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::policy::{Owner, OwnerKind};
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::{ClusterName, TopicName, is_group_topic};
 use crate::engine::util::generics::SortIndirect;
@@ -40,7 +42,7 @@ pub(crate) enum Action {
 pub(crate) struct Difference {
     /// What has to happen.
     pub(crate) action: Action,
-    /// `topic`, `group`, `account`, `whiteList`, `user` or `kv`.
+    /// `topic`, `group`, `account`, `whiteList`, `user`, `accountLimits` or `kv`.
     pub(crate) kind: &'static str,
     /// Name of the object; `NAMESPACE/KEY` for `kv`.
     pub(crate) name: String,
@@ -68,6 +70,7 @@ enum Step {
     DeleteAccount,
     WhiteList(String),
     Users(Vec<UserChange>),
+    AccountLimits(Limits),
     /// Namespace, key, and the value or `None` to delete the key.
     Kv(String, String, Option<String>),
 }
@@ -80,6 +83,8 @@ pub(crate) struct Plan {
     /// Differences that are left as they are.
     pub(crate) warnings: Vec<String>,
     pub(crate) stranding: Stranding,
+    /// The topics and groups whose messages would expire sooner.
+    pub(crate) expiring: BTreeSet<Owner>,
 }
 
 /// Compares one kind of object on one broker.
@@ -179,6 +184,7 @@ impl Plan {
         }
         for master in &masters {
             plan.add_users(admin, master, wanted).await?;
+            plan.add_limits(admin, master, wanted).await?;
         }
         let own = admin.session().config.credentials.as_ref().map(|own| &own.access_key);
         plan.changes.retain(
@@ -260,6 +266,9 @@ impl Plan {
                 || format!("topic {name} stays on {}, which its `brokers` lack", master.name);
             return self.warnings.extend(before.is_some().then(warning));
         };
+        if before.as_ref().is_some_and(|before| new.lifetime() < before.lifetime()) {
+            self.expiring.insert(OwnerKind::Topic.named(name));
+        }
         let mut comparison = Comparison { plan: self, kind: "topic", broker: Some(master) };
         let step = Step::Topic(new.spec(name, old));
         if let Some(change) = comparison.put(name, (before.as_ref(), &new), false, step) {
@@ -282,10 +291,40 @@ impl Plan {
             if wanted.summed_groups.contains(name) {
                 new.retry_queues = part(new.retry_queues, masters);
             }
+            if old.is_some_and(|old| new.keeps_less_than(&Group::of(old))) {
+                comparison.plan.expiring.insert(OwnerKind::Group.named(name));
+            }
             let step = Step::Group(Box::new(new.config(name, old)));
             comparison.put(name, (old.map(Group::of).as_ref(), &new), false, step);
         }
         comparison.prune(there.keys().map(|name| &**name), groups, |_| Step::DeleteGroup);
+        Ok(())
+    }
+
+    async fn add_limits(
+        &mut self,
+        admin: &Admin,
+        master: &BrokerAt,
+        wanted: &Wanted,
+    ) -> Result<()> {
+        let Some(all) = &wanted.file.account_limits else { return Ok(()) };
+        let (there, none) = (Limits::of_accounts(admin, master).await?, Limits::default());
+        let mut comparison = Comparison { plan: self, kind: "accountLimits", broker: Some(master) };
+        for (name, new) in all {
+            let old = there.get(name).unwrap_or(&none);
+            if old != new {
+                let [before, after] = [old, new].map(|limits| short(&keys(limits).into()));
+                comparison.push(
+                    Action::Change,
+                    name,
+                    vec![format!("{before} -> {after}")],
+                    Step::AccountLimits(new.clone()),
+                );
+            }
+        }
+        comparison.prune(there.keys().map(String::as_str), all, |_| {
+            Step::AccountLimits(Limits::default())
+        });
         Ok(())
     }
 
@@ -432,6 +471,13 @@ impl Change {
                 }
                 Ok(Vec::new())
             }
+            Step::AccountLimits(limits) => Ok(admin
+                .set_policies(
+                    &admin.masters_of(target).await?,
+                    &OwnerKind::Account.named(name),
+                    &limits.changes(),
+                )
+                .await),
             Step::Kv(namespace, key, Some(value)) => Ok(admin.kv_put(namespace, key, value).await),
             Step::Kv(namespace, key, None) => Ok(admin.kv_delete(namespace, key).await),
         }

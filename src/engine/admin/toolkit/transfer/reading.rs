@@ -11,6 +11,7 @@ use crate::engine::admin::messages::cursor::ended_early;
 use crate::engine::client::error::{ClientError, Result, unreadable};
 use crate::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
 use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
+use crate::engine::protocol::bodies::policy::PURGED;
 use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
 use crate::engine::protocol::headers::messages::query::{
     QueryConsumeQueueHeader, ViewMessageHeader,
@@ -214,7 +215,10 @@ impl Site {
         let mut records = Vec::new();
         let answers: Vec<_> = requests.iter().map(|request| self.ask(broker, request)).collect();
         for answer in join_all(answers).await {
-            records.extend_from_slice(answer?.body());
+            match answer {
+                Err(ClientError::Broker { remark, .. }) if remark.ends_with(PURGED) => {}
+                answer => records.extend_from_slice(answer?.body()),
+            }
         }
         check_records(&records).map_err(|error| ClientError::bad_answer(code, broker, error))?;
         Ok(Chunk { records: records.into(), next, max })

@@ -122,11 +122,16 @@ fn if_strict(code: RequestCode) -> Option<(Actions, &'static [Named])> {
 
 /// Whether the answer is about the whole broker, and not about the topics and groups that a request names.
 pub(in crate::engine::broker::acl) fn is_about_others(code: RequestCode) -> bool {
-    matches!(code, RequestCode::SurveyGroups | RequestCode::SurveyTopics)
-        || matches!(
-            if_strict(code).or_else(|| of_apache(code)),
-            Some((_, [Named::All(_) | Named::Cluster, ..]))
-        )
+    matches!(
+        code,
+        RequestCode::SurveyGroups
+            | RequestCode::SurveyTopics
+            | RequestCode::SurveyPolicies
+            | RequestCode::SurveySpace
+    ) || matches!(
+        if_strict(code).or_else(|| of_apache(code)),
+        Some((_, [Named::All(_) | Named::Cluster, ..]))
+    )
 }
 
 /// The rule for any other request.
@@ -134,7 +139,10 @@ fn stricter(code: RequestCode) -> (Actions, &'static [Named]) {
     use RequestCode as R;
     match code {
         R::LitePullMessage => (SUB, &[TOPIC, CONSUMER]),
-        R::SurveyGroups | R::SurveyTopics => (GET, &[Named::Cluster]),
+        R::PurgeTopic | R::PreviewPurge => (DELETE, &[TOPIC]),
+        R::SurveyGroups | R::SurveyTopics | R::SurveyPolicies | R::SurveySpace => {
+            (GET, &[Named::Cluster])
+        }
         R::SurveyGroup => (GET, &[CONSUMER]),
         R::SurveyMessage => (GET, &[GROUP, TOPIC]),
         R::AcknowledgeLosses => (UPDATE, &[GROUP]),

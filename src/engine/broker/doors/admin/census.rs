@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::timers::apache::without_dropped;
 use crate::engine::broker::operations::transactions::half_messages::{HALF_QUEUE, check_progress};
+use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
 use crate::engine::broker::parts::appends::hidden_messages::{real_topic, units_from};
 use crate::engine::broker::parts::timers::records::entries_of;
 use crate::engine::broker::parts::timers::state::QUEUE;
@@ -65,6 +66,9 @@ pub fn timers(broker: &Broker) -> Timers {
         let bytes =
             store.record_at(entry.offset, Some(entry.size)).ok().flatten().unwrap_or_default();
         let record = Record::decode(&bytes);
+        if record.as_ref().is_ok_and(|record| is_withdrawn(store, record)) {
+            continue;
+        }
         *census.by_topic.entry(record.as_ref().map_or("", real_topic).to_owned()).or_default() += 1;
         census.due.push(entry.due);
     }
@@ -90,7 +94,10 @@ pub fn open_transactions(broker: &Broker) -> ByTopic {
     for (_, unit) in undecided.take(MAX_READ) {
         let bytes = store.record_of(&unit).ok().flatten().unwrap_or_default();
         let record = Record::decode(&bytes).ok();
-        if record.as_ref().is_none_or(|record| is_open(&Half::of(record))) {
+        if record
+            .as_ref()
+            .is_none_or(|record| is_open(&Half::of(record)) && !is_withdrawn(store, record))
+        {
             *by_topic.entry(record.as_ref().map_or("", real_topic).to_owned()).or_default() += 1;
         }
     }

@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::policies::checks::check_changes;
 use super::{check_list_len, check_master, check_queues, not_saved};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::failover::settings::{confirm, share};
+use crate::engine::broker::operations::caller::Caller;
 use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
-use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::retry_policy::GroupRetryPolicy;
@@ -17,6 +18,7 @@ use crate::engine::protocol::bodies::groups::subscription_group::{
     GroupConfigList, PRIORITY_FACTOR, SubscriptionGroupConfig,
 };
 use crate::engine::protocol::bodies::lists::GroupsToDelete;
+use crate::engine::protocol::bodies::policy::{ACCOUNT_LIMITS, OwnerKind, is_policy};
 use crate::engine::protocol::headers::groups::{DeleteSubscriptionGroupHeader, GroupHeader};
 use crate::engine::protocol::names::{GroupName, check_len};
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -36,7 +38,8 @@ pub fn update(
     if request.body().is_empty() {
         return Ok(Reply::success());
     }
-    let settings = changed(&broker.groups, SubscriptionGroupConfig::decode(request.body())?)?;
+    let caller = Caller::of(&broker.acl, connection, request);
+    let settings = changed(broker, &caller, SubscriptionGroupConfig::decode(request.body())?)?;
     tracing::info!(group = %settings.group_name, from = %connection.peer(), "group created or changed");
     broker
         .groups
@@ -56,8 +59,9 @@ pub(in crate::engine::broker) fn update_all(
     check_master(broker)?;
     let asked = GroupConfigList::decode(request.body())?.group_config_list;
     check_list_len(asked.len())?;
+    let caller = Caller::of(&broker.acl, connection, request);
     let named = |group: SubscriptionGroupConfig| (group.group_name.clone(), group);
-    let groups = asked.into_iter().map(|asked| changed(&broker.groups, asked).map(named));
+    let groups = asked.into_iter().map(|asked| changed(broker, &caller, asked).map(named));
     let groups: Vec<_> = groups.collect::<Result<_, _>>()?;
     tracing::info!(groups = groups.len(), from = %connection.peer(), "groups created or changed");
     broker.groups.table().try_put(groups).map_err(not_saved)?;
@@ -68,7 +72,8 @@ pub(in crate::engine::broker) fn update_all(
 /// Checks the settings in a request, and completes them. Tools of RocketMQ 4 do not send the settings
 /// of RocketMQ 5, which then stay.
 fn changed(
-    groups: &Groups,
+    broker: &Broker,
+    caller: &Caller,
     asked: SubscriptionGroupConfig,
 ) -> Result<SubscriptionGroupConfig, Reply> {
     let refuse = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
@@ -78,10 +83,13 @@ fn changed(
     check_len(&asked.group_name)?;
     check_queues("retryQueueNums", asked.retry_queue_nums)?;
     asked.group_retry_policy.iter().try_for_each(check_policy).map_err(refuse)?;
-    let before = groups.get(&asked.group_name);
+    let before = broker.groups.get(&asked.group_name);
     let before = before.map(|before| (*before).clone()).unwrap_or_default();
+    let attributes =
+        changed_attributes(before.attributes.clone(), &asked.attributes).map_err(refuse)?;
+    check_changes(broker, caller, OwnerKind::Group, (&before.attributes, &attributes))?;
     Ok(SubscriptionGroupConfig {
-        attributes: changed_attributes(before.attributes, &asked.attributes).map_err(refuse)?,
+        attributes,
         consume_timeout_minute: asked.consume_timeout_minute.or(before.consume_timeout_minute),
         group_retry_policy: asked.group_retry_policy.or(before.group_retry_policy),
         group_sys_flag: asked.group_sys_flag.or(before.group_sys_flag),
@@ -120,6 +128,8 @@ fn changed_attributes(
             attributes.remove(name);
         } else if attributes.get(name) == Some(value) {
             continue;
+        } else if is_policy(name) {
+            attributes.insert(name.to_owned(), value.clone());
         } else if name != PRIORITY_FACTOR {
             return Err(format!("the attribute {name:?} is not supported, only {PRIORITY_FACTOR}"));
         } else if value.parse::<u8>().is_ok_and(|factor| factor <= 100) {
@@ -170,6 +180,12 @@ fn remove(
     group: GroupName,
     with_offsets: bool,
 ) -> Result<(), Reply> {
+    if *group == *ACCOUNT_LIMITS {
+        return Err(Reply::refuse(
+            ResponseCode::NoPermission,
+            "this group has the limits of accounts",
+        ));
+    }
     tracing::info!(%group, from = %connection.peer(), "group deleted");
     broker.groups.remove(&group);
     confirm(broker)?;

@@ -16,6 +16,7 @@ pub mod runtime;
 
 pub mod stats;
 
+pub(super) mod policies;
 pub(super) mod subscriptions;
 pub(super) mod survey;
 pub mod topics;

@@ -6,11 +6,13 @@ use std::time::Instant;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::pull::query::await_dispatch;
+use crate::engine::broker::operations::policies::limits::report;
 use crate::engine::broker::operations::progress::{
     consumed_topics, oldest_unfinished, waiting_offsets,
 };
 use crate::engine::broker::stats::Stats;
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::policy::{OwnerKind, Rate};
 use crate::engine::protocol::bodies::survey::{
     ConsumedQueue, ConsumedTopic, GroupOnBroker, MessageFate, SurveyPage, TopicOnBroker,
 };
@@ -23,7 +25,7 @@ use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::generics::SortIndirect;
 
-/// An answer ends after this number of queues, members, subscriptions and losses, or of topics.
+/// Most entries in a page. A group also counts once for each of its queues, members, subscriptions and losses.
 const PAGE: usize = 10_000;
 
 /// SURVEY_GROUPS (51128).
@@ -63,7 +65,12 @@ fn page_of_groups(broker: &Broker, mut names: Vec<GroupName>) -> Reply {
             .as_ref()
             .map_or(0, |own| own.connection_set.len() + own.subscription_table.len());
         page.next = (size >= PAGE).then(|| group.to_string());
-        page.entries.push(GroupOnBroker { group, online, topics, losses });
+        let owners = topics
+            .iter()
+            .map(|own| (OwnerKind::Topic, &*own.topic))
+            .chain([(OwnerKind::Group, &*group)]);
+        let limits = owners.flat_map(|owner| report(broker, owner, Rate::RECEIVING)).collect();
+        page.entries.push(GroupOnBroker { group, online, topics, losses, limits });
         if page.next.is_some() {
             break;
         }
@@ -125,22 +132,33 @@ fn rate_into(stats: &Stats, topic: &str) -> f64 {
 
 /// SURVEY_TOPICS (51121).
 pub fn topics(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
-    let (SurveyHeader { after }, store) = (request.header()?, &broker.store);
-    await_dispatch(store);
+    await_dispatch(&broker.store);
     let all = broker.topics.snapshot().entries.into_iter();
-    let mut all = Vec::from_iter(all.filter(|(name, _)| Some(name.as_str()) > after.as_deref()));
+    page_of(request, all.map(|own| (own.0.to_string(), own)), |(topic, settings)| {
+        let (queues, messages) = (
+            usize::try_from(settings.write_queue_nums).unwrap_or(0),
+            broker.store.messages_in(&topic),
+        );
+        Ok(TopicOnBroker { queues, messages, in_tps: rate_into(&broker.stats, &topic), topic })
+    })
+}
+
+/// Answers with the page of `all` that `request` asks for. Each item has the name by which it is sorted.
+pub(super) fn page_of<I, T>(
+    request: &Frame,
+    all: impl Iterator<Item = (String, I)>,
+    describe: impl Fn(I) -> Result<T, Reply>,
+) -> Result<Reply, Reply>
+where
+    SurveyPage<T>: Body,
+{
+    let SurveyHeader { after } = request.header()?;
+    let mut all = Vec::from_iter(all.filter(|(name, _)| Some(name) > after.as_ref()));
     all.order_by(|a, b| a.0.cmp(&b.0));
-    let next = all.get(PAGE - 1).map(|(name, _)| name.to_string());
-    let entries = all.into_iter().take(PAGE).map(|(topic, settings)| {
-        let sizes = store
-            .queue_ids(&topic)
-            .into_iter()
-            .map(|id| store.max_offset(&topic, id).since(store.min_offset(&topic, id)));
-        let (queues, messages) =
-            (usize::try_from(settings.write_queue_nums).unwrap_or(0), sizes.sum());
-        TopicOnBroker { queues, messages, in_tps: rate_into(&broker.stats, &topic), topic }
-    });
-    Ok(Reply::with_body(SurveyPage { entries: entries.collect(), next }.encode()))
+    let next = all.get(PAGE - 1).map(|(name, _)| name.clone());
+    let entries =
+        all.into_iter().take(PAGE).map(|(_, item)| describe(item)).collect::<Result<_, _>>()?;
+    Ok(Reply::with_body(SurveyPage { entries, next }.encode()))
 }
 
 /// SURVEY_MESSAGE (51123).

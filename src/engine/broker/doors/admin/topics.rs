@@ -6,14 +6,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::policies::checks::check_changes;
 use super::{check_list_len, check_master, check_queues, not_saved};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::failover::settings::{confirm, share};
+use crate::engine::broker::operations::caller::Caller;
 use crate::engine::broker::operations::lifecycle::{self, tables};
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::lists::TopicList;
+use crate::engine::protocol::bodies::policy::{OwnerKind, is_policy};
 use crate::engine::protocol::bodies::topic_config::{
     MESSAGE_TYPE, TopicConfig, TopicConfigList, TopicFilterType, TopicType,
 };
@@ -49,7 +52,7 @@ pub fn update(
         attributes: BTreeMap::new(),
     };
     let changes = header.attributes.as_deref().unwrap_or_default().split(',');
-    let topic = checked(&broker.topics, topic, changes)?;
+    let topic = checked(broker, &Caller::of(&broker.acl, connection, request), topic, changes)?;
     tracing::info!(topic = %topic.topic_name, from = %connection.peer(), "topic created or changed");
     put(broker, vec![(topic.topic_name.clone(), topic)])?;
     // Apache answers with this initial remark, because it never sets another one.
@@ -72,7 +75,12 @@ pub(in crate::engine::broker) fn update_all(
             false => format!("+{}={value}", name.trim_start_matches('+')),
         };
         let changes: Vec<String> = topic.attributes.iter().map(change).collect();
-        let topic = checked(&broker.topics, topic, changes.iter().map(String::as_str))?;
+        let topic = checked(
+            broker,
+            &Caller::of(&broker.acl, connection, request),
+            topic,
+            changes.iter().map(String::as_str),
+        )?;
         topics.push((topic.topic_name.clone(), topic));
     }
     tracing::info!(topics = topics.len(), from = %connection.peer(), "topics created or changed");
@@ -95,26 +103,32 @@ fn put(broker: &Broker, topics: Vec<(TopicName, TopicConfig)>) -> Result<(), Rep
 
 /// Checks the settings in a request. The result has the current attributes with `changes`.
 fn checked<'c>(
-    topics: &Topics,
+    broker: &Broker,
+    caller: &Caller,
     topic: TopicConfig,
     changes: impl Iterator<Item = &'c str>,
 ) -> Result<TopicConfig, Reply> {
-    check_name(topics, &topic.topic_name)?;
+    check_name(&broker.topics, &topic.topic_name)?;
     check_queues("readQueueNums", topic.read_queue_nums)?;
     check_queues("writeQueueNums", topic.write_queue_nums)?;
-    let before = topics.get(&topic.topic_name).map(|before| before.attributes.clone());
-    let mut attributes = before.unwrap_or_default();
+    let before = broker
+        .topics
+        .get(&topic.topic_name)
+        .map(|before| before.attributes.clone())
+        .unwrap_or_default();
+    let mut attributes = before.clone();
     for change in changes.map(str::trim).filter(|change| !change.is_empty()) {
         change_attribute(&mut attributes, change)
             .map_err(|remark| Reply::refuse(ResponseCode::SystemError, remark))?;
     }
+    check_changes(broker, caller, OwnerKind::Topic, (&before, &attributes))?;
     Ok(TopicConfig { attributes, ..topic })
 }
 
 /// Applies a change such as `+message.type=FIFO` or `-reserve.time`.
 fn change_attribute(attributes: &mut BTreeMap<String, String>, change: &str) -> Result<(), String> {
     if let Some(name) = change.strip_prefix('-')
-        && (name == MESSAGE_TYPE || attributes.contains_key(name))
+        && (name == MESSAGE_TYPE || is_policy(name) || attributes.contains_key(name))
     {
         attributes.remove(name);
         return Ok(());
@@ -128,7 +142,7 @@ fn change_attribute(attributes: &mut BTreeMap<String, String>, change: &str) -> 
         });
     };
     match (name, value) {
-        _ if attributes.get(name).is_some_and(|known| known == value) => {}
+        _ if is_policy(name) || attributes.get(name).is_some_and(|known| known == value) => {}
         (MESSAGE_TYPE, _) if TopicType::from_name(value).is_some() => {}
         // Every topic without a type behaves like this.
         (MESSAGE_TYPE, "MIXED" | "UNSPECIFIED")
@@ -193,7 +207,7 @@ fn remove(broker: &Broker, connection: &Connection, topic: TopicName) -> Result<
 }
 
 /// Refuses to create or delete topics with reserved or invalid names.
-fn check_name(topics: &Topics, topic: &str) -> Result<(), Reply> {
+pub(super) fn check_name(topics: &Topics, topic: &str) -> Result<(), Reply> {
     let checked = topics.system().check(topic);
     checked.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))
 }

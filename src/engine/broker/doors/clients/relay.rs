@@ -51,7 +51,7 @@ fn forward_message(
     let header: ConsumeMessageDirectlyHeader = request.header()?;
     let id = header.msg_id.as_deref().unwrap_or_default();
     let place = parse_offset_message_id(id);
-    let message = place.and_then(|(_, offset)| broker.store.record_at(offset, None).ok().flatten());
+    let message = place.and_then(|(_, offset)| broker.store.message_at(offset).ok().flatten());
     let message = message.ok_or_else(|| {
         let remark = format!("there is no message {id} on this broker");
         Reply::refuse(ResponseCode::SystemError, remark)

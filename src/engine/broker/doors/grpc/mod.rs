@@ -7,7 +7,6 @@ mod acknowledge;
 mod caller;
 mod calls;
 mod forward;
-mod framing;
 mod message;
 mod receive;
 mod routes;

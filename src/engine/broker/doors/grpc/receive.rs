@@ -130,6 +130,7 @@ async fn receive_here(
         peer: call.caller.peer,
     };
     let wish = Wish {
+        account: call.caller.account.clone(),
         max: request.batch_size,
         invisible_ms: invisible_time,
         in_order: None,

@@ -2,12 +2,14 @@
 
 use std::io::Read;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use flate2::read::{GzDecoder, ZlibDecoder};
 use md5::{Digest as _, Md5};
 use sha1::Sha1;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::time::timeout;
 
 use super::caller::Call;
 use super::forward;
@@ -17,13 +19,15 @@ use super::message::{is_reserved, milliseconds, type_of};
 use super::routes::names::topic_name;
 use super::status::{of_code, ok, overall, refused, status};
 use super::transaction::transaction_id;
+use crate::engine::broker::Phase;
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::config::added::AddedKeys;
 use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::operations::send::Sends;
 use crate::engine::broker::operations::send::checks::{NO_LITE_TOPICS, NotAccepted, Outgoing};
 use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
+use crate::engine::broker::operations::send::{Pace, Sends, Terms};
 use crate::engine::broker::operations::timers::recall;
+use crate::engine::broker::parts::limiters::LONGEST_HOLD;
 use crate::engine::broker::parts::timers;
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
 use crate::engine::protocol::grpc::definition::{
@@ -127,13 +131,28 @@ async fn store(
         messages.iter().map(|message| Prepared::of(message, &settings, placement, &mut room));
     let prepared: Vec<Prepared<'_>> = prepared.collect::<Result<_, _>>()?;
     let (collector, mut results) = unbounded_channel();
+    let mut hold = None;
     let size = prepared.iter().map(|message| message.body.len()).sum();
     let mut sends = Sends::new(&call.broker, (prepared.len(), size));
     for (number, Prepared { header, body, .. }) in prepared.iter().enumerate() {
         let (header, producer) = (header.clone(), call.caller.peer);
         let send = Outgoing { header, body, is_batch: false, retrying_version: None, producer };
-        let refusal = match sends.add(send, number, true) {
-            Ok(()) => continue,
+        // SDKs repeat a whole call, so its first message decides.
+        let terms = Terms {
+            account: call.caller.account.as_deref(),
+            is_answered: true,
+            may_be_refused: number == 0,
+        };
+        let refusal = match sends.add(send, number, terms) {
+            Ok(Pace::Free) => continue,
+            Ok(Pace::Slowed(debt)) => {
+                hold = Some(debt);
+                continue;
+            }
+            Ok(Pace::Refused(remark)) => {
+                wait_for_limit(call, LONGEST_HOLD).await;
+                return Err(status(Code::TooManyRequests, remark));
+            }
             Err(NotAccepted::Refused(refusal)) => refused(refusal),
             Err(NotAccepted::Unprepared) => missing(),
         };
@@ -148,11 +167,28 @@ async fn store(
             Err(refusal) => SendResultEntry { status: Some(refusal), ..SendResultEntry::default() },
         });
     }
+    if let Some(debt) = hold {
+        wait_for_limit(call, debt).await;
+    }
     let unknown = || status(Code::InternalServerError, "the store has not answered");
     let entries: Vec<SendResultEntry> =
         entries.into_iter().collect::<Option<_>>().ok_or_else(unknown)?;
     let status = Some(overall(entries.iter().map(|entry| &entry.status)));
     Ok(SendMessageResponse { status, entries })
+}
+
+/// Holds the answer for `debt`, but not until the client gives up, or while the broker stops.
+async fn wait_for_limit(call: &Call, debt: Duration) {
+    let patience =
+        call.deadline.map_or(debt, |end| end.saturating_duration_since(Instant::now()) / 2);
+    let mut phase = call.broker.phase.subscribe();
+    drop(
+        timeout(
+            debt.min(patience).min(LONGEST_HOLD),
+            phase.wait_for(|phase| *phase != Phase::Serving),
+        )
+        .await,
+    );
 }
 
 /// Limits for the messages of one call. Sizes are in bytes.

@@ -2,6 +2,7 @@
 //! names that it documents, without a unit. Names that begin with `rmq` have no counterpart there.
 
 mod groups;
+mod policies;
 mod requests;
 mod waiting;
 
@@ -55,6 +56,8 @@ impl Monitored for Broker {
         requests::times(&self.stats.requests, metrics);
         requests::queues(&self.blocking, metrics);
         storage(self, metrics);
+        policies::limits(self, metrics);
+        policies::holds(self, metrics);
         repair::requests::metrics(&self.store.mender().health(), metrics);
     }
 

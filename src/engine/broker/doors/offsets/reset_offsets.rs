@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::doors::pull::by_time::first_stored_since;
+
 use crate::engine::broker::operations::lifecycle;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::{ConsumerStatusBody, ResetOffsetBody};
@@ -145,7 +145,7 @@ fn target_in(
             Err(Reply::refuse(ResponseCode::SystemError, remark))
         }
         None if timestamp.0 < 0 => Ok(max),
-        None => Ok(first_stored_since(store, (topic, queue), *timestamp)?),
+        None => Ok(store.first_stored_since((topic, queue), *timestamp)?),
     }
 }
 

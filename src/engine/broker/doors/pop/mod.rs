@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::pull::LONGEST_WAIT;
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::policies::limits::account_of;
 use crate::engine::broker::operations::pop::receive::{
     Message, Receipt, Subscription, Wish, receive,
 };
@@ -69,6 +70,7 @@ async fn deliver(
         peer: connection.peer(),
     };
     let wish = Wish {
+        account: account_of(broker, request).map(String::from),
         max: header.max_msg_nums,
         invisible_ms: header.invisible_time,
         in_order: header.order,

@@ -5,27 +5,16 @@ use bytes::Bytes;
 use crate::engine::protocol::headers::messages::query::QueryMessageHeader;
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::protocol::names::QueueId;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{Store, StoreError, tags_hash};
+use crate::engine::store::{Store, tags_hash};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
 /// Most queue units that one search by tag reads: 200 MB.
 const MAX_SEARCHED: i64 = 10_000_000;
 const UNITS_AT_ONCE: i64 = 4096;
-
-/// The offset of the first message that was stored at `time` or later, or the end of the queue. Blocks.
-pub fn first_stored_since(
-    store: &Store,
-    (topic, queue): (&str, QueueId),
-    time: TimestampMs,
-) -> Result<QueueOffset, StoreError> {
-    let closest = store.search_time(topic, queue, time)?;
-    let is_earlier = store.time_at(topic, queue, closest)?.is_some_and(|stored| stored < time);
-    Ok(closest.plus(is_earlier.into()))
-}
 
 /// The newest `most` messages whose tag is the key of `query`. The index has no tags, so this searches
 /// the `queues` of the topic. Blocks.
@@ -39,10 +28,10 @@ pub fn with_tag(
     let (topic, code) = (&*query.topic, tags_hash(Some(&query.key)));
     let (mut found, mut searched) = (Vec::new(), 0);
     for queue in (0..queues).map(QueueId) {
-        let start = first_stored_since(store, (topic, queue), query.begin_timestamp)?;
+        let start = store.first_stored_since((topic, queue), query.begin_timestamp)?;
         let after = TimestampMs(query.end_timestamp.0.saturating_add(1));
         let (mut end, enough) =
-            (first_stored_since(store, (topic, queue), after)?, found.len() + most);
+            (store.first_stored_since((topic, queue), after)?, found.len() + most);
         while end > start && found.len() < enough {
             let len = end.since(start).min(UNITS_AT_ONCE);
             (end, searched) = (end.plus(-len), searched + len);

@@ -2,12 +2,14 @@
 //! until a message arrives (`broker.md` 5.5).
 
 pub mod by_time;
+mod limited;
 pub mod offset_moved;
 pub mod query;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rand::seq::SliceRandom;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
@@ -16,6 +18,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::policies::limits::{account_of, for_receiving};
 use crate::engine::broker::operations::read_checks::{NotServed, check, create_group, read_limits};
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::broker::parts::waiting::long_poll::{HeldPull, refuse, refuse_all};
@@ -44,7 +47,7 @@ const WOKEN_BY_TASK: usize = 64;
 enum Attempt {
     /// The pull was just received: it may commit an offset, and may be held.
     First,
-    /// The pull was held before: it is answered now, even without messages.
+    /// The pull was held before: it waits for no further message.
     Woken,
 }
 
@@ -126,7 +129,22 @@ fn run(
     let (group, filter) = check(broker, &config, &header, connection.peer())?;
     let (topic, queue, group_name) = (&*header.topic, header.queue_id, &*header.consumer_group);
     check_not_moved(broker, &header)?;
-    let limits = read_limits(&config, header.max_msg_nums);
+    let is_first = attempt == Attempt::First;
+    let commit = || {
+        if is_first && !config.is_slave() && header.sys_flag & sys_flag::PULL_COMMIT_OFFSET != 0 {
+            broker.offsets.advance(group_name, topic, queue, header.commit_offset);
+        }
+    };
+    let meter = for_receiving(broker, (topic, group_name), account_of(broker, frame).as_deref());
+    if meter.has_limits()
+        && header.queue_offset < broker.store.max_offset(topic, queue)
+        && let Some(debt) = meter.pause()
+    {
+        commit();
+        limited::hold(broker, connection, (frame, &header), filter, debt)?;
+        return Ok(Outcome::Held);
+    }
+    let limits = meter.narrow(read_limits(&config, header.max_msg_nums));
     let (began, place) = (Instant::now(), (topic, queue, header.queue_offset));
     let wanted = broker.bookkeeper().reading((group_name, topic, queue), Some(&filter));
     let mut read = if thread == Thread::Blocking {
@@ -137,23 +155,10 @@ fn run(
     } else {
         broker.store.read_in_memory(place, &limits, &wanted).ok_or(NotServed::MayWait)?
     };
-    let mut code = code_of(read.status, header.queue_offset);
-    if config.is_slave() && !config.offset_check_in_slave {
-        code = keep_offset(&mut read, code, header.queue_offset);
-    }
-    let is_first = attempt == Attempt::First;
-    let may_commit = is_first && !config.is_slave();
-    if may_commit && header.sys_flag & sys_flag::PULL_COMMIT_OFFSET != 0 {
-        broker.offsets.advance(group_name, topic, queue, header.commit_offset);
-    }
-    if read.records.is_empty() {
-        broker.stats.missed();
-    } else {
-        let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let count = Count::call(read.records.len() as u64, read.total_bytes as u64);
-        broker.stats.got(group_name, topic, queue, Count { took_ms, ..count });
-        broker.stats.by_topic.pulled(group_name, topic, queue, read.next_offset);
-    }
+    let code = direct(broker, &config, &header, &mut read);
+    commit();
+    meter.charge_records(read.records.iter());
+    count(broker, &header, &read, began);
     let may_wait = is_first && header.sys_flag & sys_flag::PULL_SUSPEND != 0;
     if may_wait && code == ResponseCode::PullNotFound {
         hold(broker, &config, connection, frame, &header, filter)?;
@@ -178,6 +183,37 @@ fn run(
     };
     let form = if is_first { frame.form } else { HeaderForm::Json };
     Ok(Outcome::Answer(Answer { form, code, header, read }))
+}
+
+/// Returns the code of the answer, and corrects the offset at which the consumer goes on.
+fn direct(
+    broker: &Broker,
+    config: &BrokerConfig,
+    header: &PullMessageHeader<'_>,
+    read: &mut ReadResult,
+) -> ResponseCode {
+    let mut code = code_of(read.status, header.queue_offset);
+    if config.is_slave() && !config.offset_check_in_slave {
+        code = keep_offset(read, code, header.queue_offset);
+    }
+    let is_purged = read.status == ReadStatus::OffsetTooSmall
+        && header.queue_offset < broker.store.purged_to(&header.topic, header.queue_id);
+    // After the usual answer, a member would drop the queue for up to 30 s.
+    if is_purged && broker.consumers.subscription(&header.consumer_group, &header.topic).is_some() {
+        (code, read.next_offset) = (ResponseCode::PullRetryImmediately, read.min_offset);
+    }
+    code
+}
+
+fn count(broker: &Broker, header: &PullMessageHeader<'_>, read: &ReadResult, began: Instant) {
+    if read.records.is_empty() {
+        return broker.stats.missed();
+    }
+    let (group, topic, queue) = (&*header.consumer_group, &*header.topic, header.queue_id);
+    let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let count = Count::call(read.records.len() as u64, read.total_bytes as u64);
+    broker.stats.got(group, topic, queue, Count { took_ms, ..count });
+    broker.stats.by_topic.pulled(group, topic, queue, read.next_offset);
 }
 
 /// Redirects the first pull after the broker has moved the group.
@@ -275,7 +311,12 @@ pub async fn answer_held(
     loop {
         tokio::select! {
             Some(pulls) = woken.recv() => wake(&broker, pulls),
-            _ = tick.tick() => wake(&broker, broker.long_polls.expired(Instant::now())),
+            _ = tick.tick() => {
+                let mut pulls = broker.long_polls.expired(Instant::now());
+                // Under a rate limit, only the first ones get messages.
+                pulls.shuffle(&mut rand::rng());
+                wake(&broker, pulls);
+            }
             _ = stop.wait_for(|stop| *stop) => break,
         }
     }
@@ -286,7 +327,7 @@ pub async fn answer_held(
     }
 }
 
-/// Runs held pulls again. Each of them is answered now, even without messages.
+/// Runs held pulls again. They are answered now, even without messages, unless a rate limit holds them.
 fn wake(broker: &Arc<Broker>, mut pulls: Vec<HeldPull>) {
     while pulls.len() > WOKEN_BY_TASK {
         let (broker, part) = (broker.clone(), pulls.split_off(pulls.len() - WOKEN_BY_TASK));

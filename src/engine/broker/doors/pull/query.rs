@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::by_time::{first_stored_since, with_tag};
+use super::by_time::with_tag;
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
+use crate::engine::protocol::bodies::policy::PURGED;
 use crate::engine::protocol::headers::messages::query::{
     QueryConsumeQueueHeader, QueryMessageHeader, QueryMessageReply, ViewMessageHeader,
 };
@@ -103,6 +104,10 @@ pub fn by_id(
 ) -> Result<Reply, Reply> {
     let ViewMessageHeader { offset } = request.header()?;
     let record = match broker.store.record_at(offset, None) {
+        Ok(Some(record)) if broker.store.holds_purged(&record) => {
+            let remark = format!("can not find message by the offset, {offset}: {PURGED}");
+            return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        }
         Ok(Some(record)) => record,
         Err(error @ StoreError::Io { .. }) => return Err(error.into()),
         found => {
@@ -145,7 +150,7 @@ pub fn consume_queue(
     };
     let mut body = ConsumeQueueBody {
         max_queue_index: queue.max(),
-        min_queue_index: queue.min(),
+        min_queue_index: queue.start(),
         queue_data: Some(units.into_iter().map(data).collect()),
         ..ConsumeQueueBody::default()
     };
@@ -169,7 +174,7 @@ pub fn search_offset(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let SearchOffsetHeader { topic, queue_id, timestamp } = request.header()?;
-    let since = |time| first_stored_since(&broker.store, (&topic, queue_id), time);
+    let since = |time| broker.store.first_stored_since((&topic, queue_id), time);
     // Clients of RocketMQ 5 ask for the first message since the time, or for the last one until then.
     Ok(offset_reply(match request.fields().get("boundaryType")? {
         None => broker.store.search_time(&topic, queue_id, timestamp)?,

@@ -5,19 +5,23 @@ pub mod reply_message;
 pub mod send_back;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use smallvec::SmallVec;
+use tokio::time::timeout;
 
-use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::operations::blocking::run_blocking_group;
-use crate::engine::broker::operations::send::Sends;
+use crate::engine::broker::operations::policies::limits::account_of;
 use crate::engine::broker::operations::send::checks::{
     NotAccepted, Outgoing, create_topics, prepare,
 };
 use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
+use crate::engine::broker::operations::send::{Pace, Sends, Terms};
+use crate::engine::broker::parts::limiters::{LONGEST_DEBT, LONGEST_HOLD};
+use crate::engine::broker::parts::waiting::busy::busy;
 use crate::engine::broker::stats::requests::Exchange;
+use crate::engine::broker::{Broker, Phase};
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::OffsetMessageIds;
@@ -26,6 +30,10 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::{Language, VERSION_5};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{FLAG_RESPONSE, Frame, Head, HeaderForm, Reply};
+use crate::engine::util::generics::boxed;
+
+/// Approximate bytes of memory for an answer that waits for a rate limit.
+const HELD_ANSWER_LEN: usize = 1024;
 
 /// What the answer to a send request repeats.
 #[derive(Clone)]
@@ -53,6 +61,8 @@ pub struct SendGroup<'b> {
     sends: Sends<'b, Asked>,
     /// Sends that need a new topic or group.
     unprepared: Vec<Frame>,
+    /// Sends that exceed a rate limit, each with its answer.
+    refused: Vec<(Frame, Reply)>,
     /// When the first of the sends has arrived.
     arrived: Option<Instant>,
 }
@@ -113,6 +123,7 @@ impl<'b> SendGroup<'b> {
             connection,
             sends: Sends::new(broker, expected),
             unprepared: Vec::new(),
+            refused: Vec::new(),
             arrived: None,
         }
     }
@@ -131,13 +142,32 @@ impl<'b> SendGroup<'b> {
             code: request.request_code(),
             id,
         };
-        self.sends.add(send, asked, !is_oneway)
+        let account = account_of(self.broker, request);
+        let terms = Terms {
+            account: account.as_deref(),
+            is_answered: !is_oneway,
+            may_be_refused: !is_oneway,
+        };
+        match self.sends.add(send, asked, terms)? {
+            Pace::Refused(remark) => self.refused.push((request.for_answer(), busy(remark))),
+            // Nothing else slows down a producer that waits for no answer.
+            Pace::Slowed(debt) if is_oneway => {
+                self.connection.pause_reading(debt.min(LONGEST_DEBT))
+            }
+            Pace::Slowed(_) | Pace::Free => {}
+        }
+        Ok(())
     }
 
     /// Submits the group to the append thread, and the sends that need a new topic to a blocking
     /// thread.
     pub fn submit(self) {
-        let Self { broker, connection, sends, unprepared, arrived } = self;
+        let Self { broker, connection, sends, unprepared, refused, arrived } = self;
+        if !refused.is_empty() {
+            write_after(broker, connection, (LONGEST_HOLD, refused.len()), move |connection| {
+                refused.iter().for_each(|(request, refusal)| connection.reply(request, refusal));
+            });
+        }
         if !unprepared.is_empty() {
             run_blocking_group(broker, connection, unprepared, prepare_and_send);
         }
@@ -156,6 +186,7 @@ impl Producer for Answers {
         let (config, ids) = (self.broker.config(), &self.broker.message_ids);
         // Sends that were read together mostly have the same answer, and are counted together.
         let mut series: SmallVec<[(Exchange, u64); 2]> = SmallVec::new();
+        let mut held = Vec::new();
         let fill = |out: &mut Vec<u8>| {
             all(&mut |asked, result| {
                 let code =
@@ -167,6 +198,11 @@ impl Producer for Answers {
                 }
                 match result {
                     _ if asked.is_oneway => {}
+                    Ok(stored @ Stored { hold: Some(hold), .. }) => {
+                        let mut answer = Vec::new();
+                        write_stored(&mut answer, (&config, ids), asked, &stored);
+                        held.push((hold, answer));
+                    }
                     Ok(stored) => write_stored(out, (&config, ids), asked, &stored),
                     Err(refusal) => {
                         let form = if refusal.always_json { HeaderForm::Json } else { asked.form };
@@ -179,10 +215,33 @@ impl Producer for Answers {
             When::Now => self.connection.write(fill),
             When::Soon => self.connection.write_later(fill),
         }
+        for (hold, answer) in held {
+            write_after(&self.broker, &self.connection, (hold, 1), move |connection| {
+                connection.write(|out| out.extend(answer))
+            });
+        }
         for (exchange, times) in series {
             self.broker.stats.requests.add(exchange, self.arrived.elapsed(), times);
         }
     }
+}
+
+/// Lets `write` give so many `answers` after `hold`. It does so at once if too many are held, or when the broker stops.
+fn write_after(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    (hold, answers): (Duration, usize),
+    write: impl FnOnce(&Connection) + Send + 'static,
+) {
+    let Some(room) = broker.held_answers.take(answers * HELD_ANSWER_LEN) else {
+        return write(connection);
+    };
+    let (connection, mut phase) = (connection.clone(), broker.phase.subscribe());
+    broker.appender.helpers.runtime.spawn(boxed(async move {
+        drop(timeout(hold, phase.wait_for(|phase| *phase != Phase::Serving)).await);
+        write(&connection);
+        drop(room);
+    }));
 }
 
 fn write_stored(

@@ -93,6 +93,10 @@ fn send_back(
         let remark = format!("look message by offset failed, {}", header.offset);
         return Err(Reply::refuse(ResponseCode::SystemError, remark));
     };
+    // After a refusal, the consumer would send the message itself.
+    if broker.store.is_purged(&record) {
+        return Err(Reply::success());
+    }
     let most = most_retries(&group, request.version, header.max_reconsume_times);
     let give_up = || {
         let topic = broker

@@ -25,7 +25,7 @@ use crate::engine::broker::operations::transactions::half_messages::{
     HALF_QUEUE, check_progress, finished_by, real_place,
 };
 use crate::engine::broker::parts::appends::NotPut;
-use crate::engine::broker::parts::appends::hidden_messages::real_topic;
+use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
 use crate::engine::broker::parts::catalog::system_topics::PERM_READ_WRITE;
 use crate::engine::broker::parts::online::members::Member;
 use crate::engine::broker::parts::online::producers::Producers;
@@ -223,7 +223,7 @@ impl<'b> Round<'b> {
             Standing::Ended(None) | Standing::Copied => return Ok(Verdict::Pass),
         }
         // A copy would no longer count as older than the deletion.
-        if store.is_deleted(real_topic(half), half.physical_offset) {
+        if is_withdrawn(store, half) {
             ledger.end(half.queue_offset, None);
             return Ok(Verdict::Pass);
         }
@@ -422,7 +422,7 @@ pub fn resume(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Res
     let refuse = |remark: &'static str| Reply::refuse(ResponseCode::SystemError, remark);
     let header: ResumeCheckHalfMessageHeader = request.header()?;
     let place = header.msg_id.as_deref().and_then(parse_offset_message_id);
-    let bytes = place.and_then(|(_, offset)| broker.store.record_at(offset, None).ok().flatten());
+    let bytes = place.and_then(|(_, offset)| broker.store.message_at(offset).ok().flatten());
     let record = bytes.as_ref().and_then(|bytes| Record::decode(bytes).ok());
     let Some(record) = record else {
         return Err(refuse(

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::pop::{apache_deliveries, save_progress};
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::policies::purge;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::protocol::names::{
     GroupName, QueueId, QueueOffset, TopicName, pop_retry_topics,
@@ -23,6 +24,7 @@ const DISPATCH: Duration = Duration::from_secs(3);
 /// new messages would make progress that is ahead of the log look valid.
 pub fn become_master(broker: &Broker) {
     broker.store.wait_for_whole_log(DISPATCH);
+    purge::follow_or_warn(broker);
     broker.transactions.forget();
     broker.timers.forget();
     broker.users.as_ref().inspect(|users| users.create_deferred());

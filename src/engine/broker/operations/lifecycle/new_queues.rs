@@ -14,6 +14,7 @@ use crate::engine::protocol::names::{GroupName, QueueId, TopicName, is_group_top
 /// Longest time for asking other brokers, for which the operator waits.
 const PATIENCE: Duration = Duration::from_secs(1);
 
+/// Gives the groups of each topic an offset in its new queues.
 /// `added` has the ids of the new queues of each topic. Call it before they are in routes. Blocks.
 pub fn begin(broker: &Broker, added: Vec<(TopicName, Range<i32>)>) {
     let Broker { offsets, store, .. } = broker;

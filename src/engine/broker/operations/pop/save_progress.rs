@@ -111,7 +111,7 @@ fn append(
     for (mut note, number) in notes.into_iter().zip(1..) {
         note.read_from = if number == count { read_from } else { written.read_from };
         let body = note.encode();
-        appender.store_note(TOPIC, &body)?;
+        appender.store_note((TOPIC, QUEUE), &body)?;
         len += body.len();
     }
     written.changes_len += len;

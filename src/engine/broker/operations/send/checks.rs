@@ -136,13 +136,10 @@ fn check<'f>(
             let dead_letters = dead_letter_topic(&group.group_name);
             topic = topics.get(&dead_letters).ok_or(NotAccepted::Unprepared)?;
             queue_id = DEAD_LETTER_QUEUE;
-            let delays = [
-                property::DELAY,
-                property::TIMER_DELAY_SECONDS,
-                property::TIMER_DELAY_MS,
-                property::TIMER_DELIVER_MS,
-            ];
-            undelayed = Some(with_properties(properties, &delays.map(|name| (name, None))).into());
+
+            undelayed = Some(
+                with_properties(properties, &property::DELAYS.map(|name| (name, None))).into(),
+            );
         }
     }
     let max_body = usize::try_from(config.longest_body()).unwrap_or(0);

@@ -7,7 +7,7 @@ pub mod checks;
 pub mod results;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use smallvec::SmallVec;
 
@@ -16,7 +16,9 @@ use self::results::{Producer, Results, Waiting};
 use super::transactions::half_messages;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::live::CurrentConfig;
+use crate::engine::broker::operations::policies::limits;
 use crate::engine::broker::parts::appends::hidden_messages::Detour;
+use crate::engine::broker::parts::limiters::LONGEST_HOLD;
 use crate::engine::broker::parts::timers;
 use crate::engine::broker::parts::waiting::busy::busy_for;
 use crate::engine::broker::parts::waiting::lanes::Class;
@@ -52,6 +54,24 @@ const ROOM_FOR_COPY: usize = 256;
 /// Bytes reserved for the cluster name, which the broker adds as a property. Enough for most names.
 const ROOM_FOR_CLUSTER: usize = 32;
 
+/// Who sends, and how.
+pub struct Terms<'a> {
+    pub account: Option<&'a str>,
+    /// A send without an answer does not wait for slaves.
+    pub is_answered: bool,
+    /// Whether the producer would learn of a refusal by a rate limit, and repeat only this send.
+    pub may_be_refused: bool,
+}
+
+/// What the rate limits say to a valid send.
+pub enum Pace {
+    Free,
+    /// The send is added, and exceeds a limit by this time.
+    Slowed(Duration),
+    /// The send is not added, for this reason. Tell that only after [`LONGEST_HOLD`]: SDKs try again at once.
+    Refused(String),
+}
+
 /// Sends of one producer, until they are submitted to the append thread. `R` identifies a send in its
 /// answer.
 pub struct Sends<'b, R> {
@@ -64,6 +84,8 @@ pub struct Sends<'b, R> {
     expected: (usize, usize),
     /// Properties of the current message, encoded.
     text: String,
+    /// Bytes in the bodies of the current send.
+    body_bytes: usize,
 }
 
 impl<'b, R> Sends<'b, R> {
@@ -77,6 +99,7 @@ impl<'b, R> Sends<'b, R> {
             waiting: SmallVec::new(),
             expected,
             text: String::new(),
+            body_bytes: 0,
         }
     }
 
@@ -92,13 +115,12 @@ impl<'b, R> Sends<'b, R> {
     }
 
     /// Checks a send and adds its records. If the send is not accepted, the group stays as it was.
-    /// Unless it `is_answered`, it does not wait for slaves.
     pub fn add(
         &mut self,
         send: Outgoing<'_>,
         request: R,
-        is_answered: bool,
-    ) -> Result<(), NotAccepted> {
+        terms: Terms<'_>,
+    ) -> Result<Pace, NotAccepted> {
         // This check comes first, so that a busy broker does no work for the send
         // (`SendMessageProcessor.rejectRequest`).
         if self.broker.store.is_stuck()
@@ -107,6 +129,13 @@ impl<'b, R> Sends<'b, R> {
             return Err(NotAccepted::Refused(busy));
         }
         let send = accept((&self.broker.topics, &self.broker.groups), &self.config, send)?;
+        let meter = limits::for_sending(self.broker, &send.topic, terms.account);
+        if terms.may_be_refused
+            && let Some(remark) = meter.refusal()
+        {
+            return Ok(Pace::Refused(remark));
+        }
+        self.body_bytes = 0;
         self.make_room();
         let (records_before, entries_before) = (self.records.len(), self.entries.len());
         let encoded =
@@ -129,17 +158,20 @@ impl<'b, R> Sends<'b, R> {
         }
         let recall_handle =
             (*topic == *TIMER_TOPIC && !send.is_batch).then(|| self.recall_handle(&send)).flatten();
+        meter.charge(entries.len(), self.body_bytes);
+        let pause = meter.pause();
         self.waiting.push(Waiting {
+            hold: pause.map(|pause| pause.min(LONGEST_HOLD)),
             recall_handle,
             request,
             stored_in: queue.map_or(send.answered_queue, |queue| queue.id()),
             queue_id: send.answered_queue,
             entries: entries.len(),
             log_len: self.records.len() - records_before,
-            waits: is_answered && entries.iter().any(|entry| entry.waits_for_flush),
+            waits: terms.is_answered && entries.iter().any(|entry| entry.waits_for_flush),
             topic,
         });
-        Ok(())
+        Ok(pause.map_or(Pace::Free, Pace::Slowed))
     }
 
     /// The handle of the timer message that was encoded last.
@@ -317,6 +349,7 @@ impl<'b, R> Sends<'b, R> {
         part: &Part<'_>,
         facts: Facts,
     ) -> Result<(), Reply> {
+        self.body_bytes += part.body.len();
         let header = &send.header;
         let before = self.records.len();
         let record = Record {

@@ -36,6 +36,8 @@ pub struct Stored<'a> {
     pub queue_id: QueueId,
     pub messages: &'a [Appended],
     pub recall_handle: Option<&'a RecallHandle>,
+    /// How long the answer has to wait for a rate limit.
+    pub hold: Option<Duration>,
 }
 
 /// A send that waits for the result of its append.
@@ -56,6 +58,7 @@ pub struct Waiting<R> {
     pub waits: bool,
     /// For a timer message.
     pub recall_handle: Option<Box<RecallHandle>>,
+    pub hold: Option<Duration>,
 }
 
 /// Whether the calling thread writes the answers itself or leaves that to the connection's task.
@@ -121,7 +124,7 @@ impl<P: Producer> Results<P> {
         let recall_handle = send.recall_handle.as_deref();
         answer(
             &send.request,
-            Ok(Stored { code, queue_id: send.queue_id, messages, recall_handle }),
+            Ok(Stored { code, queue_id: send.queue_id, messages, recall_handle, hold: send.hold }),
         );
     }
 

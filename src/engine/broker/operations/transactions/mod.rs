@@ -14,7 +14,7 @@ use super::transactions::half_messages::{DONE_TAG, HALF_QUEUE, real_place};
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::config::BrokerConfig;
-use crate::engine::broker::parts::appends::hidden_messages::real_topic;
+use crate::engine::broker::parts::appends::hidden_messages::{is_withdrawn, real_topic};
 use crate::engine::broker::parts::appends::{Appender, NotPut, Outcome, Puts};
 use crate::engine::broker::parts::timers;
 use crate::engine::broker::parts::timers::levels::Delay;
@@ -153,8 +153,8 @@ fn submit(
     }
     let mut puts =
         broker.appender.flushed().for_client(Class::Transaction.patience(&broker.config()));
-    let delivers =
-        decision == Decision::Commit && !broker.store.is_deleted(real_topic(record), half.origin);
+    let first_copy = Record { physical_offset: half.origin, ..record.clone() };
+    let delivers = decision == Decision::Commit && !is_withdrawn(&broker.store, &first_copy);
     let mut added = Ok(());
     if delivers {
         added = add_commit(

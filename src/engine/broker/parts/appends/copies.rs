@@ -1,5 +1,6 @@
 //! Stores the copies with which hidden messages reach their real queues.
 
+use super::hidden_messages::is_withdrawn;
 use super::{NotPut, Puts};
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::{Record, RecordError};
@@ -49,7 +50,7 @@ pub enum Undeliverable {
 
 /// Adds the record with this log offset and size to `puts`, with its real topic and queue. Keeps all
 /// properties, including those of the delay (`store.md` 5.1). Returns false if the message is left out,
-/// because it is lost or its topic was deleted after it was sent. Fails if it cannot be read now.
+/// because it is lost or its topic was deleted or purged after it was sent. Fails if it cannot be read now.
 pub fn add_copy(
     store: &Store,
     (at, size): (PhysicalOffset, u32),
@@ -58,11 +59,11 @@ pub fn add_copy(
     let bytes = store.record_at(at, Some(size))?;
     let mut add = || -> Result<bool, Undeliverable> {
         let bytes = bytes.as_ref().ok_or(Undeliverable::Gone)?;
-        let copy = with_real_place(Record::decode(bytes)?)?;
-        if store.is_deleted(copy.topic, at) {
+        let record = Record::decode(bytes)?;
+        if is_withdrawn(store, &record) {
             return Ok(false);
         }
-        puts.add(&copy)?;
+        puts.add(&with_real_place(record)?)?;
         Ok(true)
     };
     Ok(add()

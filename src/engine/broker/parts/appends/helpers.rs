@@ -17,7 +17,7 @@ const MOST_BYTES: usize = 16 << 10;
 /// The threads that may append and answer in place of the append thread.
 pub struct AppendHelpers {
     store: Arc<Store>,
-    runtime: Handle,
+    pub runtime: Handle,
 }
 
 impl AppendHelpers {

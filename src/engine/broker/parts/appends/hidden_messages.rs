@@ -26,6 +26,11 @@ pub fn real_topic<'r>(record: &Record<'r>) -> &'r str {
     real.and_then(|name| property_value(record.properties, name)).unwrap_or(record.topic)
 }
 
+/// Whether the topic of a hidden message was deleted or purged after the message was stored.
+pub fn is_withdrawn(store: &Store, record: &Record<'_>) -> bool {
+    store.is_deleted(real_topic(record), record.physical_offset) || store.is_purged(record)
+}
+
 /// Finds the records of a hidden message in `topic` by its unique id, oldest first. Blocks.
 pub fn records_with_id(store: &Store, topic: &str, id: &str) -> Result<Vec<Bytes>, StoreError> {
     let (records, failure) = readable_with_id(store, topic, id);

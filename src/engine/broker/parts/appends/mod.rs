@@ -120,11 +120,11 @@ impl Appender {
         }
     }
 
-    /// Appends a note of the broker to the only queue of `topic`, also while the disk is nearly full.
+    /// Appends a note of the broker to a queue, also while the disk is nearly full.
     /// Blocks until it is stored.
-    pub fn store_note(&self, topic: &str, body: &[u8]) -> Result<(), NotPut> {
+    pub fn store_note(&self, queue: (&str, QueueId), body: &[u8]) -> Result<(), NotPut> {
         let mut puts = self.reserved();
-        puts.add(&self.record((topic, QueueId(0)), body, ""))?;
+        puts.add(&self.record(queue, body, ""))?;
         puts.submit()?.first_blocking().map(drop)
     }
 }

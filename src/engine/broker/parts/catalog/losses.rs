@@ -60,6 +60,13 @@ impl Losses {
         added
     }
 
+    /// Adds messages that never had an offset.
+    pub fn add_unqueued(&self, (group, topic): (&str, &str), loss: Loss) {
+        debug_assert!(loss.offsets.is_empty());
+        append(self.queues.lock().entry(owned_key((group, topic, QueueId(0)))).or_default(), loss);
+        self.has_news.store(true, Ordering::Release);
+    }
+
     /// Takes back the losses with one of `causes` from the offset `from` on: the group can get them after all.
     pub fn take_back(&self, place: GroupQueue<'_>, causes: &[LossCause], from: QueueOffset) {
         let mut queues = self.queues.lock();

@@ -144,6 +144,11 @@ impl<V: Settings> VersionedTable<V> {
         self.state.read().clone()
     }
 
+    /// The entries that `is_wanted` accepts.
+    pub(in crate::engine::broker) fn select(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<Arc<V>> {
+        self.state.read().entries.values().filter(|entry| is_wanted(entry)).cloned().collect()
+    }
+
     /// The entries with these names, as far as they exist.
     pub fn part(&self, names: &BTreeSet<String>) -> Snapshot<V> {
         let state = self.state.read();

@@ -206,7 +206,7 @@ impl State {
             let note = Note { format: FORMAT, delivered: self.delivered().clone() };
             let body = serde_json::to_vec(&note).map_err(|_| NotPut::Unknown)?;
             self.saved_at = Some(Instant::now());
-            appender.store_note(TIMER_PROGRESS_TOPIC, &body)?;
+            appender.store_note((TIMER_PROGRESS_TOPIC, QUEUE), &body)?;
             (self.saved, self.is_published) = (note.delivered, false);
         }
         if let Some(summary) = self.summary.filter(|own| !self.is_published && own.next.0 > 0) {

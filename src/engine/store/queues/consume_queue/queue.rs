@@ -17,6 +17,8 @@ pub struct Queue {
     next: AtomicI64,
     max: AtomicI64,
     pub min: AtomicI64,
+    /// The messages before this offset are purged. Changed while `files` is locked.
+    pub(in crate::engine::store) purged: AtomicI64,
     physical_end: AtomicI64,
     pub flushed: AtomicI64,
     /// Units before this offset were written before the store was opened.
@@ -55,6 +57,7 @@ impl Queue {
             next: AtomicI64::new(0),
             max: AtomicI64::new(0),
             min: AtomicI64::new(0),
+            purged: AtomicI64::new(0),
             physical_end: AtomicI64::new(0),
             flushed: AtomicI64::new(0),
             cold_end: AtomicI64::new(0),
@@ -84,6 +87,15 @@ impl Queue {
     /// Offset of the first message that still exists.
     pub fn min(&self) -> QueueOffset {
         QueueOffset(self.min.load(Ordering::Acquire))
+    }
+
+    /// Offset of the first message that readers get: [`Queue::min`], or a later one after a purge.
+    pub(crate) fn start(&self) -> QueueOffset {
+        self.min().max(self.purged_to())
+    }
+
+    pub(crate) fn purged_to(&self) -> QueueOffset {
+        QueueOffset(self.purged.load(Ordering::Acquire)).min(self.max())
     }
 
     /// The offset after the last readable message.

@@ -17,12 +17,14 @@ use self::take::{BURIAL_MS, Take, Taken};
 use super::save_progress::save;
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::operations::policies::limits;
 use crate::engine::broker::operations::read_checks::{NotServed, check, create_group, read_limits};
 use crate::engine::broker::operations::retry::bury;
 use crate::engine::broker::parts::pop::cursor::{Cursor, Delivery, Recipient, Selection};
 use crate::engine::broker::parts::pop::{Pops, Progress};
 use crate::engine::broker::stats::counter::Count;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::policy::kept_by_name;
 use crate::engine::protocol::bodies::topic_config::TopicType;
 use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
 use crate::engine::protocol::message::sys_flag;
@@ -66,6 +68,8 @@ pub struct Wish {
     pub recipient: Recipient,
     /// End of the wait for a message.
     pub deadline: Instant,
+    /// The account whose rate limits apply.
+    pub account: Option<String>,
 }
 
 /// Messages that were taken for a consumer. Unless [`Receipt::hand_over`] is called, dropping the
@@ -149,6 +153,7 @@ pub async fn receive(
         invisible_ms: wish.invisible_ms.clamp(0, LONGEST_INVISIBLE_MS),
         selection: if in_order { Selection::InOrder } else { Selection::Any },
         recipient: Recipient { owner: wish.recipient.owner, attempt },
+        account: wish.account,
         group,
         filter,
     });
@@ -293,6 +298,7 @@ struct Request {
     invisible_ms: i64,
     selection: Selection,
     recipient: Recipient,
+    account: Option<String>,
 }
 
 impl Request {
@@ -366,6 +372,7 @@ impl Request {
         let (broker, topic) = (&self.broker, &progress.topic);
         // Queues that are added later start at their first message.
         let is_new = !self.starts_at_first
+            && !kept_by_name(&self.group.attributes).any(|kept| *kept == **topic)
             && *topic != self.retries.topic
             && broker.offsets.of_group(&progress.group, topic).is_empty();
         let mut has_started = false;
@@ -403,6 +410,16 @@ impl Request {
 
     fn take(&self, progress: &Arc<Progress>) -> Looked<Receipt> {
         let (broker, is_own) = (&self.broker, Arc::ptr_eq(progress, &self.own));
+        let meter = limits::for_receiving(
+            broker,
+            (&self.own.topic, &progress.group),
+            self.account.as_deref(),
+        );
+        if let Some(debt) = meter.pause() {
+            // The random part lets the members take turns. The limit can change meanwhile.
+            let ms = debt.as_millis().min(1000) as i64 + rand::random_range(1..50);
+            return Err(Some(TimestampMs(broker.pops.now().0 + ms)));
+        }
         let is_online = |client: &ClientId| broker.consumers.is_present(&progress.group, client);
         let of_topic = Selection::OnlyKey(string_hash(&self.own.topic));
         let take = Take {
@@ -419,7 +436,7 @@ impl Request {
             },
             recipient: &self.recipient,
             is_online: &is_online,
-            limits: read_limits(&broker.config(), self.max),
+            limits: meter.narrow(read_limits(&broker.config(), self.max)),
             invisible_ms: self.invisible_ms,
             most_retries: self.group.retry_max_times,
             now: broker.pops.now(),
@@ -439,6 +456,7 @@ impl Request {
             let (broker, group) = (broker.clone(), self.group.clone());
             spawn(bury_later(broker, group, progress.clone(), dead, take.now));
         }
+        meter.charge_records(taken.messages.iter().map(|message| &message.record));
         if taken.messages.is_empty() {
             return Err(taken.next_visible);
         }

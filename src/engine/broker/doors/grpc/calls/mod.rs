@@ -1,5 +1,7 @@
 //! Passes each call to its handler.
 
+mod framing;
+
 use std::future::ready;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use tonic_prost::{ProstDecoder, ProstEncoder};
 use super::caller::{Call, identify};
 use super::sessions::Sessions;
 use super::status::Answer;
-use super::{acknowledge, framing, receive, routes, send, settings, telemetry, transaction};
+use super::{acknowledge, receive, routes, send, settings, telemetry, transaction};
 use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
 use crate::engine::protocol::grpc::definition::{Code, Status};
 use crate::engine::remoting::http::{Answering, Arrival, Lifeline, boxed};

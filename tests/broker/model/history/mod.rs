@@ -1,5 +1,7 @@
 //! Plays the steps of a history as requests to the broker, and tells the model what happened.
 
+mod policies;
+
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
@@ -68,6 +70,8 @@ pub struct History {
     timers: Vec<(usize, TimestampMs)>,
     /// Deliveries that are not acknowledged, also those that have expired.
     handles: Vec<(Group, usize, AckMessageHeader)>,
+    /// The groups that keep their unread messages.
+    marked: Vec<Group>,
     patience: Duration,
     is_disturbed: bool,
     /// Milliseconds by which the wall clock was set back. A broker reads that clock for invisible times only
@@ -124,6 +128,7 @@ impl History {
             queues,
             seen: BTreeMap::new(),
             cleanable: 0,
+            marked: Vec::new(),
             transactions,
             timers,
             handles,
@@ -271,8 +276,9 @@ impl History {
     async fn act(&mut self, step: Step) -> Result<(), Finding> {
         match step {
             Step::Send { topic, queue, tag, key, kind } => {
-                let message =
+                let mut message =
                     Message::new(topic, self.queue(topic, queue), tag, key, Fate::Unknown);
+                message.kept_for.clone_from(&self.marked);
                 self.send(message, kind).await?;
             }
             Step::Decide { transaction, commit } => self.decide(transaction, commit).await,
@@ -301,6 +307,7 @@ impl History {
                 }
             }
             Step::FlushLater => {}
+            Step::Policy(step) => self.change_policy(step).await?,
             Step::Promote => self.promote().await?,
             Step::Member(step) => self.change_members(step).await,
             Step::FillDisk { stays_full } => {
@@ -637,6 +644,7 @@ impl History {
         let header = DeleteSubscriptionGroupHeader { group_name, remove_offset: true };
         self.confirmed(Request::new(RequestCode::DeleteSubscriptionGroup, &header)).await?;
         self.expected.group_deleted(group);
+        self.marked.retain(|own| *own != group);
         self.has_no_offsets(&[group], &TOPICS)?;
         self.subscribe(&[group], &TOPICS).await
     }

@@ -3,6 +3,8 @@
 //! The first byte decides: HTTP begins with a letter. In a frame, this byte is the highest one of the
 //! length, and no frame is long enough to have a letter there.
 
+mod calls;
+
 use std::convert::Infallible;
 use std::error::Error;
 use std::io;
@@ -24,7 +26,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::calls::Calls;
+use self::calls::Calls;
 use super::stalled::{Activity, Busy, Waiting, WatchedStream};
 use super::tls::ClientTls;
 use crate::engine::util::addresses::Ends;

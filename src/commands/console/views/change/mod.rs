@@ -1,10 +1,12 @@
 //! The dialog of a change: its form, its preview and its result. Without a script, it is a page.
 
+pub(super) mod outcome;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 
-use super::outcome::outcome;
+use self::outcome::outcome;
 use crate::commands::console::data::cache::Answer;
 use crate::commands::console::data::page::Change;
 use crate::commands::console::data::sources::{BROKERS, PROGRESS};
@@ -93,6 +95,12 @@ fn label(s: &Scene, gap: Gap) -> (&'static str, &'static str) {
         "permission" => ("Permission", "orders=PUB|SUB"),
         "where" => ("Expression (jq)", "All messages"),
         "type" => ("Protobuf type", ""),
+        "retention" => ("Retention", "15m, 6h, 2d, none"),
+        "until" => ("Only messages before", "All messages"),
+        "send-messages" => ("Messages sent per second", "500, none"),
+        "send-bytes" => ("Bytes sent per second", "10MiB, none"),
+        "receive-messages" => ("Messages received per second", "500, none"),
+        "receive-bytes" => ("Bytes received per second", "10MiB, none"),
         "rate" => ("Messages per second", "No limit"),
         _ => ("Message id", ""),
     };

@@ -11,43 +11,28 @@
 //! * A request is removed from `pending` exactly once: by its answer, by its timeout or at the end
 //!   of the connection.
 
+mod driver;
+
 use std::collections::HashMap;
-use std::future::{Future, poll_fn};
-use std::io::{self, IoSlice};
+use std::io::{self};
 use std::net::SocketAddr;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::frame::{Frame, FrameError, HeaderForm, Reply, Request};
 use super::http::HttpService;
-use super::outbox::{Outbox, Writing};
+use super::outbox::Outbox;
 use super::socket::{self, SharedStream};
 use super::unread::{MOST_OF_ONE, STEP, Unread};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::util::addresses::Ends;
-
-/// Smallest read buffer in bytes, for connections with little traffic.
-const LEAST_READ_ROOM: usize = 4 * 1024;
-/// Largest read buffer in bytes, for connections that fill every read.
-const MOST_READ_ROOM: usize = 256 * 1024;
-/// Most memory that is reserved for the rest of a long frame, in bytes. The length in a frame may
-/// be wrong and is not trusted.
-const MAX_READ_ROOM: usize = 1024 * 1024;
-/// Most frames that are handled before the size of the answers is checked: short requests can have
-/// long answers.
-const MOST_FRAMES: usize = 128;
-/// Time between two checks whether the connection is idle.
-const TICK: Duration = Duration::from_secs(5);
 
 /// Handles the requests that arrive on connections.
 pub trait Router: Send + Sync + 'static {
@@ -178,6 +163,8 @@ pub struct Connection {
     resets: AtomicBool,
     closed: AtomicBool,
     is_marked: AtomicBool,
+    /// Milliseconds of a pause in reading that has not begun yet.
+    pause_ms: AtomicU64,
     next_opaque: AtomicI32,
     pending: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
     /// Calls that have not returned, including those whose answer has arrived.
@@ -248,6 +235,7 @@ impl Connection {
             resets: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             is_marked: AtomicBool::new(false),
+            pause_ms: AtomicU64::new(0),
             next_opaque: AtomicI32::new(1),
             pending: Mutex::default(),
             calls: AtomicUsize::new(0),
@@ -462,6 +450,11 @@ impl Connection {
         waiting >= STEP && waiting >= self.unread.share()
     }
 
+    /// Reads no further requests for `time`, so that TCP slows down the peer.
+    pub(crate) fn pause_reading(&self, time: Duration) {
+        self.pause_ms.store(time.as_millis() as u64, Ordering::Relaxed);
+    }
+
     /// Closes the connection after its queued data has been written.
     pub fn close(&self) {
         self.closing.store(true, Ordering::Release);
@@ -486,39 +479,6 @@ impl Connection {
     /// Ends a connection with a client in this process, and tells `router`.
     pub fn end(self: &Arc<Self>, router: &dyn Router) {
         drop(Ended { connection: self, router });
-    }
-
-    /// Reads and writes until the connection ends. Returns the reason.
-    pub async fn run<S>(
-        self: Arc<Self>,
-        stream: S,
-        router: Arc<dyn Router>,
-        idle_limit: Duration,
-    ) -> CloseReason
-    where
-        S: AsyncRead + AsyncWrite + Unpin,
-    {
-        let period = TICK.min(idle_limit);
-        let mut tick = interval_at(Instant::now() + period, period);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let _ended = Ended { connection: &self, router: &*router };
-        let mut driver = Driver {
-            connection: &self,
-            router: &*router,
-            stream,
-            input: BytesMut::new(),
-            read_room: LEAST_READ_ROOM,
-            frames: Vec::new(),
-            has_more_frames: false,
-            has_yielded: false,
-            writing: Writing::new(&self.unread),
-            unflushed: false,
-            tick,
-            quiet: Duration::ZERO,
-            active: false,
-            idle_limit,
-        };
-        poll_fn(|cx| driver.poll(cx)).await
     }
 }
 
@@ -576,222 +536,4 @@ impl Drop for Forget<'_> {
 /// Converts an IPv4 address that is mapped to IPv6, as on an IPv6 socket, back to IPv4.
 fn unmap(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
-}
-
-struct Driver<'c, S> {
-    connection: &'c Arc<Connection>,
-    router: &'c dyn Router,
-    stream: S,
-    input: BytesMut,
-    /// Size of the next read in bytes. Adapts to the size of the previous reads.
-    read_room: usize,
-    frames: Vec<Frame>,
-    /// Whether `input` may contain more complete frames.
-    has_more_frames: bool,
-    has_yielded: bool,
-    writing: Writing,
-    /// Whether written data may still be in a buffer of the stream, as with TLS.
-    unflushed: bool,
-    tick: Interval,
-    quiet: Duration,
-    active: bool,
-    idle_limit: Duration,
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> Driver<'_, S> {
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<CloseReason> {
-        // The runtime runs a woken task next. This lets the callers that are ready add their requests first.
-        self.has_yielded = !self.has_yielded
-            && self.connection.calls.load(Ordering::Relaxed) > 1
-            && self.connection.outbox.waiting() > 0;
-        if self.has_yielded {
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        match self.poll_traffic(cx) {
-            Poll::Ready(Err(reason)) => {
-                match reason {
-                    // Answers the requests before the malformed frame, as far as the socket accepts
-                    // the data at once.
-                    CloseReason::Frame(_) => {
-                        let _ = self.connection.outbox.take(&mut self.writing, usize::MAX);
-                        drop(self.poll_write(cx));
-                    }
-                    // The peer receives no more answers, but its last requests still count: a
-                    // consumer commits its offsets just before it disconnects.
-                    CloseReason::Io(_) => {
-                        while let Poll::Ready(Ok(true)) = self.poll_read(cx)
-                            && self.frames.is_empty()
-                        {}
-                    }
-                    _ => {}
-                }
-                return Poll::Ready(self.part(reason, cx));
-            }
-            Poll::Ready(Ok(())) => return Poll::Ready(self.part(CloseReason::Peer, cx)),
-            Poll::Pending => {}
-        }
-        while self.tick.poll_tick(cx).is_ready() {
-            let wrote = self.connection.outbox.take_wrote_directly();
-            if std::mem::take(&mut self.active) || wrote {
-                self.quiet = Duration::ZERO;
-                continue;
-            }
-            self.quiet += self.tick.period();
-            // Frees the read buffer of an idle connection.
-            if self.input.is_empty() {
-                self.input = BytesMut::new();
-            }
-            if self.quiet >= self.idle_limit {
-                return Poll::Ready(self.part(CloseReason::Idle(self.idle_limit), cx));
-            }
-        }
-        Poll::Pending
-    }
-
-    /// Shuts down the stream, without waiting for the socket. Without this, a TLS peer would regard
-    /// the received data as truncated.
-    fn part(&mut self, reason: CloseReason, cx: &mut Context<'_>) -> CloseReason {
-        if !self.connection.is_reset() {
-            // An error makes no difference: the connection ends anyway.
-            drop(Pin::new(&mut self.stream).poll_shutdown(cx));
-        }
-        reason
-    }
-
-    /// Writes and reads until neither is possible without waiting. Returns `Ok` when the peer has
-    /// closed the connection.
-    fn poll_traffic(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), CloseReason>> {
-        loop {
-            // Takes no more data from the outbox while 8 MiB are being written. The outbox has its
-            // own limit.
-            if !self.connection.outbox.take(&mut self.writing, MOST_OF_ONE) {
-                return Poll::Ready(Err(CloseReason::AnswersNotTaken));
-            }
-            let may_write_more = self.poll_write(cx)?;
-            let has_read = if self.may_read() {
-                match self.poll_read(cx) {
-                    Poll::Ready(Ok(true)) => true,
-                    Poll::Ready(Ok(false)) => return Poll::Ready(Ok(())),
-                    Poll::Ready(Err(reason)) => return Poll::Ready(Err(reason)),
-                    Poll::Pending => false,
-                }
-            } else {
-                false
-            };
-            if has_read {
-                continue;
-            }
-            if self.writing.is_empty()
-                && !self.unflushed
-                && self.connection.closing.load(Ordering::Acquire)
-                && self.connection.outbox.waiting() == 0
-            {
-                return Poll::Ready(Err(CloseReason::Asked));
-            }
-            // While a write waits for the socket, new answers need not wake this task: they are
-            // written afterwards.
-            if !may_write_more
-                || !self.connection.outbox.take_or_wait(&mut self.writing, cx.waker())
-            {
-                return Poll::Pending;
-            }
-        }
-    }
-
-    fn may_read(&self) -> bool {
-        self.connection.side == Side::Client || !self.connection.is_too_much(self.writing.len())
-    }
-
-    /// Writes the queued data. Returns false if the socket accepts no more at the moment.
-    fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
-        if self.writing.is_empty() && !self.unflushed {
-            return Ok(true);
-        }
-        let result = self.write_on(cx);
-        self.writing.count();
-        self.connection.unwritten.store(self.writing.len(), Ordering::Release);
-        self.connection.written.notify_waiters();
-        result
-    }
-
-    fn write_on(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
-        while !self.writing.is_empty() {
-            let mut slices: Vec<IoSlice<'_>> = Vec::new();
-            self.writing.slices(&mut slices);
-            match Pin::new(&mut self.stream).poll_write_vectored(cx, &slices) {
-                Poll::Ready(Ok(0)) => return Err(io::Error::from(io::ErrorKind::WriteZero).into()),
-                Poll::Ready(Ok(written)) => {
-                    self.unflushed = true;
-                    self.writing.advance(written);
-                }
-                Poll::Ready(Err(error)) => return Err(error.into()),
-                Poll::Pending => return Ok(false),
-            }
-            self.active = true;
-        }
-        if let Poll::Ready(flushed) = Pin::new(&mut self.stream).poll_flush(cx) {
-            flushed?;
-            self.unflushed = false;
-        }
-        Ok(true)
-    }
-
-    /// Handles frames that were already read. If there are none, reads once and handles the new
-    /// ones. Returns false at the end of the stream.
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<bool, CloseReason>> {
-        let mut malformed = Ok(());
-        if self.frames.is_empty() {
-            if !self.has_more_frames && !ready!(self.read_once(cx))? {
-                return Poll::Ready(Ok(false));
-            }
-            malformed = self.take_frames();
-        }
-        if !self.frames.is_empty() {
-            let is_long = self.frames.iter().any(|frame| frame.wire_len() > MOST_READ_ROOM);
-            self.router.handle(self.connection, &mut self.frames);
-            if is_long && self.input.is_empty() {
-                // Its buffer would keep the length of the frame.
-                self.input = BytesMut::new();
-            }
-        }
-        malformed?;
-        Poll::Ready(Ok(true))
-    }
-
-    /// Reads once from the socket. Returns false at the end of the stream.
-    fn read_once(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        let room = if self.input.is_empty() { 0 } else { Frame::missing(&self.input) };
-        self.input.reserve(room.clamp(self.read_room, MAX_READ_ROOM));
-        let spare = self.input.capacity() - self.input.len();
-        let read = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(cx))?;
-        if read == 0 {
-            return Poll::Ready(Ok(false));
-        }
-        if read == spare {
-            self.read_room = (self.read_room * 2).min(MOST_READ_ROOM);
-        } else if read < self.read_room / 8 {
-            self.read_room = (self.read_room / 2).max(LEAST_READ_ROOM);
-        }
-        self.active = true;
-        Poll::Ready(Ok(true))
-    }
-
-    /// Moves complete frames from `input` to `frames`, and passes answers to their callers. Frames
-    /// before a malformed one are kept.
-    fn take_frames(&mut self) -> Result<(), FrameError> {
-        self.has_more_frames = false;
-        while let Some(frame) = Frame::take(&mut self.input)? {
-            if frame.is_response() {
-                self.connection.complete(frame);
-            } else {
-                self.frames.push(frame);
-                if self.frames.len() == MOST_FRAMES {
-                    self.has_more_frames = true;
-                    break;
-                }
-            }
-        }
-        Ok(())
-    }
 }

@@ -1,0 +1,59 @@
+//! `rmq group keep`: mark a group so that its unread messages do not expire.
+
+use crate::commands::administration::policies::change;
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::output::changes::{ChangeRow, Way};
+use crate::engine::protocol::bodies::policy::{CONSUMED_TOPICS, KEEP_UNREAD, OwnerKind};
+
+/// Keep the messages that a consumer group has not read
+///
+/// Brokers then keep their log from the oldest unread message on, with the messages of all other topics. If that
+/// fills the disk, they refuse sends, unless deleteUnreadWhenDiskFull is true. `rmq doctor` warns before that.
+/// Brokers do not know what members in broadcasting mode have read.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GroupKeep {
+    /// Name of the consumer group
+    group: String,
+    /// Only in this topic, also before the group first consumes; can be repeated [default: all that it has consumed]
+    #[arg(short, long = "topic", value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Remove the mark, so that unread messages expire again
+    #[arg(long, conflicts_with = "topics")]
+    off: bool,
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Show the planned changes without applying them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Command for GroupKeep {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq group keep my-group",
+        "rmq group keep my-group --topic TopicTest",
+        "rmq group keep my-group --off --yes",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let topics =
+            if self.topics.is_empty() { CONSUMED_TOPICS.to_owned() } else { self.topics.join(" ") };
+        let question = format!("Let the unread messages of {} expire?", self.group);
+        let way = Way { dry_run: self.dry_run, question: self.off.then_some(&question) };
+        let mark = (
+            OwnerKind::Group.named(&self.group),
+            vec![(KEEP_UNREAD, (!self.off).then_some(topics))],
+        );
+        let on_apache = "raise fileReservedTime there, and set cleanFileForciblyEnable=false";
+        change(cli, mark, &self.target, way, on_apache)?;
+        if self.topics.is_empty() && !self.off {
+            cli.out.note("The mark covers a topic once the group has consumed it; --topic covers one at once");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,147 @@
+//! `rmq limit`: show and set the rate limits of topics, consumer groups and accounts.
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use futures_util::future::join_all;
+
+use crate::commands::administration::policies::{change, conclude_answers, masters, unless_none};
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::output::changes::{ChangeRow, Way};
+use crate::commands::output::report::{Report, Rows};
+use crate::commands::output::view::{Column, View};
+use crate::engine::protocol::bodies::policy::{Limit, OwnerKind, Rate};
+use crate::engine::protocol::names::BrokerName;
+
+/// Limit the rate of a topic, a consumer group or an account
+///
+/// A limit is for each second and each broker, and all clients share it. Bytes are those of the bodies. The value
+/// `none` removes a limit; limits that you do not specify stay.
+///
+/// Consumers above a limit wait. Producers get their answers up to a second later. If that does not slow them down
+/// enough, their sends are refused as busy.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
+#[command(override_usage = "rmq limit set [OPTIONS] <KIND> <NAME>")]
+pub(crate) struct LimitSet {
+    /// What to limit
+    #[arg(value_parser = kinds())]
+    kind: OwnerKind,
+    /// Name of the topic, group or account
+    name: String,
+    /// Messages that producers may send
+    #[arg(long, value_name = "N", group = "what")]
+    send_messages: Option<String>,
+    /// Bytes that producers may send, such as 10MiB
+    #[arg(long, value_name = "SIZE", group = "what")]
+    send_bytes: Option<String>,
+    /// Messages that consumers may receive
+    #[arg(long, value_name = "N", group = "what")]
+    receive_messages: Option<String>,
+    /// Bytes that consumers may receive
+    #[arg(long, value_name = "SIZE", group = "what")]
+    receive_bytes: Option<String>,
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Show the planned changes without applying them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+fn kinds() -> impl TypedValueParser<Value = OwnerKind> {
+    PossibleValuesParser::new(OwnerKind::ALL.map(OwnerKind::name))
+        .try_map(|name| name.parse::<OwnerKind>())
+}
+
+impl Command for LimitSet {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq limit set topic TopicTest --send-messages 5000 --send-bytes 10MiB",
+        "rmq limit set group my-group --receive-messages 2000 --dry-run",
+        "rmq limit set topic TopicTest --send-messages none --send-bytes none",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let given =
+            [self.send_messages, self.send_bytes, self.receive_messages, self.receive_bytes];
+        let changes = Rate::ALL
+            .into_iter()
+            .zip(given)
+            .filter_map(|(rate, text)| Some((rate.attribute(), unless_none(&text?))));
+        let way = Way { dry_run: self.dry_run, question: None };
+        let on_apache = "there, a topic can only be closed: rmq topic update --perm";
+        change(cli, (self.kind.named(&self.name), changes.collect()), &self.target, way, on_apache)
+    }
+}
+
+/// List the rate limits, and show which are reached
+///
+/// REACHED says whether a request was slowed or refused in the last minute. SLOWED and REFUSED count since the
+/// limit was set or the broker has started.
+#[derive(Debug, clap::Args)]
+pub(crate) struct LimitList {
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+impl Command for LimitList {
+    const EXAMPLES: &'static [&'static str] = &["rmq limit list", "rmq limit list -o json"];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<LimitRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let report = fetch(cli, &self.target)?;
+        if report.found.is_empty() && report.ending.is_ok() {
+            cli.out.note("No limits are set");
+        }
+        cli.out.report(report)
+    }
+}
+
+pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<LimitRow> {
+    cli.inquire(async |admin| {
+        let masters = masters(&admin, target, None).await?;
+        let answers = join_all(masters.iter().map(|master| admin.policies_on(master))).await;
+        let (mut found, ending) = (Vec::new(), conclude_answers(&masters, &answers));
+        for (master, answer) in masters.iter().zip(answers) {
+            let limits = answer.into_iter().flatten().flatten().flat_map(|own| own.limits);
+            found.extend(limits.map(|state| LimitRow { broker_name: master.name.clone(), state }));
+        }
+        Ok(Report { found, ending })
+    })
+}
+
+/// A rate limit on one broker.
+#[derive(serde::Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct LimitRow {
+    /// Name of the broker.
+    pub(crate) broker_name: BrokerName,
+    #[serde(flatten)]
+    pub(crate) state: Limit,
+}
+
+impl View for LimitRow {
+    const SPARE: &'static [&'static str] = &["SLOWED", "REFUSED"];
+
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("KIND", |r: &Self| r.state.owner.kind.name().to_owned()),
+            Column::text("NAME", |r| r.state.owner.name.clone()),
+            Column::text("BROKER", |r| r.broker_name.to_string()),
+            Column::text("RATE", |r| r.state.rate.name().to_owned()),
+            Column::number("LIMIT/s", |r| r.state.amount()),
+            Column::text("REACHED", |r| if r.state.reached { "yes" } else { "no" }.to_owned()),
+            Column::number("SLOWED", |r| r.state.slowed.to_string()),
+            Column::number("REFUSED", |r| r.state.refused.to_string()),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.state.owner.name.clone()
+    }
+}

@@ -1,0 +1,126 @@
+//! What the commands for retention, marks, rate limits and purges share.
+
+pub mod limit;
+
+use super::group::losses::known_state;
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::output::changes::{ChangeRow, Way, carry_out, conclude};
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::servers::policies::{PolicyChanges, with_changes};
+use crate::engine::client::error::ClientError;
+use crate::engine::protocol::bodies::policy::{self, Attributes, Owner, OwnerKind};
+use crate::engine::util::text::escaping::one_line;
+
+/// The value of an option, of which `none` removes the setting.
+pub(super) fn unless_none(text: &str) -> Option<String> {
+    (text != "none").then(|| text.to_owned())
+}
+
+/// `retention=6h sendMessages=500`, or `None` without policies.
+pub(crate) fn summary(policies: &Attributes) -> Option<String> {
+    let texts = policies.iter().map(|(name, value)| {
+        format!("{}={}", name.rsplit('.').next().unwrap_or(name), one_line(value))
+    });
+    (!policies.is_empty()).then(|| Vec::from_iter(texts).join(" "))
+}
+
+pub(super) fn only_on_rmq(broker: &BrokerAt) -> CommandError {
+    CommandError::failed(format!("{} at {} cannot do this", broker.name, broker.address))
+        .because("it is a broker of Apache, or of rmq 0.1.0; nothing was changed")
+}
+
+/// The selected masters; with a `topic`, those that have it. A broker without a master is a gap.
+pub(super) async fn masters(
+    admin: &Admin,
+    target: &TargetArgs,
+    topic: Option<&str>,
+) -> CommandResult<Vec<BrokerAt>> {
+    let route = match topic {
+        Some(topic) => Some(admin.topic_route(&topic.into()).await?),
+        None => None,
+    };
+    let mut selected = target.brokers(admin).await?;
+    selected.retain(|own| route.as_ref().is_none_or(|route| route.broker(&own.name).is_some()));
+    let (masters, mut slaves): (Vec<_>, Vec<_>) =
+        selected.into_iter().partition(BrokerAt::is_master);
+    slaves.retain(|slave| masters.iter().all(|master| master.name != slave.name));
+    match slaves.first() {
+        Some(slave) if masters.is_empty() => {
+            return Err(ClientError::NoBroker { broker: slave.name.clone() }.into());
+        }
+        None if masters.is_empty() => {
+            return Err(CommandError::not_found("none of the selected brokers has the topic")
+                .hint("rmq topic route shows its brokers"));
+        }
+        _ => {
+            slaves.iter().for_each(|slave| admin.note_gap(&format!("{} has no master", slave.name)))
+        }
+    }
+    Ok(masters)
+}
+
+/// Fails if one of `masters` has not given its answer.
+pub(super) fn conclude_answers<T>(
+    masters: &[BrokerAt],
+    answers: &[Result<T, ClientError>],
+) -> CommandResult {
+    let failures =
+        Vec::from_iter(answers.iter().map(|answer| answer.as_ref().err().map(Failure::from)));
+    conclude(
+        "servers failed",
+        masters
+            .iter()
+            .zip(&failures)
+            .map(|(master, failure)| (master.address.as_str(), failure.as_ref())),
+    )
+}
+
+/// Makes `changes` on the selected masters. `on_apache` says what users of Apache can do instead.
+pub(super) fn change(
+    cli: &Cli,
+    (owner, changes): (Owner, PolicyChanges),
+    target: &TargetArgs,
+    way: Way<'_>,
+    on_apache: &str,
+) -> CommandResult {
+    for (name, value) in &changes {
+        value
+            .iter()
+            .try_for_each(|value| policy::check(owner.kind, name, value))
+            .map_err(CommandError::usage)?;
+    }
+    cli.inquire_and_change(way.dry_run, async |admin| {
+        if owner.kind == OwnerKind::Group {
+            known_state(&admin, &owner.name.as_str().into()).await?;
+        }
+        let masters =
+            masters(&admin, target, (owner.kind == OwnerKind::Topic).then_some(&owner.name))
+                .await?;
+        let mut plan = Vec::new();
+        for master in &masters {
+            let all = admin
+                .policies_on(master)
+                .await?
+                .ok_or_else(|| only_on_rmq(master).hint(on_apache))?;
+            let before = all
+                .into_iter()
+                .find(|own| own.owner == owner)
+                .map(|own| own.policies)
+                .unwrap_or_default();
+            plan.push(ChangeRow::planned(
+                &master.name,
+                &master.address,
+                summary(&before),
+                summary(&with_changes(before, &changes)),
+            ));
+        }
+        carry_out(cli, plan, way, async {
+            Ok(admin.set_policies(&masters, &owner, &changes).await)
+        })
+        .await
+    })
+}

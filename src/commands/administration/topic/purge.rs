@@ -1,0 +1,136 @@
+//! `rmq topic purge`: put messages of a topic out of reach.
+
+use crate::commands::administration::policies::{masters, only_on_rmq};
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::cli::values::{self, Start, counted};
+use crate::commands::output::changes::{ChangeRow, conclude_outcomes};
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::servers::outcome::{Failure, Outcome};
+use crate::engine::client::error::none_on;
+use crate::engine::protocol::bodies::policy::space::{PurgeEffect, Unread};
+use crate::engine::protocol::headers::own::PurgeHeader;
+use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::util::text::escaping::{one_line, quoted};
+
+/// Remove the messages of a topic, and keep the topic
+///
+/// No consumer, query or later backup gets them any more, even if a group is marked to keep them. Unless you name
+/// an offset or a queue, the purge also takes the delayed messages, open transactions and retries of that time.
+/// Dead letters stay: they are the topic %DLQ%GROUP. Offsets go on, and consumers stay online.
+///
+/// The bytes stay in the log files, which all topics share, until no topic needs them: see `rmq topic sizes`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct TopicPurge {
+    /// Name of the topic
+    topic: String,
+    /// Only the messages before a time (1h, 2026-01-31 12:00), or before an offset in each queue (@500)
+    #[arg(long, value_name = "PLACE", value_parser = values::end)]
+    before: Option<Start>,
+    /// Only in this queue
+    #[arg(long, value_name = "ID")]
+    queue: Option<i32>,
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Show the planned changes without applying them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Command for TopicPurge {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq topic purge TopicTest --dry-run",
+        "rmq topic purge TopicTest --before 1h --yes",
+        "rmq topic purge TopicTest -b broker-a --queue 0 --before @500 --dry-run",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        cli.inquire_and_change(self.dry_run, async |admin| self.purge(cli, &admin).await)
+    }
+}
+
+impl TopicPurge {
+    fn header(&self) -> PurgeHeader {
+        let (offset, timestamp) = match self.before {
+            Some(Start::Offset(offset)) => (Some(QueueOffset(offset)), None),
+            Some(Start::At(time)) => (None, Some(time)),
+            _ => (None, None),
+        };
+        PurgeHeader {
+            topic: self.topic.as_str().into(),
+            queue_id: self.queue.map(QueueId),
+            offset,
+            timestamp,
+        }
+    }
+
+    async fn purge(&self, cli: &Cli, admin: &Admin) -> CommandResult {
+        let (masters, header) =
+            (masters(admin, &self.target, Some(&self.topic)).await?, self.header());
+        let (mut rows, mut total) = (Vec::new(), 0_usize);
+        for (master, preview) in
+            masters.iter().zip(admin.purge(&masters, RequestCode::PreviewPurge, &header).await)
+        {
+            let effect = none_on(ResponseCode::RequestCodeNotSupported, preview)?
+                .ok_or_else(|| self.on_apache(master))?;
+            effect.unread.iter().for_each(|unread| cli.out.warn(&warning(master, unread)));
+            total = total.saturating_add(effect.purged.saturating_add(effect.waiting) as usize);
+            rows.push(row(master, &effect));
+        }
+        if self.dry_run {
+            return cli.out.list(&rows);
+        }
+        cli.confirm(&format!("Purge {} of {}?", counted(total, "message"), self.topic))?;
+        let mut outcomes = Vec::new();
+        let results = admin.purge(&masters, RequestCode::PurgeTopic, &header).await;
+        for ((master, result), shown) in masters.iter().zip(results).zip(&mut rows) {
+            let error = result.as_ref().err().map(Failure::from);
+            let outcome = Outcome {
+                address: master.address.clone(),
+                broker_name: Some(master.name.clone()),
+                error,
+            };
+            *shown = result
+                .map_or_else(|_| shown.clone(), |effect| row(master, &effect))
+                .with_outcome(&outcome);
+            outcomes.push(outcome);
+        }
+        cli.out.list(&rows)?;
+        conclude_outcomes(&outcomes)?;
+        cli.out
+            .note("Disk space is freed when no topic needs the oldest log file: rmq topic sizes");
+        Ok(())
+    }
+
+    fn on_apache(&self, master: &BrokerAt) -> CommandError {
+        let topic = quoted(&self.topic);
+        only_on_rmq(master).hint(format!("`rmq offset reset GROUP {topic} --to last` skips the messages for one group; `rmq topic delete {topic}` removes them with the topic"))
+    }
+}
+
+fn warning(master: &BrokerAt, Unread { group, messages, is_kept }: &Unread) -> String {
+    let mark = if *is_kept { ", although it is marked to keep them" } else { "" };
+    format!(
+        "{} loses {} on {}{mark}",
+        one_line(group),
+        counted(*messages as usize, "unread message"),
+        master.name
+    )
+}
+
+fn row(master: &BrokerAt, &PurgeEffect { stored, purged, waiting, .. }: &PurgeEffect) -> ChangeRow {
+    let [mut before, after] = [stored, stored.saturating_sub(purged)]
+        .map(|count| counted(count.max(0) as usize, "message"));
+    if waiting > 0 {
+        before += &format!(", {waiting} waiting");
+    }
+    ChangeRow::planned(&master.name, &master.address, Some(before), Some(after))
+}

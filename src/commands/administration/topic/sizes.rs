@@ -1,0 +1,91 @@
+//! `rmq topic sizes`: show what takes the disk space of brokers.
+
+use std::cmp::Reverse;
+
+use futures_util::future::join_all;
+
+use crate::commands::administration::policies::{conclude_answers, masters};
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::cli::values::or_dash;
+use crate::commands::output::report::{Report, Rows};
+use crate::commands::output::view::{Column, View};
+use crate::engine::protocol::bodies::policy::space::TopicSpace;
+use crate::engine::protocol::names::BrokerName;
+use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::text::size_text;
+
+/// Show the bytes of each topic, and what keeps the oldest log file
+///
+/// All topics of a broker share its log files, and only the oldest file can be deleted. OLDEST FILE is the number
+/// of messages of the topic in that file. The file stays until it expires or they are purged, and for as long as
+/// a group in KEPT BY has not read them. SIZE is estimated from samples, and leaves out purged messages.
+#[derive(Debug, clap::Args)]
+pub(crate) struct TopicSizes {
+    /// Only this topic [default: all that have had messages]
+    topic: Option<String>,
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+impl Command for TopicSizes {
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq topic sizes", "rmq topic sizes TopicTest -o json"];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<SizeRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        cli.out.report(fetch(cli, &self.target, self.topic.as_deref())?)
+    }
+}
+
+pub(crate) fn fetch(cli: &Cli, target: &TargetArgs, topic: Option<&str>) -> Rows<SizeRow> {
+    cli.inquire(async |admin| {
+        let masters = masters(&admin, target, topic).await?;
+        let answers = join_all(masters.iter().map(|master| admin.space_on(master, topic))).await;
+        let (mut found, ending) = (Vec::new(), conclude_answers(&masters, &answers));
+        for (master, answer) in masters.iter().zip(answers) {
+            if matches!(answer, Ok(None)) {
+                admin.note_gap(&format!("{} does not tell the sizes of topics", master.name));
+            }
+            let spaces = answer.into_iter().flatten().flatten();
+            found.extend(spaces.map(|space| SizeRow { broker_name: master.name.clone(), space }));
+        }
+        found.order_by_key(|row| Reverse(row.space.bytes));
+        Ok(Report { found, ending })
+    })
+}
+
+/// The space of a topic on one broker.
+#[derive(serde::Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct SizeRow {
+    /// Name of the broker.
+    pub(crate) broker_name: BrokerName,
+    #[serde(flatten)]
+    pub(crate) space: TopicSpace,
+}
+
+impl View for SizeRow {
+    const SPARE: &'static [&'static str] = &["MESSAGES"];
+
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("TOPIC", |r: &Self| r.space.topic.to_string()),
+            Column::text("BROKER", |r| r.broker_name.to_string()),
+            Column::number("MESSAGES", |r| r.space.messages.to_string()),
+            Column::number("SIZE", |r| size_text(r.space.bytes)),
+            Column::text("RETENTION", |r| or_dash(r.space.retention.as_ref())),
+            Column::number("OLDEST FILE", |r| r.space.in_oldest_file.to_string()),
+            Column::text("KEPT BY", |r| super::list::joined(&r.space.kept_by)),
+            Column::number("BYTES", |r: &Self| r.space.bytes.to_string()).wide(),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.space.topic.to_string()
+    }
+}

@@ -1,0 +1,60 @@
+//! The cards about the space of topics and about rate limits.
+
+use maud::{Markup, html};
+
+use crate::commands::administration::policies::limit::LimitRow;
+use crate::commands::administration::topic::sizes::SizeRow;
+use crate::commands::console::data::sources::LIMITS;
+use crate::commands::console::scene::{Data, Scene};
+use crate::commands::console::ui::numbers::{DASH, count, size};
+use crate::commands::console::ui::parts::{Tone, badge, empty, link, results};
+use crate::commands::console::ui::table::Table;
+use crate::engine::protocol::bodies::policy::{OwnerKind, Rate};
+
+pub fn space(s: &Scene, sizes: &Data<Vec<SizeRow>>) -> Markup {
+    let keepers =
+        |row: &SizeRow| html! { @for group in &row.space.kept_by { (link("/groups", group)) " " } };
+    let rule =
+        s.say("All topics share the log files. Space is freed when none needs the oldest file.");
+    results(s, s.say("Disk space"), sizes, || {
+        Table::new(s, sizes.rows())
+            .sorted_by("-bytes")
+            .link("Topic", "topic", "/topics", |row| &row.space.topic)
+            .link("Broker", "brokerName", "/brokers", |row| &row.broker_name)
+            .count("Stored messages", "messages", |row| row.space.messages)
+            .number("Size", |row| size(row.space.bytes))
+            .by("bytes", |row| row.space.bytes)
+            .text("Retention", "retention", |row| row.space.retention.as_deref().unwrap_or(DASH))
+            .count("In the oldest file", "inOldestFile", |row| row.space.in_oldest_file)
+            .column("Kept by", keepers)
+            .list(html! { span.dim { (rule) } }, Markup::default())
+    })
+}
+
+/// The limits of the topic, group or account of the page.
+pub fn limits(s: &Scene, kind: OwnerKind) -> Markup {
+    let (all, owner) = (s.ask(LIMITS), kind.named(s.get(kind.name())));
+    let own: Vec<&LimitRow> = all.rows().iter().filter(|row| row.state.owner == owner).collect();
+    let rate = |row: &LimitRow| {
+        s.say(match row.state.rate {
+            Rate::SendMessages => "Messages sent per second",
+            Rate::SendBytes => "Bytes sent per second",
+            Rate::ReceiveMessages => "Messages received per second",
+            Rate::ReceiveBytes => "Bytes received per second",
+        })
+    };
+    let state = |row: &LimitRow| match row.state.reached {
+        true => badge(Tone::Warning, s.say("Reached")),
+        false => badge(Tone::Good, s.say("Not reached")),
+    };
+    results(s, s.say("Rate limits"), &all, || match own.len() {
+        0 => empty(s.say("No limit"), ""),
+        rows => Table::new(s, own)
+            .column("Broker", |row| link("/brokers", &row.broker_name))
+            .column("Rate", rate)
+            .number("Limit", |row| row.state.amount())
+            .column("Last minute", state)
+            .number("Refused sends", |row| count(row.state.refused as i64))
+            .top(rows),
+    })
+}

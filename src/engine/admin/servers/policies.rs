@@ -1,0 +1,95 @@
+//! Retention, marks, rate limits and purges, and the space of topics. Only brokers of rmq have them.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::policy::space::{PurgeEffect, TopicSpace};
+use crate::engine::protocol::bodies::policy::{Attributes, Owner, PoliciesOnBroker};
+use crate::engine::protocol::headers::own::{PurgeHeader, SetPolicyHeader};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+/// A purge reads all waiting messages of its broker.
+const PURGE_PATIENCE: Duration = Duration::from_secs(60);
+
+/// Attributes with their new values; `None` removes one.
+pub(crate) type PolicyChanges = Vec<(&'static str, Option<String>)>;
+
+pub(crate) fn with_changes(mut policies: Attributes, changes: &PolicyChanges) -> Attributes {
+    for (name, value) in changes {
+        policies.remove(*name);
+        policies.extend(value.clone().map(|value| ((*name).to_owned(), value)));
+    }
+    policies
+}
+
+impl Admin {
+    /// `None` for a broker that has no policies, such as Apache's.
+    pub(crate) async fn policies_on(
+        &self,
+        broker: &BrokerAt,
+    ) -> Result<Option<Vec<PoliciesOnBroker>>> {
+        self.survey_of(broker, Request::bare(RequestCode::SurveyPolicies)).await
+    }
+
+    /// The policies on those of `brokers` that answer. The others are gaps.
+    pub(crate) async fn policies(&self, brokers: &[BrokerAt]) -> Vec<(BrokerAt, PoliciesOnBroker)> {
+        let answers = join_all(brokers.iter().map(|broker| self.policies_on(broker))).await;
+        let found =
+            answers.into_iter().map(|answer| self.or_gap(answer).flatten().unwrap_or_default());
+        brokers
+            .iter()
+            .zip(found)
+            .flat_map(|(broker, all)| all.into_iter().map(|own| (broker.clone(), own)))
+            .collect()
+    }
+
+    pub(crate) async fn set_policies(
+        &self,
+        masters: &[BrokerAt],
+        owner: &Owner,
+        changes: &PolicyChanges,
+    ) -> Vec<Outcome> {
+        let texts = changes.iter().map(|(name, value)| {
+            value.as_ref().map_or_else(|| format!("-{name}"), |value| format!("+{name}={value}"))
+        });
+        let header = SetPolicyHeader {
+            kind: owner.kind.name().to_owned(),
+            name: owner.name.clone(),
+            changes: Vec::from_iter(texts).join(","),
+        };
+        self.on_each(masters, Request::new(RequestCode::SetPolicy, &header)).await
+    }
+
+    /// `None` for a broker that does not tell it, such as Apache's.
+    pub(crate) async fn space_on(
+        &self,
+        broker: &BrokerAt,
+        topic: Option<&str>,
+    ) -> Result<Option<Vec<TopicSpace>>> {
+        let mut request = Request::bare(RequestCode::SurveySpace);
+        topic.into_iter().for_each(|topic| request.fields.set("topic", topic));
+        self.survey_of(broker, request).await
+    }
+
+    /// Sends PURGE_TOPIC or PREVIEW_PURGE to each of `masters`.
+    pub(crate) async fn purge(
+        &self,
+        masters: &[BrokerAt],
+        code: RequestCode,
+        header: &PurgeHeader,
+    ) -> Vec<Result<PurgeEffect>> {
+        let (request, patience) = (Request::new(code, header), self.timeout().max(PURGE_PATIENCE));
+        join_all(
+            masters
+                .iter()
+                .map(|master| self.body_of(&master.address, master.named(), &request, patience)),
+        )
+        .await
+    }
+}

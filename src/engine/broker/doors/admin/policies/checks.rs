@@ -1,0 +1,58 @@
+//! Checks who changes a policy, and to what.
+
+use std::time::Duration;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::caller::Caller;
+use crate::engine::protocol::bodies::policy::{
+    self, Attributes, OwnerKind, RETENTION, is_policy, parse_retention,
+};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+
+/// An attribute with its new value; `None` removes it.
+pub(super) type Change<'a> = (&'a str, Option<&'a str>);
+
+pub(super) fn invalid(remark: String) -> Reply {
+    Reply::refuse(ResponseCode::SystemError, remark)
+}
+
+/// Checks the policies that differ between the attributes `old` and `new`.
+pub fn check_changes(
+    broker: &Broker,
+    caller: &Caller,
+    kind: OwnerKind,
+    (old, new): (&Attributes, &Attributes),
+) -> Result<(), Reply> {
+    let mut changed = old
+        .keys()
+        .chain(new.keys())
+        .filter(|name| is_policy(name) && old.get(*name) != new.get(*name));
+    changed
+        .try_for_each(|name| check(broker, caller, kind, (name, new.get(name).map(String::as_str))))
+}
+
+pub(super) fn check(
+    broker: &Broker,
+    caller: &Caller,
+    kind: OwnerKind,
+    (name, value): Change<'_>,
+) -> Result<(), Reply> {
+    // Otherwise a team could lift its own limits, or fill the disk of all.
+    if !caller.is_super() {
+        return Err(Reply::refuse(
+            ResponseCode::NoPermission,
+            format!("only administrators and super users may change {name}"),
+        ));
+    }
+    let Some(value) = value else { return Ok(()) };
+    policy::check(kind, name, value).map_err(invalid)?;
+    let longest: Duration = broker.store.config().cleaning.keep;
+    if name == RETENTION && parse_retention(value).is_ok_and(|time| time > longest) {
+        let hours = longest.as_secs() / 3600;
+        return Err(invalid(format!(
+            "a retention cannot be longer than fileReservedTime, which is {hours} h"
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,137 @@
+//! Handles the requests about retention, marks and rate limits.
+
+pub mod checks;
+pub mod space;
+
+use std::sync::Arc;
+
+use self::checks::{Change, check, invalid};
+use super::check_master;
+use super::survey::page_of;
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::failover::settings::confirm;
+use crate::engine::broker::operations::caller::Caller;
+use crate::engine::broker::operations::policies::keeping::{hold, kept_topics};
+use crate::engine::broker::operations::policies::limits::{
+    all_policies, attribute_of_account, report,
+};
+use crate::engine::broker::operations::policies::purge::retention;
+use crate::engine::broker::operations::progress::is_of_users;
+use crate::engine::broker::operations::send::checks::group_not_exist;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::policy::{
+    ACCOUNT_LIMITS, Attributes, OwnerKind, PoliciesOnBroker, RETENTION, Rate, is_policy,
+};
+use crate::engine::protocol::headers::own::SetPolicyHeader;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+
+fn parse(change: &str) -> Result<Change<'_>, Reply> {
+    let set = change
+        .strip_prefix('+')
+        .and_then(|set| set.split_once('='))
+        .map(|(name, value)| (name, Some(value)));
+    let parsed = set
+        .or(change.strip_prefix('-').map(|name| (name, None)))
+        .filter(|(name, _)| is_policy(name));
+    parsed.ok_or_else(|| {
+        invalid(format!("expected +name=value or -name for a policy, found {change:?}"))
+    })
+}
+
+/// SET_POLICY (51131).
+pub fn set(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let SetPolicyHeader { kind, name, changes } = request.header()?;
+    check_master(broker)?;
+    let kind: OwnerKind = kind.parse().map_err(invalid)?;
+    let changes: Vec<Change<'_>> = changes.split(',').map(parse).collect::<Result<_, _>>()?;
+    let caller = Caller::of(&broker.acl, connection, request);
+    changes.iter().try_for_each(|change| check(broker, &caller, kind, *change))?;
+    let edit = |attributes: &mut Attributes| {
+        for (own, value) in &changes {
+            let own = if kind == OwnerKind::Account {
+                attribute_of_account(own, &name)
+            } else {
+                (*own).to_owned()
+            };
+            attributes.remove(&own);
+            attributes.extend(value.map(|value| (own, value.to_owned())));
+        }
+    };
+    match kind {
+        OwnerKind::Topic => edit_topic(broker, &name, &edit)?,
+        OwnerKind::Group => edit_group(broker, &name, &edit)?,
+        OwnerKind::Account => {
+            // The limits of a deleted account can still be removed.
+            if changes.iter().any(|(_, value)| value.is_some()) {
+                check_account(broker, &name)?;
+            }
+            edit_accounts(broker, &edit);
+        }
+    }
+    confirm(broker)?;
+    if changes.iter().any(|(name, _)| *name == RETENTION) {
+        retention::expire(broker);
+    }
+    Ok(Reply::success())
+}
+
+fn edit_topic(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Result<(), Reply> {
+    super::topics::check_name(&broker.topics, name)?;
+    let exists = broker.topics.table().change(|all| {
+        all.get_mut(name).map(|own| edit(&mut Arc::make_mut(own).attributes)).is_some()
+    });
+    exists.then_some(()).ok_or_else(|| {
+        Reply::refuse(ResponseCode::TopicNotExist, format!("the topic {name} does not exist"))
+    })
+}
+
+fn edit_group(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Result<(), Reply> {
+    // The members may have used only other brokers so far.
+    let exists = broker.groups.find(&broker.config(), name).is_some()
+        && is_of_users(&broker.groups, name)
+        && broker.groups.table().change(|all| {
+            all.get_mut(name).map(|own| edit(&mut Arc::make_mut(own).attributes)).is_some()
+        });
+    exists.then_some(()).ok_or_else(|| group_not_exist(name))
+}
+
+fn check_account(broker: &Broker, name: &str) -> Result<(), Reply> {
+    match &broker.acl {
+        Some(acl) if acl.knows(name) => Ok(()),
+        Some(_) => Err(invalid(format!("there is no account or user {name:?}"))),
+        None => {
+            Err(invalid("a limit for an account needs access control, which is off".to_owned()))
+        }
+    }
+}
+
+fn edit_accounts(broker: &Broker, edit: &dyn Fn(&mut Attributes)) {
+    broker.groups.table().change(|groups| {
+        let mut all = groups
+            .remove(ACCOUNT_LIMITS)
+            .map_or_else(|| SubscriptionGroupConfig::new(ACCOUNT_LIMITS), Arc::unwrap_or_clone);
+        edit(&mut all.attributes);
+        groups
+            .extend((!all.attributes.is_empty()).then(|| (all.group_name.clone(), Arc::new(all))));
+        true
+    });
+}
+
+/// SURVEY_POLICIES (51132).
+pub fn survey(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let (all, kept) = (all_policies(broker).into_iter(), kept_topics(broker));
+    page_of(request, all.map(|own| (own.0.to_string(), own)), |(owner, policies)| {
+        let own = kept
+            .iter()
+            .filter(|(_, group)| owner.kind == OwnerKind::Group && **group == *owner.name);
+        let holds = own.filter_map(|(topic, group)| hold(broker, topic, group)).collect();
+        Ok(PoliciesOnBroker {
+            limits: report(broker, (owner.kind, &owner.name), Rate::ALL),
+            holds,
+            owner,
+            policies,
+        })
+    })
+}

@@ -1,0 +1,110 @@
+//! Handles purges, and tells how much space each topic takes.
+
+use std::sync::Arc;
+use std::sync::mpsc::sync_channel;
+use std::time::Duration;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerRole;
+use crate::engine::broker::doors::admin::check_master;
+use crate::engine::broker::doors::admin::survey::page_of;
+use crate::engine::broker::doors::admin::topics::check_name;
+use crate::engine::broker::doors::failover::settings::confirm;
+use crate::engine::broker::doors::pull::query::await_dispatch;
+use crate::engine::broker::operations::policies::keeping::{Kept, keepers_of, kept_topics, unread};
+use crate::engine::broker::operations::policies::purge;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::policy::RETENTION;
+use crate::engine::protocol::bodies::policy::space::TopicSpace;
+use crate::engine::protocol::headers::own::PurgeHeader;
+use crate::engine::protocol::names::TopicName;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+
+fn asked(broker: &Broker, request: &Frame) -> Result<PurgeHeader, Reply> {
+    let header: PurgeHeader = request.header()?;
+    check_master(broker)?;
+    check_name(&broker.topics, &header.topic)?;
+    // A bound that cannot be read must not count as absent, which would purge everything.
+    for (name, is_read) in [
+        ("queueId", header.queue_id.is_some()),
+        ("offset", header.offset.is_some()),
+        ("timestamp", header.timestamp.is_some()),
+    ] {
+        if !is_read && request.fields().get(name)?.is_some() {
+            return Err(Reply::refuse(ResponseCode::SystemError, format!("{name} is no number")));
+        }
+    }
+    Ok(header)
+}
+
+/// PREVIEW_PURGE (51130).
+pub fn preview(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    Ok(Reply::with_body(purge::preview(broker, &asked(broker, request)?)?.encode()))
+}
+
+/// PURGE_TOPIC (51129).
+pub fn purge(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let header = asked(broker, request)?;
+    let effect = purge::purge(broker, &header)?;
+    tracing::info!(topic = %header.topic, messages = effect.purged, waiting = effect.waiting, from = %connection.peer(), "topic purged");
+    confirm(broker)?;
+    await_slave(broker)?;
+    Ok(Reply::with_body(effect.encode()))
+}
+
+/// On a `SYNC_MASTER`, waits until a slave has the whole log.
+fn await_slave(broker: &Broker) -> Result<(), Reply> {
+    let config = broker.config();
+    if config.broker_role != BrokerRole::SyncMaster || broker.group.get().is_some() {
+        return Ok(());
+    }
+    let (patience, (tell, told)) =
+        (Duration::from_millis(config.slave_timeout.max(0).unsigned_abs().into()), sync_channel(1));
+    let end = broker.store.max_physical_offset();
+    broker.acknowledged.wait(end, patience, Box::new(move |_| _ = tell.try_send(())));
+    if told.recv_timeout(patience).is_ok() && broker.acknowledged.furthest() >= end {
+        return Ok(());
+    }
+    Err(Reply::refuse(
+        ResponseCode::SlaveNotAvailable,
+        "the master has purged the messages, but no slave has yet",
+    ))
+}
+
+/// SURVEY_SPACE (51133). With the field `topic`, only for that one.
+pub fn survey(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    await_dispatch(&broker.store);
+    let topics: Vec<TopicName> = match request.fields().get("topic")? {
+        Some(only) => Vec::from_iter(broker.topics.get(&only).map(|own| own.topic_name.clone())),
+        None => broker.store.topics().into_iter().map(|(topic, _)| topic).collect(),
+    };
+    let kept = kept_topics(broker);
+    page_of(request, topics.into_iter().map(|topic| (topic.to_string(), topic)), |topic| {
+        space_of(broker, &kept, topic)
+    })
+}
+
+fn space_of(broker: &Broker, kept: &Kept, topic: TopicName) -> Result<TopicSpace, Reply> {
+    let store = &broker.store;
+    let file_end = store.min_physical_offset().plus(store.log_file_size() as i64);
+    let (mut bytes, mut in_oldest_file) = (0, 0);
+    for id in store.queue_ids(&topic) {
+        bytes += store.bytes_in(&topic, id)?;
+        in_oldest_file += store
+            .min_offset_after(&topic, id, file_end)?
+            .since(store.min_offset(&topic, id))
+            .max(0);
+    }
+    let keepers = keepers_of(kept, &topic)
+        .filter(|group| unread(broker, &topic, group).is_some_and(|(at, _)| at < file_end));
+    let (kept_by, messages) = (keepers.cloned().collect(), store.messages_in(&topic));
+    let retention =
+        broker.topics.get(&topic).and_then(|own| own.attributes.get(RETENTION).cloned());
+    Ok(TopicSpace { topic, messages, bytes, in_oldest_file, retention, kept_by })
+}

@@ -1,0 +1,60 @@
+//! Holds pulls that exceed a rate limit. To a consumer, this looks like a long poll.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::parts::limiters::LONGEST_HOLD;
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::broker::parts::waiting::long_poll::HeldPull;
+use crate::engine::protocol::bodies::policy::RATE_LIMIT;
+use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::protocol::names::QueueOffset;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+
+/// Longest wait of a pull that has not asked to wait.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// Lets the pull run again after `debt`. The error is its answer if it cannot wait any longer.
+pub fn hold(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    (frame, header): (&Frame, &PullMessageHeader<'_>),
+    filter: MessageFilter,
+    debt: Duration,
+) -> Result<(), Reply> {
+    let (topic, queue, now) = (&*header.topic, header.queue_id, Instant::now());
+    let asked = Duration::from_millis(header.suspend_timeout_millis.max(0).unsigned_abs());
+    let asked = Some(asked)
+        .filter(|asked| header.sys_flag & sys_flag::PULL_SUSPEND != 0 && !asked.is_zero());
+    let mut frame = frame.without_body();
+    let left = asked.unwrap_or(PATIENCE).saturating_sub(now - *frame.arrived.get_or_insert(now));
+    if left.is_zero() {
+        let same_place = PullMessageReply {
+            suggest_which_broker_id: 0,
+            next_begin_offset: header.queue_offset,
+            min_offset: broker.store.min_offset(topic, queue),
+            max_offset: broker.store.max_offset(topic, queue),
+        };
+        return Err(match asked {
+            Some(_) => Reply {
+                code: ResponseCode::PullRetryImmediately,
+                ..Reply::with_header(&same_place)
+            },
+            // A tool would take an empty answer for the end of the queue.
+            None => busy(format!("{RATE_LIMIT}a limit for receiving is reached")),
+        });
+    }
+    let room = broker.long_polls.room_for(frame.wire_len()).ok_or_else(|| busy(OVERLOAD))?;
+    // No arrival is beyond this offset, so only the deadline wakes the pull.
+    let (offset, deadline) = (QueueOffset(i64::MAX), now + debt.min(left).min(LONGEST_HOLD));
+    broker.long_polls.hold(
+        topic,
+        queue,
+        HeldPull { connection: connection.clone(), frame, offset, filter, deadline, room },
+    )
+}

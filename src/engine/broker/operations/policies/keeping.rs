@@ -1,0 +1,105 @@
+//! Keeps the log files with messages that a marked group has not read.
+//!
+//! Every copy of the log decides for itself. A slave knows older offsets than its master, so it keeps more.
+
+use std::collections::BTreeSet;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::progress::{is_of_users, waiting_offsets};
+use crate::engine::protocol::bodies::policy::{Hold, KEEP_UNREAD, kept_by_name};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{GroupName, PhysicalOffset, TopicName, retry_topic};
+use crate::engine::store::Store;
+
+/// Topics, each with a group that keeps its unread messages there.
+pub type Kept = BTreeSet<(TopicName, GroupName)>;
+
+/// A shorter time says too little about the growth of the log.
+const SHORTEST_SAMPLE_MS: i64 = 10_000;
+
+pub fn kept_topics(broker: &Broker) -> Kept {
+    let mut kept = Kept::new();
+    for marked in broker.groups.table().select(|group| group.attributes.contains_key(KEEP_UNREAD)) {
+        let group = &marked.group_name;
+        let mut topics: Vec<_> = kept_by_name(&marked.attributes).map(TopicName::from).collect();
+        if topics.is_empty() {
+            topics = broker.offsets.topics_of(group);
+            topics.extend(
+                broker
+                    .consumers
+                    .connections(group)
+                    .iter()
+                    .flat_map(|online| online.shared_topics())
+                    .cloned(),
+            );
+        }
+        topics.push(TopicName::from(&*retry_topic(group)));
+        kept.extend(topics.into_iter().map(|topic| (topic, group.clone())));
+    }
+    kept
+}
+
+pub fn keepers_of<'k>(kept: &'k Kept, topic: &'k str) -> impl Iterator<Item = &'k GroupName> {
+    let from = kept.range((TopicName::from(topic), GroupName::default())..);
+    from.take_while(move |(own, _)| **own == *topic).map(|(_, group)| group)
+}
+
+/// The groups that expect the messages of `topic`.
+pub fn readers_of(broker: &Broker, kept: &Kept, topic: &str) -> BTreeSet<GroupName> {
+    let all = broker.offsets.groups_of(topic).into_iter().chain(keepers_of(kept, topic).cloned());
+    all.filter(|group| is_of_users(&broker.groups, group)).collect()
+}
+
+/// The log offset of the oldest message of `topic` that `group` has not finished, and the number of all.
+/// A message that cannot be looked up counts as the first one of the log. Blocks.
+pub fn unread(broker: &Broker, topic: &str, group: &str) -> Option<(PhysicalOffset, i64)> {
+    let Broker { offsets, store, .. } = broker;
+    let in_queues = store.queue_ids(topic).into_iter().filter_map(|queue| {
+        let waiting = Some(waiting_offsets(offsets, store, (group, topic, queue)))
+            .filter(|own| !own.is_empty())?;
+        let first =
+            store.units(topic, queue, waiting.start, 1).ok().and_then(|mut units| units.pop());
+        let at = first.map(|unit| unit.physical_offset).unwrap_or_default();
+        Some((at.max(store.min_physical_offset()), waiting.end.since(waiting.start)))
+    });
+    in_queues.reduce(|all, own| (all.0.min(own.0), all.1 + own.1))
+}
+
+/// Whether the log before `end` must stay. Blocks.
+pub fn holds_log(broker: &Broker, end: PhysicalOffset) -> bool {
+    let holds = |(topic, group): &(TopicName, GroupName)| {
+        unread(broker, topic, group).is_some_and(|(at, _)| at < end)
+    };
+    let gives_up =
+        broker.live_config.added().delete_unread_when_disk_full && broker.store.is_short_of_room();
+    !gives_up && kept_topics(broker).iter().any(holds)
+}
+
+/// What `group` keeps of `topic`. Blocks.
+pub fn hold(broker: &Broker, topic: &TopicName, group: &str) -> Option<Hold> {
+    let ((from, messages), store) = (unread(broker, topic, group)?, &*broker.store);
+    let stored = store
+        .record_at(from, None)
+        .ok()
+        .flatten()
+        .and_then(|bytes| Some(Record::decode(&bytes).ok()?.store_timestamp));
+    let age_ms = stored.map_or(0, |stored| store.now().since(stored).max(0));
+    let log_bytes = store.max_physical_offset().since(from);
+    let left_ms = room_after(store, from, broker.live_config.added().delete_unread_when_disk_full)
+        .filter(|room| *room == 0 || age_ms >= SHORTEST_SAMPLE_MS)
+        .map(|room| (room as f64 / log_bytes.max(1) as f64 * age_ms as f64) as i64);
+    Some(Hold { topic: topic.clone(), messages, log_bytes, age_ms, left_ms })
+}
+
+/// Bytes by which the log can grow while it is kept from `from` on: until sends are refused, or until the
+/// broker `deletes` unread messages.
+fn room_after(store: &Store, from: PhysicalOffset, deletes: bool) -> Option<u64> {
+    let config = store.config();
+    let ratio = if deletes && config.cleaning.forcible {
+        config.cleaning.forcible_ratio
+    } else {
+        config.disk_warning_ratio
+    };
+    let older = from.since(store.min_physical_offset()).max(0).unsigned_abs();
+    Some(store.commit_log_space().ok()?.left_below(ratio) + older - older % store.log_file_size())
+}

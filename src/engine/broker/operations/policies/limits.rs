@@ -1,0 +1,117 @@
+//! Finds the rate limits that apply to a request, and the policies of all topics, groups and accounts.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::limiters::Meter;
+use crate::engine::protocol::bodies::policy::{
+    ACCOUNT_LIMITS, Attributes, Limit, Owner, OwnerKind, Rate, is_policy, policies_in,
+};
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
+use crate::engine::protocol::request::signature::ACCESS_KEY;
+use crate::engine::remoting::frame::Frame;
+
+/// The account that has signed `request`, if any account has a limit.
+pub fn account_of<'f>(broker: &Broker, request: &'f Frame) -> Option<Cow<'f, str>> {
+    broker.acl.as_ref()?;
+    broker.groups.get(ACCOUNT_LIMITS)?;
+    request.fields().get(ACCESS_KEY).ok()?
+}
+
+pub fn for_sending(broker: &Broker, topic: &TopicConfig, account: Option<&str>) -> Meter {
+    let name = &*topic.topic_name;
+    let own = (!topic.attributes.is_empty()).then_some((OwnerKind::Topic, name));
+    // A consumer returns a failed message in this way.
+    let account = account.filter(|_| !name.starts_with(RETRY_TOPIC_PREFIX));
+    meter(broker, own.as_slice(), account, Rate::SENDING)
+}
+
+pub fn for_receiving(
+    broker: &Broker,
+    (topic, group): (&str, &str),
+    account: Option<&str>,
+) -> Meter {
+    meter(broker, &[(OwnerKind::Topic, topic), (OwnerKind::Group, group)], account, Rate::RECEIVING)
+}
+
+fn meter(
+    broker: &Broker,
+    owners: &[(OwnerKind, &str)],
+    account: Option<&str>,
+    rates: [Rate; 2],
+) -> Meter {
+    let mut meter = Meter::default();
+    for (kind, name) in owners.iter().copied().chain(account.map(|name| (OwnerKind::Account, name)))
+    {
+        for (rate, limit) in limits_of(broker, (kind, name), rates) {
+            broker.limiters.add_to(&mut meter, (kind.named(name), rate), limit);
+        }
+    }
+    meter
+}
+
+/// The name under which the entry [`ACCOUNT_LIMITS`] has an attribute of `account`.
+pub fn attribute_of_account(attribute: &str, account: &str) -> String {
+    format!("{attribute} {account}")
+}
+
+/// Those of `rates` that an owner has a limit for.
+fn limits_of<const N: usize>(
+    broker: &Broker,
+    (kind, name): (OwnerKind, &str),
+    rates: [Rate; N],
+) -> impl Iterator<Item = (Rate, u64)> + use<N> {
+    let read = |attributes: &Attributes| {
+        rates.map(|rate| {
+            let text = match kind {
+                OwnerKind::Account => attributes.get(&attribute_of_account(rate.attribute(), name)),
+                _ => attributes.get(rate.attribute()),
+            };
+            Some((rate, rate.parse(text?).ok()?))
+        })
+    };
+    let limits = match kind {
+        OwnerKind::Topic => broker.topics.get(name).map(|topic| read(&topic.attributes)),
+        OwnerKind::Group => broker.groups.get(name).map(|group| read(&group.attributes)),
+        OwnerKind::Account => broker.groups.get(ACCOUNT_LIMITS).map(|all| read(&all.attributes)),
+    };
+    limits.into_iter().flatten().flatten()
+}
+
+/// The state of the limits that an owner has for `rates`.
+pub fn report<const N: usize>(
+    broker: &Broker,
+    (kind, name): (OwnerKind, &str),
+    rates: [Rate; N],
+) -> Vec<Limit> {
+    limits_of(broker, (kind, name), rates)
+        .map(|(rate, limit)| broker.limiters.report((kind.named(name), rate), limit))
+        .collect()
+}
+
+pub fn forget_removed(broker: &Broker) {
+    broker.limiters.retain(|owner, rate| {
+        limits_of(broker, (owner.kind, &owner.name), [rate]).next().is_some()
+    });
+}
+
+pub fn all_policies(broker: &Broker) -> BTreeMap<Owner, Attributes> {
+    let (mut all, has_any) =
+        (BTreeMap::new(), |own: &Attributes| own.keys().any(|name| is_policy(name)));
+    for topic in broker.topics.table().select(|topic| has_any(&topic.attributes)) {
+        all.insert(OwnerKind::Topic.named(&topic.topic_name), policies_in(&topic.attributes));
+    }
+    for group in broker.groups.table().select(|group| has_any(&group.attributes)) {
+        all.insert(OwnerKind::Group.named(&group.group_name), policies_in(&group.attributes));
+    }
+    for (name, value) in all.remove(&OwnerKind::Group.named(ACCOUNT_LIMITS)).into_iter().flatten() {
+        if let Some((attribute, account)) = name.split_once(' ') {
+            all.entry(OwnerKind::Account.named(account))
+                .or_default()
+                .insert(attribute.to_owned(), value);
+        }
+    }
+    all
+}

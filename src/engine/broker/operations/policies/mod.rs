@@ -1,0 +1,5 @@
+//! What lets teams share a broker: marks that keep unread messages, purges and rate limits.
+
+pub mod keeping;
+pub mod limits;
+pub mod purge;

@@ -1,0 +1,216 @@
+//! Puts purged messages out of reach (`format.md`, "Purges").
+//!
+//! A purge is a note in the commit log. The note follows the records that it purges, so every copy of the
+//! log has it for as long as it has one of them, and it is never ahead of the log. Queue files and index
+//! stay as they are. A note can be applied any number of times, and in any order.
+
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::error::Fault;
+use super::queues::fit::{Target, UnitReader};
+use super::{Queue, Store, StoreError};
+use crate::engine::protocol::message::properties::{property, property_values};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::{PURGE_TOPIC, hides_messages};
+use crate::engine::protocol::names::{
+    PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+};
+
+const FORMAT: u32 = 1;
+/// Of the notes of retention, only this many count. Their writer repeats what older ones say.
+pub const RETENTION_NOTES: i64 = 1024;
+
+/// Who purges. The number is the queue of the notes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purger {
+    Operator = 0,
+    Retention = 1,
+}
+
+impl Purger {
+    pub fn queue(self) -> QueueId {
+        QueueId(self as i32)
+    }
+}
+
+/// A purge of some queues of a topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Purge {
+    pub topic: TopicName,
+    /// The new first offset of each queue.
+    pub starts: Vec<(QueueId, QueueOffset)>,
+    /// The hidden messages and retries of the topic before this log offset are purged too.
+    pub waiting_before: PhysicalOffset,
+    /// All purged records are before this log offset. It tells a queue from a later one with the same name.
+    pub log_end: PhysicalOffset,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Note {
+    format: u32,
+    purges: Vec<Purge>,
+}
+
+impl Purge {
+    /// The body of a note.
+    pub fn encode(purges: Vec<Self>) -> Vec<u8> {
+        serde_json::to_vec(&Note { format: FORMAT, purges }).expect("all keys are texts")
+    }
+
+    fn decode(body: &[u8], noted_at: PhysicalOffset) -> Option<Vec<Self>> {
+        let Note { format, purges } = serde_json::from_slice(body).ok()?;
+        let is_earlier = |purge: &Self| purge.log_end.max(purge.waiting_before) <= noted_at;
+        (format == FORMAT && purges.iter().all(is_earlier)).then_some(purges)
+    }
+}
+
+/// The topic for which a hidden message waits, and the topic that a retry comes from.
+pub fn topics_behind<'r>(record: &Record<'r>) -> [Option<&'r str>; 2] {
+    let [real, retried] =
+        property_values(record.properties, [property::REAL_TOPIC, property::RETRY_TOPIC]);
+    let real = real.filter(|_| hides_messages(record.topic));
+    [real, retried.filter(|_| real.unwrap_or(record.topic).starts_with(RETRY_TOPIC_PREFIX))]
+}
+
+impl Store {
+    pub(crate) fn is_purged(&self, record: &Record<'_>) -> bool {
+        let (purged, at) = (&self.queues.purged, record.physical_offset);
+        let covers = |topic: &str| purged.waiting.read().get(topic).is_some_and(|end| at < *end);
+        at.0 < purged.end.load(Ordering::Acquire)
+            && (record.queue_offset < self.purged_to(record.topic, record.queue_id)
+                || topics_behind(record).into_iter().flatten().any(covers))
+    }
+
+    /// Like [`Store::record_at`], but `None` for a purged message.
+    pub(crate) fn message_at(&self, offset: PhysicalOffset) -> Result<Option<Bytes>, StoreError> {
+        Ok(self.record_at(offset, None)?.filter(|bytes| !self.holds_purged(bytes)))
+    }
+
+    /// Whether `bytes` are the record of a purged message.
+    pub(crate) fn holds_purged(&self, bytes: &[u8]) -> bool {
+        Record::decode(bytes).is_ok_and(|record| self.is_purged(&record))
+    }
+
+    /// The offset before which a queue is purged.
+    pub(crate) fn purged_to(&self, topic: &str, id: QueueId) -> QueueOffset {
+        self.find_queue(topic, id).map(|queue| queue.purged_to()).unwrap_or_default()
+    }
+
+    pub(crate) fn has_new_purges(&self) -> bool {
+        !(self.new_notes(Purger::Operator).is_empty()
+            && self.new_notes(Purger::Retention).is_empty())
+    }
+
+    fn new_notes(&self, purger: Purger) -> Range<i64> {
+        let Some(notes) = self.find_queue(PURGE_TOPIC, purger.queue()) else { return 0..0 };
+        let (next, end) =
+            (self.queues.purged.next[purger as usize].load(Ordering::Acquire), notes.max().0);
+        let oldest = if purger == Purger::Retention { end - RETENTION_NOTES } else { 0 };
+        next.max(oldest).max(notes.min().0)..end
+    }
+
+    /// Applies the new notes. Calls `before` with the part of each that is about to take effect. A note
+    /// that fails does not hold up later ones, and is tried again by the next call. Blocks.
+    pub(crate) fn follow_purges(
+        &self,
+        before: &dyn Fn(Purger, &[Purge]),
+    ) -> Result<(), StoreError> {
+        let (_following, mut result) = (self.queues.purged.following.lock(), Ok(()));
+        if self.queues.are_incomplete.load(Ordering::Acquire) && self.has_new_purges() {
+            result = Err(Fault::Rebuilding.reading(self.queues.files.root()));
+        }
+        for purger in [Purger::Operator, Purger::Retention] {
+            let notes = self.new_notes(purger);
+            // The newest note leaves little to do for the older ones.
+            for offset in notes.clone().rev().map(QueueOffset) {
+                result = result.and(self.follow_note(purger, offset, before));
+            }
+            if result.is_ok() {
+                self.queues.purged.next[purger as usize].store(notes.end, Ordering::Release);
+            }
+        }
+        result
+    }
+
+    fn follow_note(
+        &self,
+        purger: Purger,
+        offset: QueueOffset,
+        before: &dyn Fn(Purger, &[Purge]),
+    ) -> Result<(), StoreError> {
+        let Some(unit) = self.units(PURGE_TOPIC, purger.queue(), offset, 1)?.pop() else {
+            return Ok(());
+        };
+        let decode =
+            |bytes: Bytes| Purge::decode(Record::decode(&bytes).ok()?.body, unit.physical_offset);
+        let Some(mut purges) = self.record_of(&unit)?.and_then(decode) else {
+            tracing::error!(at = %unit.physical_offset, "a note about a purge is unreadable, so purged messages can return");
+            return Ok(());
+        };
+        for Purge { topic, starts, log_end, .. } in &mut purges {
+            starts.retain(|(id, start)| {
+                self.find_queue(topic, *id)
+                    .is_some_and(|queue| self.moves(&queue, *start, *log_end))
+            });
+        }
+        before(purger, &purges);
+        purges.iter().for_each(|purge| self.apply(purge));
+        Ok(())
+    }
+
+    /// Whether a purge up to `start`, made when the log ended at `log_end`, takes messages from `queue`.
+    fn moves(&self, queue: &Queue, start: QueueOffset, log_end: PhysicalOffset) -> bool {
+        let (last, is_growing) =
+            (start.min(queue.max()).plus(-1), self.queues.are_incomplete.load(Ordering::Acquire));
+        // Only a checked record proves that the topic was created again, by Apache or on the master.
+        let is_later = || {
+            let unit = self.queues.files.unit_at(queue, last).ok().flatten();
+            let unit = unit.filter(|unit| unit.physical_offset >= log_end);
+            unit.is_some_and(|unit| {
+                matches!(UnitReader::new(&self.log, queue).follow(last, &unit), Target::Message(_))
+            })
+        };
+        start > queue.purged_to()
+            && (start <= queue.max() || is_growing)
+            && !self.is_deleted(queue.topic(), log_end.plus(-1))
+            && !is_later()
+    }
+
+    fn apply(&self, Purge { topic, starts, waiting_before, log_end }: &Purge) {
+        let purged = &self.queues.purged;
+        purged.end.fetch_max(log_end.0, Ordering::AcqRel);
+        if waiting_before.0 > 0 {
+            let (oldest, mut waiting) = (self.oldest_kept(), purged.waiting.write());
+            waiting.retain(|_, end| *end > oldest);
+            let end = waiting.entry(topic.clone()).or_default();
+            *end = (*end).max(*waiting_before);
+        }
+        for (id, start) in starts {
+            let Some(queue) = self.find_queue(topic, *id) else { continue };
+            // The queue of a slave can begin at 0 again at any time, but not while it is locked.
+            let _files = queue.files.lock();
+            if self.moves(&queue, *start, *log_end) {
+                queue.purged.store(start.0, Ordering::Release);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{PhysicalOffset, Purge, QueueId, QueueOffset};
+
+    #[test]
+    fn a_note_of_format_1_reaches_only_backwards() {
+        let note = br#"{"format":1,"purges":[{"topic":"T","starts":[[2,7]],"waitingBefore":0,"logEnd":900}]}"#;
+        let purges = Purge::decode(note, PhysicalOffset(900)).unwrap();
+        assert_eq!(purges[0].starts, [(QueueId(2), QueueOffset(7))]);
+        assert_eq!(Purge::encode(purges), note);
+        assert_eq!(Purge::decode(note, PhysicalOffset(899)), None);
+    }
+}

@@ -1,0 +1,78 @@
+//! Tests retention, marks, limits and purges together with files, backups and rights.
+
+use crate::verdicts::{rows, run};
+use crate::world::World;
+
+const FILE: &str = "\
+topics:
+  Orders: {queues: 1, retention: 6h, limits: {sendMessages: 5000, receiveBytes: 10MiB}}
+groups:
+  billing: {keepUnread: true, keepTopics: [Orders], limits: {receiveMessages: 2000}}
+";
+
+fn apply(world: &World, text: &str) -> (i32, String) {
+    let file = world.path().join("cluster.yaml");
+    std::fs::write(&file, text).unwrap();
+    run(world, &format!("apply -f {}", file.display()))
+}
+
+#[test]
+fn a_backup_has_the_policies_and_none_of_the_purged_messages() {
+    let (source, target) = (World::with_cluster(), World::with_cluster());
+    assert_eq!(apply(&source, FILE).0, 0);
+    for (right, wrong, reason) in [
+        ("6h", "1h", "--yes"),
+        ("6h", "0s", "at least"),
+        ("receiveMessages", "sendMessages", "does not send"),
+    ] {
+        let (code, text) = apply(&source, &FILE.replace(right, wrong));
+        assert!(code != 0 && text.contains(reason), "{text}");
+    }
+    for body in ["old", "new"] {
+        source.ok("topic purge Orders --yes");
+        for delay in ["", " --delay 2h", " --delay 5h"] {
+            source.ok(&format!("produce Orders {body}{delay}"));
+        }
+    }
+    let backup = source.path().join("backup");
+    source.ok(&format!("backup create {}", backup.display()));
+    target.ok(&format!("backup restore {} --yes", backup.display()));
+    for world in [&source, &target] {
+        assert!(apply(world, FILE).1.contains("matches"));
+        assert_eq!(
+            Vec::from_iter(
+                rows(world, "message list Orders").iter().map(|row| row["body"].clone())
+            ),
+            ["new"]
+        );
+        assert_eq!(rows(world, "message waiting --list").len(), 2);
+        assert_eq!(rows(world, "topic sizes Orders")[0]["keptBy"][0], "billing");
+    }
+    assert_eq!(rows(&source, "group losses")[0]["messages"], 3);
+    source.ok("broker config set fileReservedTime=0");
+    assert!(run(&source, "doctor").1.contains("group-holds-disk"));
+}
+
+#[test]
+fn a_team_cannot_lift_its_limits_and_purges_only_what_it_may_delete() {
+    let world = World::with_users();
+    world.ok("topic create Orders --queues 2");
+    world.ok("acl set shop --secret shop-secret --allow Topic:Orders=Pub,Get,Create,Update --allow Cluster:*=All");
+    assert_eq!(apply(&world, "accountLimits: {shop: {sendMessages: 20}}").0, 0);
+    assert!(world.ok("export cluster").contains("accountLimits"));
+    assert_eq!(run(&world, "limit set account nobody --send-messages 1").0, 1);
+    let as_shop =
+        |line: &str| run(&world, &format!("{line} --access-key shop --secret-key shop-secret"));
+    for line in [
+        "limit set account shop --send-messages none",
+        "topic retention Orders 1h --yes",
+        "topic purge Orders --yes",
+    ] {
+        assert_eq!(as_shop(line).0, 6, "{line}");
+    }
+    assert_eq!(as_shop("produce Orders order --count 80").0, 0);
+    assert_eq!(rows(&world, "topic sizes Orders")[0]["messages"], 80);
+    assert!(run(&world, "doctor").1.contains("limit-reached"));
+    world.ok("acl set shop --allow Topic:Orders=Delete");
+    assert_eq!(as_shop("topic purge Orders --yes").0, 0);
+}
