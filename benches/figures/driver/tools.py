@@ -22,7 +22,7 @@ JARS = {
     "kafka": (HERE / "java/kafka.xml", CACHE / "figures/lib-kafka"),
 }
 # The jars that each Java load needs.
-JAVA_LOADS = {"RemotingLoad": "apache4", "SdkLoad": "sdk", "KafkaLoad": "kafka"}
+JAVA_LOADS = {"RemotingLoad": "apache4", "SdkLoad": "sdk", "KafkaLoad": "kafka", "Noisy": "apache4"}
 
 
 def call(*command: object, **environment: str) -> None:
