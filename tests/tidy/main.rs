@@ -13,6 +13,7 @@ mod manual;
 mod settings;
 mod sizes;
 mod sources;
+mod translations;
 
 use code::{allowed_lints, first_line, machine_paths, printing, unfinished, unsafe_code};
 use documents::citations;

@@ -31,7 +31,7 @@ fn documents(sources: &[Source]) -> impl Iterator<Item = &Source> {
 
 /// Returns the lines of code blocks and the texts in backticks, with their line numbers.
 /// A configuration file counts as one block. The output in `console` blocks is left out.
-fn code(source: &Source) -> Vec<(usize, &str)> {
+pub fn code(source: &Source) -> Vec<(usize, &str)> {
     let mut block = source.path.ends_with(".conf").then_some("properties");
     let mut found = Vec::new();
     for (number, line) in (1..).zip(source.text.lines()) {
