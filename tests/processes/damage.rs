@@ -354,6 +354,9 @@ impl Brokers {
         self.soon(|brokers| {
             require(brokers.figure(victim, "scrubPasses")? > 0, "the log is not checked")?;
             require(brokers.figure(victim, "damagedBytes")? == 0, "damage is left")?;
+            let log = fs::read_to_string(brokers.log(victim)).unwrap();
+            let is_indexed = log.rfind("index is damaged") <= log.rfind("index has caught up");
+            require(is_indexed, "the index is not rebuilt")?;
             let counted = brokers.figure(victim, "lostMessages")?;
             require(
                 (gone.len()..=lost.len()).contains(&counted),
