@@ -208,7 +208,7 @@ pub static RULES: &[Rule] = &[
     rule("limit-reached", further_only,
         "A rate limit is reached",
         "In the last minute, clients have sent or received faster than an operator allows.",
-        "Slow down the clients, or raise the limit. `rmq limit list` shows all limits, and `rmq limit set --help` how to change one"),
+        "Slow down the clients, or raise the limit. `rmq limit list` shows all limits"),
     rule("group-offline", groups::offline,
         "A consumer group has a lag and no members online",
         "Its consumers are down, or connected to another cluster.",

@@ -14,6 +14,7 @@ use crate::engine::doctor::facts::Further;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use crate::engine::protocol::bodies::policy::{Hold, Limit, OwnerKind, PoliciesOnBroker, Rate};
 use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::{QueueOffset, TopicName};
@@ -564,4 +565,36 @@ fn a_stopped_master_is_a_warning_and_a_vanished_one_an_error() {
             "{rule}"
         );
     }
+}
+
+fn with_policies(rule: &str, limits: Vec<Limit>, holds: Vec<Hold>) -> String {
+    let (owner, at) = (OwnerKind::Group.named("g"), healthy().brokers.remove(0).at);
+    let own = PoliciesOnBroker { owner, policies: Default::default(), limits, holds };
+    let further = Further { policies: [(at, own)].into(), ..Further::default() };
+    details(&healthy(), &further, rule).concat()
+}
+
+#[test]
+fn a_marked_group_is_named_before_it_fills_the_disk() {
+    let held = |hours: i64, hours_left: i64| {
+        let (age_ms, left_ms) = (hours * 3_600_000, Some(hours_left * 3_600_000));
+        let hold = Hold { topic: "T".into(), messages: 7, log_bytes: 900, age_ms, left_ms };
+        with_policies("group-holds-disk", Vec::new(), vec![hold])
+    };
+    assert_eq!(held(1, 100), "");
+    assert!(held(80, 100).starts_with("warning g: 7 unread messages of T"));
+    assert!(held(1, 12).ends_with("its disk is full in 12 h"));
+    assert!(held(1, 0).starts_with("error g"));
+}
+
+#[test]
+fn a_limit_is_a_warning_only_if_it_refuses_sends() {
+    let limited = |reached, refused| {
+        let (owner, rate) = (OwnerKind::Topic.named("T"), Rate::SendMessages);
+        let limit = Limit { owner, rate, limit: 5, slowed: 1, refused, reached };
+        with_policies("limit-reached", vec![limit], Vec::new())
+    };
+    assert_eq!(limited(false, 3), "");
+    assert!(limited(true, 0).starts_with("note topic T"));
+    assert!(limited(true, 3).starts_with("warning topic T"));
 }

@@ -99,7 +99,8 @@ mod tests {
             _ => "7",
         };
         let optional = gaps(command).filter(|gap| gap.is_optional).map(|gap| Some(gap.name));
-        for chosen in optional.chain([None]) {
+        let needs_one = command.starts_with("limit set");
+        for chosen in optional.chain((!needs_one).then_some(None)) {
             // The file and the type of protobuf come together.
             let is_chosen = |name| match chosen {
                 Some("proto" | "type") => matches!(name, "proto" | "type"),

@@ -16,7 +16,12 @@ use crate::engine::util::config_keys::When;
 fn literals(folder: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for file in Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).read_dir().unwrap() {
-        let text = std::fs::read_to_string(file.unwrap().path()).unwrap();
+        let path = file.unwrap().path();
+        if path.is_dir() {
+            found.extend(literals(path.to_str().unwrap()));
+            continue;
+        }
+        let text = std::fs::read_to_string(path).unwrap();
         let code = text.split("#[cfg(test)]").next().unwrap().lines();
         for line in code.filter(|line| !line.trim_start().starts_with("//")) {
             let line = line.replace("\\\"", "").replace("'\"'", "");

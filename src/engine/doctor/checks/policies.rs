@@ -1,7 +1,6 @@
 //! Finds the groups that hold a disk, and the rate limits that are reached.
 
-use super::{MS_AN_HOUR, NOTABLE_AGE_MS};
-use super::{bytes, span};
+use super::{MS_AN_HOUR, NOTABLE_AGE_MS, bytes, span};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::doctor::facts::{Facts, Further};
 use crate::engine::doctor::rule::{Hit, Severity};

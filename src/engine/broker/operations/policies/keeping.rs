@@ -17,6 +17,11 @@ pub type Kept = BTreeSet<(TopicName, GroupName)>;
 /// A shorter time says too little about the growth of the log.
 const SHORTEST_SAMPLE_MS: i64 = 10_000;
 
+/// Whether the broker has lost a table that tells what groups keep, and waits for a copy.
+pub fn is_unknown(broker: &Broker) -> bool {
+    broker.offsets.file.is_lost() || broker.groups.table().file.is_lost()
+}
+
 pub fn kept_topics(broker: &Broker) -> Kept {
     let mut kept = Kept::new();
     for marked in broker.groups.table().select(|group| group.attributes.contains_key(KEEP_UNREAD)) {
@@ -72,7 +77,7 @@ pub fn holds_log(broker: &Broker, end: PhysicalOffset) -> bool {
     };
     let gives_up =
         broker.live_config.added().delete_unread_when_disk_full && broker.store.is_short_of_room();
-    !gives_up && kept_topics(broker).iter().any(holds)
+    !gives_up && (is_unknown(broker) || kept_topics(broker).iter().any(holds))
 }
 
 /// What `group` keeps of `topic`. Blocks.

@@ -297,7 +297,7 @@ mod tests {
             (Topic, RETENTION, "9s", "at least"),
             (Topic, RETENTION, "72", "no retention"),
             (Group, RETENTION, "1h", "no group has"),
-            (Group, KEEP_UNREAD, "A *", "*"),
+            (Group, KEEP_UNREAD, "A *", "illegal characters"),
         ] {
             let refusal = check(kind, name, value).unwrap_err();
             assert!(refusal.contains(reason), "{refusal}");

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::{follow_or_warn, notes, of_queues, store_notes};
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::policies::keeping::{Kept, keepers_of, kept_topics};
+use crate::engine::broker::operations::policies::keeping::{
+    Kept, is_unknown, keepers_of, kept_topics,
+};
 use crate::engine::broker::operations::progress::oldest_unfinished;
 use crate::engine::broker::parts::appends::NotPut;
 use crate::engine::protocol::bodies::policy::{RETENTION, retention_of};
@@ -25,8 +27,7 @@ pub fn expire(broker: &Broker) {
 
 fn note_expired(broker: &Broker) -> Result<(), NotPut> {
     let topics = broker.topics.table().select(|topic| topic.attributes.contains_key(RETENTION));
-    // Without its tables, the broker does not know what groups keep.
-    if topics.is_empty() || broker.offsets.file.is_lost() || broker.groups.table().file.is_lost() {
+    if topics.is_empty() || is_unknown(broker) {
         return Ok(());
     }
     let (kept, now) = (kept_topics(broker), broker.store.trusted_now());
