@@ -91,6 +91,9 @@ fn finished_texts_keep_their_names_and_figures() {
         chinese("`rmq doctor route done` finds the cause"),
         "运行 `rmq doctor route done` 查找原因"
     );
-    assert_eq!([chinese("Topics"), Language::Chinese.say("Topics").into()], ["Topics", "主题"]);
+    assert_eq!(
+        [chinese("Messages"), Language::Chinese.say("Messages").into()],
+        ["Messages", "消息"]
+    );
     assert_eq!(chinese("an unknown text"), "an unknown text");
 }
