@@ -25,6 +25,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use rmq::engine::protocol::message::received::ReceivedMessage;
+use rmq::engine::protocol::names::{QueueId, QueueOffset};
 
 use self::clients::Clients;
 use self::cluster::{Cluster, HOST, soon};
@@ -123,4 +125,18 @@ async fn play(
         Ok(())
     })
     .await
+    .map_err(|finding| format!("{finding}; {}", whereabouts(cluster)))
+}
+
+/// Tells a message that the master has lost from one that is stuck, or that a client has overlooked.
+fn whereabouts(cluster: &Cluster<'_>) -> String {
+    let Some(master) = cluster.clients.master() else { return "no master".to_owned() };
+    let broker = &cluster.machines[master.node].running.broker;
+    let offsets = [0, 1].map(|id| broker.offsets.get("Pops", "Busy", QueueId(id)));
+    let units = broker.store.units("%DLQ%Pops", QueueId(0), QueueOffset(0), 1000);
+    let number = |unit| {
+        ledger::number_of(&ReceivedMessage::decode(&broker.store.record_of(unit).ok()??).ok()?)
+    };
+    let letters = Vec::from_iter(units.iter().flatten().map(number));
+    format!("the group is at {offsets:?}, and its dead letters are {letters:?}")
 }
