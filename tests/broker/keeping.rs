@@ -1,14 +1,16 @@
 //! Tests the marks of groups and the retention of topics, with a simulated disk and clock.
 
-use crate::support::ports::free_ports;
 use rmq::engine::protocol::names::QueueId;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
+use rmq::engine::store::Moment;
+use rmq::engine::util::clock::TimestampMs;
 use serde_json::Value;
 
-use crate::broker::losses::{FIRST, expect};
+use crate::broker::losses::{FIRST, Shop, expect};
 use crate::broker::model::machine::{Clock, Machine};
 use crate::broker::model::steps::Stop;
+use crate::support::ports::free_ports;
 use crate::support::requests::{
     commit, create_group, create_topic, pull, pulled, send, set_policy,
 };
@@ -105,4 +107,20 @@ async fn a_retention_moves_with_the_clock_and_spares_what_a_marked_group_has_not
     assert_eq!(start(&machine), 5, "a jump of the clock purges nothing, and nothing returns");
     expect(&machine.peer, &["3 expired!"]).await;
     machine.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_log_file_expires_while_the_marks_are_lost() {
+    let mut shop = Shop::open("").await;
+    (0..3).for_each(|_| _ = shop.running.store("T", 0, &[0; 100_000], ""));
+    shop.running.broker.stop().await;
+    std::fs::remove_dir_all(shop.root.path().join("config")).unwrap();
+    for is_lost in [true, false] {
+        shop = shop.restart("fileReservedTime=0\n").await;
+        let (store, now) =
+            (&shop.running.broker.store, Moment { time: TimestampMs::now(), hour: 4 });
+        tokio::task::block_in_place(|| store.clean(now)).unwrap();
+        assert_eq!(store.min_physical_offset().0 == 0, is_lost);
+    }
+    shop.running.broker.stop().await;
 }

@@ -2,6 +2,7 @@
 
 use rmq::engine::protocol::message::received::decode_records;
 use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::Request;
 use rmq::engine::store::Moment;
 use rmq::engine::util::clock::TimestampMs;
 use serde_json::{Value, json};
@@ -135,5 +136,23 @@ async fn a_log_file_goes_early_only_when_all_its_messages_are_purged() {
     }
     shop.fill(FIRST, 1).await;
     assert_eq!(offsets(&shop, FIRST), [3]);
+    shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_note_of_format_1_is_followed_and_an_unknown_one_is_reported() {
+    let mut shop = Shop::open("").await;
+    shop.fill(FIRST, 3).await;
+    let end = shop.running.broker.store.max_physical_offset().0;
+    for format in [1, 2] {
+        let purge =
+            json!({"topic": "T", "starts": [[0, format]], "waitingBefore": 0, "logEnd": end});
+        let note = json!({"format": format, "purges": [purge]}).to_string();
+        shop.running.store("rmq_sys_purges", 0, note.as_bytes(), "");
+        shop = shop.restart("").await;
+        assert_eq!(offsets(&shop, FIRST), [1, 2]);
+        let figures = shop.ok(Request::bare(RequestCode::GetBrokerRuntimeInfo)).await;
+        assert_eq!(String::from_utf8_lossy(figures.body()).contains("purgesMissed"), format == 2);
+    }
     shop.running.broker.stop().await;
 }

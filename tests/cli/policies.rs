@@ -76,3 +76,18 @@ fn a_team_cannot_lift_its_limits_and_purges_only_what_it_may_delete() {
     world.ok("acl set shop --allow Topic:Orders=Delete");
     assert_eq!(as_shop("topic purge Orders --yes").0, 0);
 }
+
+#[test]
+fn only_a_change_that_keeps_less_needs_confirmation() {
+    let world = World::with_cluster();
+    assert_eq!(apply(&world, FILE).0, 0);
+    for line in
+        ["group keep billing --topic Other", "group keep billing", "topic retention Orders 1h"]
+    {
+        let (code, text) = run(&world, line);
+        assert!(code != 0 && text.contains("--yes"), "{text}");
+    }
+    assert!(apply(&world, FILE).1.contains("matches"));
+    world.ok("group keep billing --topic Other --topic Orders");
+    world.ok("topic retention Orders 7h");
+}

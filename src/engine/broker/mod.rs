@@ -22,6 +22,7 @@ pub mod stats;
 pub use self::released::{admin, clients, delivery, peers, requests, topics};
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -139,6 +140,16 @@ enum Phase {
 }
 
 impl Broker {
+    /// Waits for `time`, or until the broker begins to stop.
+    fn pause_while_serving(&self, time: Duration) -> impl Future<Output = ()> + use<> {
+        let mut phase = self.phase.subscribe();
+        async move {
+            drop(
+                tokio::time::timeout(time, phase.wait_for(|phase| *phase != Phase::Serving)).await,
+            );
+        }
+    }
+
     /// The current configuration.
     pub fn config(&self) -> CurrentConfig {
         self.live_config.current()

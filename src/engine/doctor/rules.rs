@@ -39,6 +39,7 @@ pub(super) const FURTHER: &[(&str, FurtherCheck)] = &[
     ("queue-blocked", losses::blocked),
     ("group-holds-disk", policies::holds),
     ("limit-reached", policies::limits),
+    ("policy-without-effect", policies::without_effect),
 ];
 
 /// Returns the rule with this code. Ignores upper and lower case.
@@ -209,6 +210,10 @@ pub static RULES: &[Rule] = &[
         "A rate limit is reached",
         "In the last minute, clients have sent or received faster than an operator allows.",
         "Slow down the clients, or raise the limit. `rmq limit list` shows all limits"),
+    rule("policy-without-effect", further_only,
+        "A purge, retention, mark or limit may have no effect",
+        "The record of a purge is damaged or from a newer version, or an attribute got an invalid value in a file or on Apache.",
+        "Repeat the purge, or set the value again. An unreadable record is reported until its log file expires"),
     rule("group-offline", groups::offline,
         "A consumer group has a lag and no members online",
         "Its consumers are down, or connected to another cluster.",

@@ -598,3 +598,22 @@ fn a_limit_is_a_warning_only_if_it_refuses_sends() {
     assert!(limited(true, 0).starts_with("note topic T"));
     assert!(limited(true, 3).starts_with("warning topic T"));
 }
+
+#[test]
+fn an_invalid_policy_and_an_unreadable_purge_are_reported() {
+    let (mut facts, owner) = (healthy(), OwnerKind::Topic.named("T"));
+    let policies = [("rmq.retention", "72"), ("rmq.limit.sendBytes", "72")]
+        .map(|(name, value)| (name.into(), value.into()))
+        .into();
+    let own = PoliciesOnBroker { owner, policies, limits: Vec::new(), holds: Vec::new() };
+    let further =
+        Further { policies: [(facts.brokers[0].at.clone(), own)].into(), ..Further::default() };
+    figure(&mut facts, 0, "purgesMissed", "true");
+    assert_eq!(
+        details(&facts, &further, "policy-without-effect"),
+        [
+            "error a: topic T has the invalid value rmq.retention=72",
+            "warning a: a purge could not be read"
+        ]
+    );
+}

@@ -23,6 +23,8 @@ pub const GROUP_DIR: &str = "group";
 pub const GROUP_MARKS_DIR: &str = "group-marks";
 /// Folder with records that are still needed after their log file was deleted.
 pub const RESCUED_DIR: &str = "rescued";
+/// Folder with the audit log of a server.
+pub const AUDIT_DIR: &str = "audit";
 /// Name of the checkpoint file.
 pub const CHECKPOINT_FILE: &str = "checkpoint";
 /// Name of the file that exists while the store is open. If it exists at the next start, the store

@@ -101,6 +101,13 @@ impl Store {
         self.find_queue(topic, id).map(|queue| queue.purged_to()).unwrap_or_default()
     }
 
+    /// Whether the log has a note that could not be applied, so that purged messages may be readable.
+    pub(crate) fn misses_purges(&self) -> bool {
+        let (purged, oldest) = (&self.queues.purged, self.min_physical_offset());
+        purged.has_failed.load(Ordering::Acquire)
+            || purged.unreadable.lock().is_some_and(|at| at >= oldest)
+    }
+
     pub(crate) fn has_new_purges(&self) -> bool {
         !(self.new_notes(Purger::Operator).is_empty()
             && self.new_notes(Purger::Retention).is_empty())
@@ -134,6 +141,7 @@ impl Store {
                 self.queues.purged.next[purger as usize].store(notes.end, Ordering::Release);
             }
         }
+        self.queues.purged.has_failed.store(result.is_err(), Ordering::Release);
         result
     }
 
@@ -150,6 +158,11 @@ impl Store {
             |bytes: Bytes| Purge::decode(Record::decode(&bytes).ok()?.body, unit.physical_offset);
         let Some(mut purges) = self.record_of(&unit)?.and_then(decode) else {
             tracing::error!(at = %unit.physical_offset, "a note about a purge is unreadable, so purged messages can return");
+            // The next round of a retention repeats its note.
+            if purger == Purger::Operator {
+                let mut newest = self.queues.purged.unreadable.lock();
+                *newest = (*newest).max(Some(unit.physical_offset));
+            }
             return Ok(());
         };
         for Purge { topic, starts, log_end, .. } in &mut purges {

@@ -6,7 +6,7 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way};
-use crate::engine::protocol::bodies::policy::{CONSUMED_TOPICS, KEEP_UNREAD, OwnerKind};
+use crate::engine::protocol::bodies::policy::{KEEP_UNREAD, OwnerKind, mark_for};
 
 /// Keep the messages that a consumer group has not read
 ///
@@ -41,13 +41,12 @@ impl Command for GroupKeep {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let topics =
-            if self.topics.is_empty() { CONSUMED_TOPICS.to_owned() } else { self.topics.join(" ") };
-        let question = format!("Let the unread messages of {} expire?", self.group);
-        let way = Way { dry_run: self.dry_run, question: self.off.then_some(&question) };
+        let place = if self.off { "" } else { " in the topics that its mark no longer covers" };
+        let question = format!("Let the unread messages of {} expire{place}?", self.group);
+        let way = Way { dry_run: self.dry_run, question: Some(&question) };
         let mark = (
             OwnerKind::Group.named(&self.group),
-            vec![(KEEP_UNREAD, (!self.off).then_some(topics))],
+            vec![(KEEP_UNREAD, (!self.off).then(|| mark_for(&self.topics)))],
         );
         let on_apache = "raise fileReservedTime there, and set cleanFileForciblyEnable=false";
         change(cli, mark, &self.target, way, on_apache)?;

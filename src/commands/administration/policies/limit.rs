@@ -1,15 +1,14 @@
 //! `rmq limit`: show and set the rate limits of topics, consumer groups and accounts.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use futures_util::future::join_all;
 
-use crate::commands::administration::policies::{change, conclude_answers, masters, unless_none};
+use crate::commands::administration::policies::{change, masters, rows_of, unless_none};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way};
-use crate::commands::output::report::{Report, Rows};
+use crate::commands::output::report::Rows;
 use crate::commands::output::view::{Column, View};
 use crate::engine::protocol::bodies::policy::{Limit, OwnerKind, Rate};
 use crate::engine::protocol::names::BrokerName;
@@ -105,13 +104,12 @@ impl Command for LimitList {
 pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<LimitRow> {
     cli.inquire(async |admin| {
         let masters = masters(&admin, target, None).await?;
-        let answers = join_all(masters.iter().map(|master| admin.policies_on(master))).await;
-        let (mut found, ending) = (Vec::new(), conclude_answers(&masters, &answers));
-        for (master, answer) in masters.iter().zip(answers) {
-            let limits = answer.into_iter().flatten().flatten().flat_map(|own| own.limits);
-            found.extend(limits.map(|state| LimitRow { broker_name: master.name.clone(), state }));
-        }
-        Ok(Report { found, ending })
+        let report = rows_of(&masters, async |master| {
+            let limits =
+                admin.policies_on(master).await?.into_iter().flatten().flat_map(|own| own.limits);
+            Ok(limits.map(|state| LimitRow { broker_name: master.name.clone(), state }).collect())
+        });
+        Ok(report.await)
     })
 }
 

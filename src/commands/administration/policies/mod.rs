@@ -2,11 +2,14 @@
 
 pub mod limit;
 
+use futures_util::future::join_all;
+
 use super::group::losses::known_state;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out, conclude};
+use crate::commands::output::report::Report;
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
@@ -63,23 +66,21 @@ pub(super) async fn masters(
     Ok(masters)
 }
 
-/// Fails if one of `masters` has not given its answer.
-pub(super) fn conclude_answers<T>(
+/// Asks all `masters` at once, and collects the rows of their answers. The report fails if one of them does.
+pub(super) async fn rows_of<R>(
     masters: &[BrokerAt],
-    answers: &[Result<T, ClientError>],
-) -> CommandResult {
+    ask: impl AsyncFn(&BrokerAt) -> Result<Vec<R>, ClientError>,
+) -> Report<Vec<R>> {
+    let answers = join_all(masters.iter().map(|master| ask(master))).await;
     let failures =
         Vec::from_iter(answers.iter().map(|answer| answer.as_ref().err().map(Failure::from)));
-    conclude(
-        "servers failed",
-        masters
-            .iter()
-            .zip(&failures)
-            .map(|(master, failure)| (master.address.as_str(), failure.as_ref())),
-    )
+    let addresses = masters.iter().map(|master| master.address.as_str());
+    let ending = conclude("servers failed", addresses.zip(failures.iter().map(Option::as_ref)));
+    Report { found: answers.into_iter().flatten().flatten().collect(), ending }
 }
 
-/// Makes `changes` on the selected masters. `on_apache` says what users of Apache can do instead.
+/// Makes `changes` on the selected masters. The question of `way` is asked only if they let messages expire
+/// earlier. `on_apache` says what users of Apache can do instead.
 pub(super) fn change(
     cli: &Cli,
     (owner, changes): (Owner, PolicyChanges),
@@ -100,7 +101,7 @@ pub(super) fn change(
         let masters =
             masters(&admin, target, (owner.kind == OwnerKind::Topic).then_some(&owner.name))
                 .await?;
-        let mut plan = Vec::new();
+        let (mut plan, mut keeps_less) = (Vec::new(), false);
         for master in &masters {
             let all = admin
                 .policies_on(master)
@@ -111,13 +112,16 @@ pub(super) fn change(
                 .find(|own| own.owner == owner)
                 .map(|own| own.policies)
                 .unwrap_or_default();
+            let after = with_changes(before.clone(), &changes);
+            keeps_less |= policy::keeps_less(&before, &after);
             plan.push(ChangeRow::planned(
                 &master.name,
                 &master.address,
                 summary(&before),
-                summary(&with_changes(before, &changes)),
+                summary(&after),
             ));
         }
+        let way = Way { question: way.question.filter(|_| keeps_less), ..way };
         carry_out(cli, plan, way, async {
             Ok(admin.set_policies(&masters, &owner, &changes).await)
         })

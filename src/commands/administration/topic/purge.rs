@@ -58,23 +58,26 @@ impl Command for TopicPurge {
 }
 
 impl TopicPurge {
-    fn header(&self) -> PurgeHeader {
+    fn header(&self) -> CommandResult<PurgeHeader> {
         let (offset, timestamp) = match self.before {
             Some(Start::Offset(offset)) => (Some(QueueOffset(offset)), None),
             Some(Start::At(time)) => (None, Some(time)),
-            _ => (None, None),
+            None | Some(Start::Last) => (None, None),
+            Some(Start::First | Start::Skip(_) | Start::Tail(_)) => {
+                return Err(CommandError::usage("--before needs a time or an offset"));
+            }
         };
-        PurgeHeader {
+        Ok(PurgeHeader {
             topic: self.topic.as_str().into(),
             queue_id: self.queue.map(QueueId),
             offset,
             timestamp,
-        }
+        })
     }
 
     async fn purge(&self, cli: &Cli, admin: &Admin) -> CommandResult {
         let (masters, header) =
-            (masters(admin, &self.target, Some(&self.topic)).await?, self.header());
+            (masters(admin, &self.target, Some(&self.topic)).await?, self.header()?);
         let (mut rows, mut total) = (Vec::new(), 0_usize);
         for (master, preview) in
             masters.iter().zip(admin.purge(&masters, RequestCode::PreviewPurge, &header).await)

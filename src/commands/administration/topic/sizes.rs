@@ -2,15 +2,13 @@
 
 use std::cmp::Reverse;
 
-use futures_util::future::join_all;
-
-use crate::commands::administration::policies::{conclude_answers, masters};
+use crate::commands::administration::policies::{masters, rows_of};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::or_dash;
-use crate::commands::output::report::{Report, Rows};
+use crate::commands::output::report::Rows;
 use crate::commands::output::view::{Column, View};
 use crate::engine::protocol::bodies::policy::space::TopicSpace;
 use crate::engine::protocol::names::BrokerName;
@@ -45,17 +43,17 @@ impl Command for TopicSizes {
 pub(crate) fn fetch(cli: &Cli, target: &TargetArgs, topic: Option<&str>) -> Rows<SizeRow> {
     cli.inquire(async |admin| {
         let masters = masters(&admin, target, topic).await?;
-        let answers = join_all(masters.iter().map(|master| admin.space_on(master, topic))).await;
-        let (mut found, ending) = (Vec::new(), conclude_answers(&masters, &answers));
-        for (master, answer) in masters.iter().zip(answers) {
-            if matches!(answer, Ok(None)) {
+        let mut report = rows_of(&masters, async |master| {
+            let spaces = admin.space_on(master, topic).await?;
+            if spaces.is_none() {
                 admin.note_gap(&format!("{} does not tell the sizes of topics", master.name));
             }
-            let spaces = answer.into_iter().flatten().flatten();
-            found.extend(spaces.map(|space| SizeRow { broker_name: master.name.clone(), space }));
-        }
-        found.order_by_key(|row| Reverse(row.space.bytes));
-        Ok(Report { found, ending })
+            let row = |space| SizeRow { broker_name: master.name.clone(), space };
+            Ok(spaces.into_iter().flatten().map(row).collect())
+        })
+        .await;
+        report.found.order_by_key(|row| Reverse(row.space.bytes));
+        Ok(report)
     })
 }
 

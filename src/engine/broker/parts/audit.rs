@@ -17,6 +17,7 @@ use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::Frame;
+use crate::engine::store::AUDIT_DIR;
 use crate::engine::util::{properties, text_file};
 
 /// Size at which a file is replaced.
@@ -99,7 +100,7 @@ impl Audit {
     /// Call it on a runtime.
     pub fn new(root: &Path) -> Arc<Self> {
         let (begun, changes, refusals, writing) = Default::default();
-        let (folder, runtime) = (root.join("audit"), tokio::runtime::Handle::current());
+        let (folder, runtime) = (root.join(AUDIT_DIR), tokio::runtime::Handle::current());
         Arc::new(Self {
             folder,
             runtime,

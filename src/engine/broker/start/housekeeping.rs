@@ -92,6 +92,7 @@ pub(super) async fn purge_regularly(broker: Arc<Broker>) {
         if expires || broker.store.has_new_purges() {
             let broker = broker.clone();
             let round = if expires { purge::retention::expire } else { purge::follow_or_warn };
+            // A panic is already reported. The next round tries again.
             drop(spawn_blocking(move || round(&broker)).await);
         }
     }

@@ -1,10 +1,10 @@
-//! Finds the groups that hold a disk, and the rate limits that are reached.
+//! Finds the groups that hold a disk, the rate limits that are reached, and policies without effect.
 
 use super::{MS_AN_HOUR, NOTABLE_AGE_MS, bytes, span};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::doctor::facts::{Facts, Further};
 use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::policy::{Hold, Limit, OwnerKind, PoliciesOnBroker};
+use crate::engine::protocol::bodies::policy::{Hold, Limit, OwnerKind, PoliciesOnBroker, check};
 
 /// A disk that is full within this time is reported, so that a weekend can pass before somebody looks.
 const WARNING_MS: i64 = 72 * MS_AN_HOUR;
@@ -60,6 +60,27 @@ pub(in crate::engine::doctor) fn limits(_: &Facts, further: &Further) -> Vec<Hit
                 ),
             });
         }
+    }
+    hits
+}
+
+pub(in crate::engine::doctor) fn without_effect(facts: &Facts, further: &Further) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for (broker, told) in facts.told() {
+        if told.figures.0.contains_key("purgesMissed") {
+            hits.push(Hit::new(Severity::Warning, broker.label(), "a purge could not be read"));
+        }
+    }
+    for (at, PoliciesOnBroker { owner, policies, .. }) in &further.policies {
+        let invalid =
+            policies.iter().filter(|(name, value)| check(owner.kind, name, value).is_err());
+        hits.extend(invalid.map(|(name, value)| {
+            Hit::new(
+                Severity::Error,
+                &at.name,
+                format!("{owner} has the invalid value {name}={value}"),
+            )
+        }));
     }
     hits
 }

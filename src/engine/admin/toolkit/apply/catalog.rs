@@ -1,7 +1,6 @@
 //! Topics and consumer groups in a cluster file, and their forms in the protocol.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,8 +10,8 @@ use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::protocol::bodies::groups::retry_policy::GroupRetryPolicy;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::policy::{
-    CONSUMED_TOPICS, KEEP_UNREAD, OwnerKind, RETENTION, is_policy, kept_by_name, parse_retention,
-    retention_of,
+    KEEP_UNREAD, OwnerKind, RETENTION, is_policy, keeps_less, kept_by_name, mark_for,
+    parse_retention,
 };
 use crate::engine::protocol::bodies::topic_config::{
     MAX_QUEUES, MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig, TopicType,
@@ -137,8 +136,8 @@ impl Topic {
         self.read_queues.unwrap_or(self.queues)
     }
 
-    pub(super) fn lifetime(&self) -> Duration {
-        retention_of(&self.all_attributes()).unwrap_or(Duration::MAX)
+    pub(super) fn keeps_less_than(&self, old: &Self) -> bool {
+        keeps_less(&old.all_attributes(), &self.all_attributes())
     }
 
     fn perm_bits(&self) -> i32 {
@@ -289,26 +288,15 @@ impl Group {
     }
 
     fn all_attributes(&self) -> BTreeMap<String, String> {
-        let topics = if self.keep_topics.is_empty() {
-            CONSUMED_TOPICS.to_owned()
-        } else {
-            self.keep_topics.join(" ")
-        };
         let mut attributes = self.attributes.clone();
-        attributes.extend(
-            self.limits
-                .attributes()
-                .chain(self.keep_unread.then(|| (KEEP_UNREAD.to_owned(), topics))),
-        );
+        attributes.extend(self.limits.attributes().chain(
+            self.keep_unread.then(|| (KEEP_UNREAD.to_owned(), mark_for(&self.keep_topics))),
+        ));
         attributes
     }
 
     pub(super) fn keeps_less_than(&self, old: &Self) -> bool {
-        let has_same_kind =
-            self.keep_unread && self.keep_topics.is_empty() == old.keep_topics.is_empty();
-        old.keep_unread
-            && !(has_same_kind
-                && old.keep_topics.iter().all(|topic| self.keep_topics.contains(topic)))
+        keeps_less(&old.all_attributes(), &self.all_attributes())
     }
 
     /// The request that turns `old` into this group. It keeps the settings that a file cannot have.

@@ -266,7 +266,7 @@ impl Plan {
                 || format!("topic {name} stays on {}, which its `brokers` lack", master.name);
             return self.warnings.extend(before.is_some().then(warning));
         };
-        if before.as_ref().is_some_and(|before| new.lifetime() < before.lifetime()) {
+        if before.as_ref().is_some_and(|before| new.keeps_less_than(before)) {
             self.expiring.insert(OwnerKind::Topic.named(name));
         }
         let mut comparison = Comparison { plan: self, kind: "topic", broker: Some(master) };

@@ -34,6 +34,9 @@ pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
     if matches!(request.fields().get(RMQ_VERSION), Ok(Some(_))) {
         table.put(RMQ_VERSION, env!("CARGO_PKG_VERSION"));
     }
+    if broker.store.misses_purges() {
+        table.put("purgesMissed", true);
+    }
     if let Some(time) = broker.tls.expires() {
         table.put("certificateExpires", time);
     }

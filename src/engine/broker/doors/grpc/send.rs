@@ -9,7 +9,6 @@ use flate2::read::{GzDecoder, ZlibDecoder};
 use md5::{Digest as _, Md5};
 use sha1::Sha1;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
-use tokio::time::timeout;
 
 use super::caller::Call;
 use super::forward;
@@ -19,7 +18,6 @@ use super::message::{is_reserved, milliseconds, type_of};
 use super::routes::names::topic_name;
 use super::status::{of_code, ok, overall, refused, status};
 use super::transaction::transaction_id;
-use crate::engine::broker::Phase;
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::config::added::AddedKeys;
 use crate::engine::broker::operations::blocking::blocking;
@@ -181,14 +179,7 @@ async fn store(
 async fn wait_for_limit(call: &Call, debt: Duration) {
     let patience =
         call.deadline.map_or(debt, |end| end.saturating_duration_since(Instant::now()) / 2);
-    let mut phase = call.broker.phase.subscribe();
-    drop(
-        timeout(
-            debt.min(patience).min(LONGEST_HOLD),
-            phase.wait_for(|phase| *phase != Phase::Serving),
-        )
-        .await,
-    );
+    call.broker.pause_while_serving(debt.min(patience).min(LONGEST_HOLD)).await;
 }
 
 /// Limits for the messages of one call. Sizes are in bytes.

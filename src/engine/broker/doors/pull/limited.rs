@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::redirect;
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::parts::limiters::LONGEST_HOLD;
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::broker::parts::waiting::long_poll::HeldPull;
 use crate::engine::protocol::bodies::policy::RATE_LIMIT;
-use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::QueueOffset;
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -34,17 +35,10 @@ pub fn hold(
     let mut frame = frame.without_body();
     let left = asked.unwrap_or(PATIENCE).saturating_sub(now - *frame.arrived.get_or_insert(now));
     if left.is_zero() {
-        let same_place = PullMessageReply {
-            suggest_which_broker_id: 0,
-            next_begin_offset: header.queue_offset,
-            min_offset: broker.store.min_offset(topic, queue),
-            max_offset: broker.store.max_offset(topic, queue),
-        };
         return Err(match asked {
-            Some(_) => Reply {
-                code: ResponseCode::PullRetryImmediately,
-                ..Reply::with_header(&same_place)
-            },
+            Some(_) => {
+                redirect(broker, header, ResponseCode::PullRetryImmediately, header.queue_offset)
+            }
             // A tool would take an empty answer for the end of the queue.
             None => busy(format!("{RATE_LIMIT}a limit for receiving is reached")),
         });

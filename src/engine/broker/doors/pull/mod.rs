@@ -218,18 +218,28 @@ fn count(broker: &Broker, header: &PullMessageHeader<'_>, read: &ReadResult, beg
 
 /// Redirects the first pull after the broker has moved the group.
 fn check_not_moved(broker: &Broker, header: &PullMessageHeader<'_>) -> Result<(), Reply> {
-    let (topic, queue) = (&*header.topic, header.queue_id);
-    let moved = broker.offsets.resets.take((&header.consumer_group, topic, queue));
-    let Some(next_begin_offset) = moved.filter(|moved| *moved != header.queue_offset) else {
-        return Ok(());
-    };
+    match broker.offsets.resets.take((&header.consumer_group, &header.topic, header.queue_id)) {
+        Some(moved) if moved != header.queue_offset => {
+            Err(redirect(broker, header, ResponseCode::PullOffsetMoved, moved))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// An answer without messages, after which the consumer pulls from `next`.
+fn redirect(
+    broker: &Broker,
+    asked: &PullMessageHeader<'_>,
+    code: ResponseCode,
+    next: QueueOffset,
+) -> Reply {
     let header = PullMessageReply {
         suggest_which_broker_id: 0,
-        next_begin_offset,
-        min_offset: broker.store.min_offset(topic, queue),
-        max_offset: broker.store.max_offset(topic, queue),
+        next_begin_offset: next,
+        min_offset: broker.store.min_offset(&asked.topic, asked.queue_id),
+        max_offset: broker.store.max_offset(&asked.topic, asked.queue_id),
     };
-    Err(Reply { code: ResponseCode::PullOffsetMoved, ..Reply::with_header(&header) })
+    Reply { code, ..Reply::with_header(&header) }
 }
 
 /// Makes the consumer continue at the offset it `asked` for if that is out of range. Used on slaves

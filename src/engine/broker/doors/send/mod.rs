@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use smallvec::SmallVec;
-use tokio::time::timeout;
 
+use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::operations::blocking::run_blocking_group;
 use crate::engine::broker::operations::policies::limits::account_of;
@@ -21,7 +21,6 @@ use crate::engine::broker::operations::send::{Pace, Sends, Terms};
 use crate::engine::broker::parts::limiters::{LONGEST_DEBT, LONGEST_HOLD};
 use crate::engine::broker::parts::waiting::busy::busy;
 use crate::engine::broker::stats::requests::Exchange;
-use crate::engine::broker::{Broker, Phase};
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::OffsetMessageIds;
@@ -236,9 +235,9 @@ fn write_after(
     let Some(room) = broker.held_answers.take(answers * HELD_ANSWER_LEN) else {
         return write(connection);
     };
-    let (connection, mut phase) = (connection.clone(), broker.phase.subscribe());
+    let (connection, pause) = (connection.clone(), broker.pause_while_serving(hold));
     broker.appender.helpers.runtime.spawn(boxed(async move {
-        drop(timeout(hold, phase.wait_for(|phase| *phase != Phase::Serving)).await);
+        pause.await;
         write(&connection);
         drop(room);
     }));

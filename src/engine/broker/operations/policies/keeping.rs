@@ -11,14 +11,14 @@ use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{GroupName, PhysicalOffset, TopicName, retry_topic};
 use crate::engine::store::Store;
 
-/// Topics, each with a group that keeps its unread messages there.
+/// All pairs of a topic and a marked group whose unread messages in that topic are kept.
 pub type Kept = BTreeSet<(TopicName, GroupName)>;
 
 /// A shorter time says too little about the growth of the log.
 const SHORTEST_SAMPLE_MS: i64 = 10_000;
 
-/// Whether the broker has lost a table that tells what groups keep, and waits for a copy.
-pub fn is_unknown(broker: &Broker) -> bool {
+/// Whether the table of groups or of offsets is lost, so that any message might be a kept one.
+pub fn marks_are_lost(broker: &Broker) -> bool {
     broker.offsets.file.is_lost() || broker.groups.table().file.is_lost()
 }
 
@@ -77,7 +77,7 @@ pub fn holds_log(broker: &Broker, end: PhysicalOffset) -> bool {
     };
     let gives_up =
         broker.live_config.added().delete_unread_when_disk_full && broker.store.is_short_of_room();
-    !gives_up && (is_unknown(broker) || kept_topics(broker).iter().any(holds))
+    !gives_up && (marks_are_lost(broker) || kept_topics(broker).iter().any(holds))
 }
 
 /// What `group` keeps of `topic`. Blocks.

@@ -194,6 +194,19 @@ pub fn kept_by_name(group: &Attributes) -> impl Iterator<Item = &str> {
     named.into_iter().flat_map(|topics| topics.split(' '))
 }
 
+/// The value of a mark that covers `topics`, or all that the group has consumed if there are none.
+pub fn mark_for(topics: &[String]) -> String {
+    if topics.is_empty() { CONSUMED_TOPICS.to_owned() } else { topics.join(" ") }
+}
+
+/// Whether messages that the `old` policies of a topic or group keep can expire under the `new` ones.
+pub fn keeps_less(old: &Attributes, new: &Attributes) -> bool {
+    let is_kept =
+        |topic| new.get(KEEP_UNREAD).is_some_and(|mark| mark.split(' ').any(|own| own == topic));
+    old.get(KEEP_UNREAD).is_some_and(|mark| !mark.split(' ').all(is_kept))
+        || retention_of(new).is_some_and(|time| time < retention_of(old).unwrap_or(Duration::MAX))
+}
+
 pub fn is_policy(attribute: &str) -> bool {
     [RETENTION, KEEP_UNREAD].contains(&attribute) || attribute.starts_with(LIMIT_PREFIX)
 }
@@ -278,7 +291,7 @@ pub struct Hold {
 #[cfg(test)]
 mod tests {
     use super::OwnerKind::{Account, Group, Topic};
-    use super::{KEEP_UNREAD, RETENTION, Rate, check};
+    use super::{Attributes, KEEP_UNREAD, RETENTION, Rate, check, keeps_less};
 
     #[test]
     fn a_policy_that_makes_no_sense_is_refused() {
@@ -301,6 +314,27 @@ mod tests {
         ] {
             let refusal = check(kind, name, value).unwrap_err();
             assert!(refusal.contains(reason), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn a_narrower_mark_and_a_shorter_retention_keep_less() {
+        for (name, old, new, expected) in [
+            (KEEP_UNREAD, "", "A", false),
+            (KEEP_UNREAD, "A", "B A", false),
+            (KEEP_UNREAD, "A", "B", true),
+            (KEEP_UNREAD, "A", "*", true),
+            (KEEP_UNREAD, "*", "A", true),
+            (KEEP_UNREAD, "*", "", true),
+            (RETENTION, "", "2h", true),
+            (RETENTION, "2h", "90m", true),
+            (RETENTION, "2h", "1d", false),
+            (RETENTION, "2h", "", false),
+        ] {
+            let with = |value: &str| {
+                Attributes::from_iter((!value.is_empty()).then(|| (name.into(), value.into())))
+            };
+            assert_eq!(keeps_less(&with(old), &with(new)), expected, "{old} -> {new}");
         }
     }
 }

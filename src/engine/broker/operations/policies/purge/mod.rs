@@ -50,7 +50,7 @@ pub fn preview(broker: &Broker, asked: &PurgeHeader) -> Result<PurgeEffect, Repl
     Ok(effect(broker, &purge, &Waiting::count(broker, &delivered, &purge)?))
 }
 
-/// Purges messages. Returns when the note is on disk, and in a group when a majority has it.
+/// Purges messages. Returns when the note is on disk, and in a failover group when a majority has it.
 pub fn purge(broker: &Broker, asked: &PurgeHeader) -> Result<PurgeEffect, Reply> {
     // A waiting message that was delivered or rescued meanwhile would escape.
     let mut timers = broker.timers.state.lock();
@@ -114,13 +114,14 @@ fn plan(
         Some(time) => first_waiting_since(broker, topic, *time)?,
         None => store.max_physical_offset(),
     };
-    let purge = of_queues(broker, &settings, starts)
+    let purge = purge_up_to(broker, &settings, starts)
         .ok_or_else(|| unavailable("nothing is purged: the topic has just changed".to_owned()))?;
     Ok(Purge { waiting_before, ..purge })
 }
 
-/// The purge up to `starts`. `None` if `topic` has changed since they were read: it may be a new one.
-fn of_queues(
+/// The purge that makes the queues of `topic` begin at `starts`. `None` if the topic has changed meanwhile,
+/// because the offsets could then belong to a deleted topic of the same name.
+fn purge_up_to(
     broker: &Broker,
     topic: &Arc<TopicConfig>,
     starts: Vec<(QueueId, QueueOffset)>,

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{follow_or_warn, notes, of_queues, store_notes};
+use super::{follow_or_warn, notes, purge_up_to, store_notes};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::policies::keeping::{
-    Kept, is_unknown, keepers_of, kept_topics,
+    Kept, keepers_of, kept_topics, marks_are_lost,
 };
 use crate::engine::broker::operations::progress::oldest_unfinished;
 use crate::engine::broker::parts::appends::NotPut;
@@ -27,7 +27,7 @@ pub fn expire(broker: &Broker) {
 
 fn note_expired(broker: &Broker) -> Result<(), NotPut> {
     let topics = broker.topics.table().select(|topic| topic.attributes.contains_key(RETENTION));
-    if topics.is_empty() || is_unknown(broker) {
+    if topics.is_empty() || marks_are_lost(broker) {
         return Ok(());
     }
     let (kept, now) = (kept_topics(broker), broker.store.trusted_now());
@@ -67,7 +67,7 @@ fn expired(
         Some((id, unread.fold(by_age, Ord::min)))
             .filter(|(_, start)| *start > store.min_offset(topic, id))
     };
-    of_queues(broker, settings, store.queue_ids(topic).into_iter().filter_map(start_of).collect())
+    purge_up_to(broker, settings, store.queue_ids(topic).into_iter().filter_map(start_of).collect())
         .filter(|purge| !purge.starts.is_empty())
 }
 
@@ -96,7 +96,7 @@ fn in_effect(broker: &Broker) -> Vec<Purge> {
         let starts = queues
             .filter(|queue| queue.purged_to() > queue.min())
             .map(|queue| (queue.id(), queue.purged_to()));
-        of_queues(broker, topic, starts.collect()).filter(|purge| !purge.starts.is_empty())
+        purge_up_to(broker, topic, starts.collect()).filter(|purge| !purge.starts.is_empty())
     };
     broker.topics.snapshot().entries.values().filter_map(of_topic).collect()
 }
