@@ -70,6 +70,7 @@ async fn no_request_finds_a_purged_message_even_after_a_rebuild() {
         (20, Some(3)),
         "a member keeps its queue"
     );
+    assert_eq!(shop.peer.call(pull("g", FIRST, -1)).await.code, 21, "as with Apache");
     shop.running.broker.stop().await;
 }
 

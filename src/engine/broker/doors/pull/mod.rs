@@ -196,8 +196,9 @@ fn direct(
     if config.is_slave() && !config.offset_check_in_slave {
         code = keep_offset(read, code, header.queue_offset);
     }
-    let is_purged = read.status == ReadStatus::OffsetTooSmall
-        && header.queue_offset < broker.store.purged_to(&header.topic, header.queue_id);
+    let purged = || QueueOffset(0)..broker.store.purged_to(&header.topic, header.queue_id);
+    let is_purged =
+        read.status == ReadStatus::OffsetTooSmall && purged().contains(&header.queue_offset);
     // After the usual answer, a member would drop the queue for up to 30 s.
     if is_purged && broker.consumers.subscription(&header.consumer_group, &header.topic).is_some() {
         (code, read.next_offset) = (ResponseCode::PullRetryImmediately, read.min_offset);
