@@ -32,7 +32,7 @@ const SAMPLE: &str = "Single Zeros commitlog older,Master Deletion commitlog new
     Slave Flip consumequeue/ older,Single Flip index,Master OldCopy deletedTopics.copy,\
     Leader Flip commitlog older,Follower Truncation group/entries";
 /// Cells that need no report: files that rmq does not rely on, and old copies that a crash leaves too.
-const SILENT: &str = "lock,.bak,rescued/reserve,rmq.format,timercheck,timerlog,consumequeue_ext,\
+const SILENT: &str = "audit/,lock,.bak,rescued/reserve,rmq.format,timercheck,timerlog,consumequeue_ext,\
     OldCopy checkpoint,OldCopy queueEnds,OldCopy .sealed,OldCopy group/applied,OldCopy group-marks/confirmed";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -25,7 +25,7 @@ use crate::failover::{Group, leader, port_of};
 use crate::support::connection::Peer;
 use crate::support::node_process::{self, NodeProcess};
 use crate::support::ports::free_port;
-use crate::support::waiting::eventually;
+use crate::support::waiting::{eventually, until_ok};
 
 const MEMBERS: usize = 8;
 const KILLS: usize = 4;
@@ -165,17 +165,17 @@ fn check(mut port: u16, mut kill: impl FnMut(u16) -> u16) {
         port = kill(port);
     }
     let mut lately = BTreeSet::new();
-    while let (received, done) = consume(port, usize::MAX)
-        && !received.is_empty()
-    {
-        lately.extend(done);
-    }
+    // Open messages can still be invisible, so an empty answer is not the end.
+    until_ok(|| {
+        lately.extend(consume(port, usize::MAX).1);
+        let is_lost = |body: &&String| {
+            ![&acknowledged, &others, &lately].iter().any(|set| set.contains(*body))
+        };
+        sent.iter().find(is_lost).map_or(Ok(()), |body| Err(format!("{body} is lost")))
+    });
     let again: Vec<_> = lately.intersection(&acknowledged).collect();
     assert!(again.is_empty(), "received again: {again:?}");
     assert!(!lately.contains("open"));
-    let lost =
-        |body: &&String| ![&acknowledged, &others, &lately].iter().any(|set| set.contains(*body));
-    assert_eq!(sent.iter().filter(lost).count(), 0);
 }
 
 #[test]
