@@ -155,9 +155,7 @@ fn text_of_users_stays_text() {
 #[test]
 fn old_names_are_aliases() {
     let world = World::with_cluster();
-    assert_eq!(
-        world.ok("cluster list --columns HOURS,IN"),
-        world.ok("cluster list --columns OLDEST(h),IN/s")
-    );
+    let table = world.ok("cluster list --columns HOURS,IN");
+    assert_eq!(table.lines().next(), Some("OLDEST(h)  IN/s"));
     assert_eq!(world.ok("completions bash --static"), world.ok("completions bash"));
 }

@@ -30,11 +30,18 @@ fn pages(
     first: &str,
     (key, option): (&str, &str),
 ) -> (Vec<String>, Value) {
-    let (mut page, mut ids) = (json(world, format!("{command} {first}").trim()), Vec::new());
+    // A search that runs out of time ends its page at any message.
+    let whole = |place: &str| {
+        until_ok(|| {
+            let page = json(world, format!("{command} {place}").trim());
+            if page["timedOut"] == false { Ok(page) } else { Err("the search takes too long") }
+        })
+    };
+    let (mut page, mut ids) = (whole(first), Vec::new());
     loop {
         ids.push(column(&page["messages"], "msgId"));
         let Some(position) = page[key].as_str() else { return (ids, page) };
-        page = json(world, &format!("{command} {option} {position}"));
+        page = whole(&format!("{option} {position}"));
     }
 }
 

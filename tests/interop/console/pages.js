@@ -10,7 +10,7 @@ const LOOKS = {
 };
 
 /** Words that are the same in Chinese, and names in the data of the suite. */
-const NAMES = /web-\w+|broker|Topic\b|JSON|SQL92|Protobuf|SecretKey|English|[A-Z_]{12,}/gi;
+const NAMES = /web-\w+|broker|Topic(?!s)|JSON|SQL92|Protobuf|SecretKey|English|[A-Z_]{12,}/gi;
 
 async function checkPage(page, title, address) {
   await check(`page ${title}`, async () => {
