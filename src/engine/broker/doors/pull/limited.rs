@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::redirect;
+use super::{redirect, wake};
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::parts::limiters::LONGEST_HOLD;
@@ -16,13 +16,17 @@ use crate::engine::protocol::names::QueueOffset;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::generics::spawn;
 
 /// Longest wait of a pull that has not asked to wait.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// A pull waits for a random part of this time after the debt. So queues take turns, and the messages leave
+/// evenly: in bursts, they would delay other clients.
+const SPREAD: Duration = Duration::from_millis(100);
 
 /// Lets the pull run again after `debt`. The error is its answer if it cannot wait any longer.
 pub fn hold(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     connection: &Arc<Connection>,
     (frame, header): (&Frame, &PullMessageHeader<'_>),
     filter: MessageFilter,
@@ -44,11 +48,24 @@ pub fn hold(
         });
     }
     let room = broker.long_polls.room_for(frame.wire_len()).ok_or_else(|| busy(OVERLOAD))?;
+    let wait = (debt.min(LONGEST_HOLD) + SPREAD.mul_f64(rand::random())).min(left);
     // No arrival is beyond this offset, so only the deadline wakes the pull.
-    let (offset, deadline) = (QueueOffset(i64::MAX), now + debt.min(left).min(LONGEST_HOLD));
+    let (offset, deadline) = (QueueOffset(i64::MAX), now + wait);
     broker.long_polls.hold(
         topic,
         queue,
         HeldPull { connection: connection.clone(), frame, offset, filter, deadline, room },
-    )
+    )?;
+    // The regular check of all deadlines would wake the pulls together.
+    let (broker, topic) = (Arc::downgrade(broker), topic.to_owned());
+    spawn(async move {
+        tokio::time::sleep(wait).await;
+        if let Some(broker) = broker.upgrade() {
+            wake(
+                &broker,
+                broker.long_polls.take_from((&topic, queue), |pull| pull.deadline <= deadline),
+            );
+        }
+    });
+    Ok(())
 }

@@ -9,7 +9,6 @@ pub mod query;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rand::seq::SliceRandom;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
@@ -305,7 +304,7 @@ fn hold(
     broker.long_polls.hold(topic, queue, pull)?;
     let max_offset = broker.store.max_offset(topic, queue);
     if max_offset > header.queue_offset {
-        wake(broker, broker.long_polls.passed_by(topic, queue, max_offset));
+        wake(broker, broker.long_polls.take_from((topic, queue), |pull| pull.offset < max_offset));
     }
     Ok(())
 }
@@ -322,12 +321,7 @@ pub async fn answer_held(
     loop {
         tokio::select! {
             Some(pulls) = woken.recv() => wake(&broker, pulls),
-            _ = tick.tick() => {
-                let mut pulls = broker.long_polls.expired(Instant::now());
-                // Under a rate limit, only the first ones get messages.
-                pulls.shuffle(&mut rand::rng());
-                wake(&broker, pulls);
-            }
+            _ = tick.tick() => wake(&broker, broker.long_polls.expired(Instant::now())),
             _ = stop.wait_for(|stop| *stop) => break,
         }
     }

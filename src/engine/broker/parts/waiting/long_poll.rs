@@ -134,14 +134,18 @@ impl LongPolls {
         woken
     }
 
-    /// Removes and returns the pulls of a queue whose offset is below `max_offset`.
-    pub fn passed_by(&self, topic: &str, queue: QueueId, max_offset: QueueOffset) -> Vec<HeldPull> {
+    /// Removes and returns some pulls of one queue.
+    pub fn take_from(
+        &self,
+        (topic, queue): (&str, QueueId),
+        which: impl Fn(&HeldPull) -> bool,
+    ) -> Vec<HeldPull> {
         let mut queues = self.queues.lock();
         let held = queues.topics.get_mut(topic).and_then(|by_queue| by_queue.get_mut(&queue));
         let Some(held) = held else { return Vec::new() };
-        let passed: Vec<_> = held.extract_if(.., |pull| max_offset > pull.offset).collect();
-        self.held.fetch_sub(passed.len(), Ordering::SeqCst);
-        passed
+        let taken: Vec<_> = held.extract_if(.., |pull| which(pull)).collect();
+        self.held.fetch_sub(taken.len(), Ordering::SeqCst);
+        taken
     }
 
     /// Removes and returns the pulls whose deadline has passed. Also drops pulls whose connection
