@@ -104,7 +104,7 @@ impl Store {
     /// Whether the log has a note that could not be applied, so that purged messages may be readable.
     pub(crate) fn misses_purges(&self) -> bool {
         let (purged, oldest) = (&self.queues.purged, self.min_physical_offset());
-        purged.has_failed.load(Ordering::Acquire)
+        (purged.has_failed.load(Ordering::Acquire) && self.has_new_purges())
             || purged.unreadable.lock().is_some_and(|at| at >= oldest)
     }
 

@@ -5,7 +5,7 @@ use crate::engine::doctor::facts::{Facts, Figures};
 use crate::engine::doctor::rule::{Hit, Severity};
 
 /// A hit for each broker of which `describe` says something.
-fn hits(
+pub(super) fn hits(
     facts: &Facts,
     severity: Severity,
     describe: impl Fn(&Figures) -> Vec<Option<String>>,

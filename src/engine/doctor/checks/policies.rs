@@ -1,6 +1,6 @@
 //! Finds the groups that hold a disk, the rate limits that are reached, and policies without effect.
 
-use super::{MS_AN_HOUR, NOTABLE_AGE_MS, bytes, span};
+use super::{MS_AN_HOUR, NOTABLE_AGE_MS, bytes, damage, span};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::doctor::facts::{Facts, Further};
 use crate::engine::doctor::rule::{Hit, Severity};
@@ -65,12 +65,9 @@ pub(in crate::engine::doctor) fn limits(_: &Facts, further: &Further) -> Vec<Hit
 }
 
 pub(in crate::engine::doctor) fn without_effect(facts: &Facts, further: &Further) -> Vec<Hit> {
-    let mut hits = Vec::new();
-    for (broker, told) in facts.told() {
-        if told.figures.0.contains_key("purgesMissed") {
-            hits.push(Hit::new(Severity::Warning, broker.label(), "a purge could not be read"));
-        }
-    }
+    let mut hits = damage::hits(facts, Severity::Warning, |figures| {
+        vec![figures.0.contains_key("purgesMissed").then(|| "a purge could not be read".to_owned())]
+    });
     for (at, PoliciesOnBroker { owner, policies, .. }) in &further.policies {
         let invalid =
             policies.iter().filter(|(name, value)| check(owner.kind, name, value).is_err());

@@ -17,7 +17,7 @@ pub struct Purged {
     pub next: [AtomicI64; 2],
     /// Whether the last attempt to apply them has failed.
     pub has_failed: AtomicBool,
-    /// The log offset of the newest note of an operator that could not be decoded.
+    /// Where the newest note of `topic purge` is that is lost or has an unknown format. It is not read again.
     pub unreadable: Mutex<Option<PhysicalOffset>>,
     /// Held while notes are applied.
     pub following: Mutex<()>,
