@@ -155,7 +155,11 @@ fn text_of_users_stays_text() {
 #[test]
 fn old_names_are_aliases() {
     let world = World::with_cluster();
-    let table = world.ok("cluster list --columns HOURS,IN");
-    assert_eq!(table.lines().next(), Some("OLDEST(h)  IN/s"));
+    // The figures can change between two calls.
+    until_ok(|| {
+        let [old, new] = ["HOURS,IN", "OLDEST(h),IN/s"]
+            .map(|names| world.ok(&format!("cluster list --columns {names}")));
+        if old == new { Ok(()) } else { Err(format!("{old} differs from {new}")) }
+    });
     assert_eq!(world.ok("completions bash --static"), world.ok("completions bash"));
 }

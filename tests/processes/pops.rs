@@ -167,7 +167,11 @@ fn check(mut port: u16, mut kill: impl FnMut(u16) -> u16) {
     let mut lately = BTreeSet::new();
     // Open messages can still be invisible, so an empty answer is not the end.
     until_ok(|| {
-        lately.extend(consume(port, usize::MAX).1);
+        while let (received, done) = consume(port, usize::MAX)
+            && !received.is_empty()
+        {
+            lately.extend(done);
+        }
         let is_lost = |body: &&String| {
             ![&acknowledged, &others, &lately].iter().any(|set| set.contains(*body))
         };

@@ -128,7 +128,7 @@ async fn play(
     .map_err(|finding| format!("{finding}; {}", whereabouts(cluster)))
 }
 
-/// Tells a message that the master has lost from one that is stuck, or that a client has overlooked.
+/// The offsets and dead letters of the POP group on the master, which show where a missing message is.
 fn whereabouts(cluster: &Cluster<'_>) -> String {
     let Some(master) = cluster.clients.master() else { return "no master".to_owned() };
     let broker = &cluster.machines[master.node].running.broker;
