@@ -224,3 +224,46 @@ fn a_hole_in_a_queue_is_cut_off_with_the_log() {
     change(&early_file(dir.path()), |units| units[MESSAGES as usize * 20..][..20].fill(0));
     assert_mended(&config, 0);
 }
+
+/// A consumer that has read the destroyed messages would skip new ones with the same offsets.
+#[test]
+fn the_offsets_of_destroyed_messages_are_not_used_again() {
+    let losses = [&["checksums"][..], &["consumequeue"], &["checksums", "consumequeue"]];
+    for (folders, destroyed) in
+        losses.into_iter().flat_map(|lost| [(lost, 1), (lost, 3), (lost, MESSAGES)])
+    {
+        for (crashes, waits) in [(false, false), (false, true), (true, false), (true, true)] {
+            println!("{destroyed} messages and {folders:?}, crashes: {crashes}, waits: {waits}");
+            let dir = tempfile::tempdir().unwrap();
+            let config = stored(dir.path());
+            let units = fs::read(early_file(dir.path())).unwrap();
+            change(&dir.path().join(format!("commitlog/{:020}", 0)), |log| {
+                for unit in units.chunks(20).take(MESSAGES as usize).rev().take(destroyed as usize)
+                {
+                    let at = u64::from_be_bytes(unit[..8].try_into().unwrap()) as usize;
+                    log[at..][..unit[11].into()].fill(0);
+                }
+            });
+            folders.iter().for_each(|name| fs::remove_dir_all(dir.path().join(name)).unwrap());
+            if crashes {
+                fs::write(dir.path().join("abort"), "").unwrap();
+            }
+            if waits {
+                // A slave waits for a copy of the messages.
+                open(StoreConfig { is_replica: true, ..config.clone() }).close().unwrap();
+            }
+            for next in [MESSAGES, MESSAGES + 1].map(QueueOffset) {
+                let store = open(config.clone());
+                assert_eq!(
+                    append(&store, &config, &[Message::new("Early", 0, "new")])[0].queue_offset,
+                    next
+                );
+                wait_dispatched(&store);
+                let read = store.read("Early", QueueId(0), next, &ReadLimits::default(), &|_| true);
+                assert_eq!(Record::decode(&read.records[0]).unwrap().body, b"new");
+                assert_whole(&store, "Late", 10 * MESSAGES);
+                store.close().unwrap();
+            }
+        }
+    }
+}

@@ -160,6 +160,7 @@ struct Item<'a> {
     size: u32,
     tags_code: i64,
     kind: Kind,
+    is_lost: bool,
     key_hashes: &'a [i32],
     stored: TimestampMs,
 }
@@ -193,6 +194,7 @@ impl Dispatcher {
             size: entry.len,
             tags_code: entry.tag.code(place.store_timestamp),
             kind: entry.kind,
+            is_lost: false,
             key_hashes: entry.key_hashes.as_slice(),
             stored: place.store_timestamp,
         };
@@ -226,6 +228,7 @@ impl Dispatcher {
             } else {
                 Kind::of_sys_flag(record.sys_flag)
             },
+            is_lost: record.is_lost(),
             key_hashes: key_hashes.as_slice(),
             stored: record.store_timestamp,
         };
@@ -284,7 +287,9 @@ impl Dispatcher {
             // The topic was deleted and created again, so its queue offsets restart at 0.
             self.restart(item.queue)?;
         } else if item.queue_offset > expected {
-            if !could_be_missing(item.queue_offset.since(expected), known, item.physical_offset) {
+            // One record can replace several lost messages, and then names the last.
+            let room_to = if item.is_lost { unit.end() } else { item.physical_offset };
+            if !could_be_missing(item.queue_offset.since(expected), known, room_to) {
                 tracing::error!(
                     topic = %item.queue.topic(), queue = %item.queue.id(),
                     offset = %item.queue_offset, %expected, at = %item.physical_offset,

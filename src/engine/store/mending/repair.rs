@@ -31,8 +31,8 @@ use crate::engine::store::log::checksums::Sum;
 use crate::engine::store::log::records::{Records, consistent_record, is_lost_record};
 use crate::engine::store::log::scan::{AtDamage, Scan, next_candidate};
 use crate::engine::store::log::segments::Segment;
-use crate::engine::store::queues::Queues;
 use crate::engine::store::queues::consume_queue::queue::Queue;
+use crate::engine::store::queues::{Queues, ends};
 
 /// Most bytes that are handled at once: twice the longest frame, and so at least one record.
 const WINDOW: i64 = 32 << 20;
@@ -304,16 +304,22 @@ impl Repair {
 
     /// The records that replace the start of `window`, and the message of each.
     fn replacement<'a>(
-        &self,
+        &'a self,
         window: &'a Window,
         owners: &'a Owners,
     ) -> (Vec<u8>, Vec<(PhysicalOffset, Option<Place<'a>>)>) {
         let (mut records, mut out, mut lost) = (Records::new(&self.log), Vec::new(), Vec::new());
+        let last_messages: BTreeMap<_, _> = ends::awaited(&self.queues)
+            .filter(|end| end.physical_end <= window.at(window.bytes.len()))
+            .map(|end| (end.physical_end, end.last()))
+            .collect();
         while let rest @ [_, ..] = &window.bytes[out.len()..] {
             let at = window.at(out.len());
             let room = (window.file.end().since(at) as usize).saturating_sub(BLANK_HEAD_LEN);
             let (sum, owner) = (records.sum(at), owners.get(&at));
-            let next = owners.range(at.plus(1)..).next().map(|(next, _)| next.since(at) as usize);
+            let start = owners.range(at.plus(1)..).next().map(|(start, _)| start);
+            let end = last_messages.range(at.plus(1)..).next().map(|(end, _)| end);
+            let next = start.into_iter().chain(end).min().map(|next| next.since(at) as usize);
             let ends_file = rest.len() > room
                 && owner.is_none()
                 && next.is_none()
@@ -336,6 +342,7 @@ impl Repair {
                 .unwrap_or(if unknown > 2 * LONGEST_UNKNOWN { LONGEST_UNKNOWN } else { unknown });
             let place = owner
                 .map(|(queue, offset, _)| (queue.topic().as_str(), queue.id(), *offset))
+                .or_else(|| last_messages.get(&at.plus(len as i64)).copied())
                 .or_else(|| decoded?.place());
             let Some(record) = (len <= rest.len()).then(|| lost::encode(at, len, place)).flatten()
             else {

@@ -5,9 +5,11 @@
 
 use std::fmt::Write;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use super::consume_queue::queue::Queue;
 use super::{LastUnit, Queues};
+use crate::engine::protocol::message::lost::Place;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 use crate::engine::store::disk::Disk;
 use crate::engine::store::disk::sealed::{self, Content};
@@ -30,6 +32,7 @@ pub struct QueueEnds {
 }
 
 /// The end of one queue.
+#[derive(Clone)]
 pub struct QueueEnd {
     topic: TopicName,
     id: QueueId,
@@ -42,6 +45,16 @@ pub struct QueueEnd {
 impl QueueEnd {
     fn key(&self) -> (&str, QueueId) {
         (&self.topic, self.id)
+    }
+
+    /// The place of the last message.
+    pub fn last(&self) -> Place<'_> {
+        (&self.topic, self.id, self.max.plus(-1))
+    }
+
+    fn is_missing(&self, queues: &Queues) -> bool {
+        queues.find(&self.topic, self.id).is_none_or(|queue| queue.max() < self.max)
+            && !queues.deleted_topics.covers(&self.topic, self.physical_end.plus(-1))
     }
 }
 
@@ -109,12 +122,11 @@ impl QueueEnds {
         log_min: PhysicalOffset,
     ) -> Result<PhysicalOffset, StoreError> {
         let mut from = self.log_end;
-        for QueueEnd { topic, id, max, physical_end, .. } in &self.queues {
+        let missing = self.queues.iter().filter(|end| end.is_missing(queues));
+        for QueueEnd { topic, id, max, physical_end, .. } in missing {
             let found = queues.find(topic, *id).map(|queue| (queue.max(), queue.physical_end()));
             let (found, known) = found.unwrap_or_default();
-            if found >= *max || queues.deleted_topics.covers(topic, physical_end.plus(-1)) {
-                continue;
-            }
+
             if known.max(*physical_end) > log_min {
                 tracing::error!(%topic, queue = %id, %found, expected = %max, "a consume queue lacks entries, and is rebuilt from the commit log");
                 queues.count_rebuilt(max.since(found).unsigned_abs());
@@ -127,19 +139,39 @@ impl QueueEnds {
         }
         Ok(from.max(log_min))
     }
+
+    /// Call it if damage keeps a recovery from completing `queues`.
+    pub fn leave_to(mut self, queues: &Queues, log_end: PhysicalOffset) {
+        self.queues
+            .retain(|end| self.is_binding && end.physical_end <= log_end && end.is_missing(queues));
+        queues.saved_ends.get_or_init(|| self.queues);
+    }
+}
+
+/// The ends that incomplete queues have yet to reach. If the last record of such a queue is destroyed,
+/// nothing else tells which offsets its consumers have passed.
+pub fn awaited(queues: &Queues) -> impl Iterator<Item = &QueueEnd> {
+    let saved = queues.saved_ends.get().filter(|_| queues.are_incomplete.load(Ordering::Acquire));
+    saved.into_iter().flatten().filter(|end| end.is_missing(queues))
 }
 
 /// The text of the list for `queues`, which have the units of all records before `log_end`.
 pub fn text(queues: &Queues, log_end: PhysicalOffset) -> String {
-    let mut all = queues.all();
-    all.retain(|queue| queue.max() > QueueOffset(0));
+    let mut all = Vec::from_iter(awaited(queues).cloned());
+    all.extend(queues.all().iter().map(|queue| QueueEnd {
+        topic: queue.topic().clone(),
+        id: queue.id(),
+        min: queue.min(),
+        max: queue.max(),
+        physical_end: queue.physical_end(),
+    }));
+    all.retain(|end| end.max > QueueOffset(0));
     // The next start then has nothing to sort.
-    all.order_by(|a, b| (a.topic().as_str(), a.id()).cmp(&(b.topic().as_str(), b.id())));
+    all.order_by(|a, b| a.key().cmp(&b.key()).then(b.max.cmp(&a.max)));
+    all.dedup_by(|a, b| a.key() == b.key());
     let mut text = format!("{VERSION}{log_end}\n");
-    for queue in all {
-        let (min, max, physical_end) = (queue.min(), queue.max(), queue.physical_end());
-        writeln!(text, "{min} {max} {physical_end} {} {}", queue.id(), queue.topic())
-            .expect("a string takes any text");
+    for QueueEnd { topic, id, min, max, physical_end } in all {
+        writeln!(text, "{min} {max} {physical_end} {id} {topic}").expect("a string takes any text");
     }
     text
 }

@@ -13,8 +13,8 @@ pub mod scan;
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 
@@ -46,6 +46,8 @@ pub struct Queues {
     pub purged: Purged,
     /// Set while damage in the log keeps the recovery from completing the queues.
     pub are_incomplete: AtomicBool,
+    /// See [`ends::awaited`].
+    saved_ends: OnceLock<Vec<ends::QueueEnd>>,
     /// Number of missing or wrong units that were rebuilt since the start.
     pub rebuilt: AtomicU64,
     /// Queues that were written to since their last flush.
@@ -71,9 +73,19 @@ impl Queues {
             table.entry(queue.topic().clone()).or_default().insert(queue.id(), queue);
         }
         let (unflushed, table) = (Mutex::default(), RwLock::new(table));
-        let (purged, are_incomplete, rebuilt) = Default::default();
+        let (purged, are_incomplete, saved_ends, rebuilt) = Default::default();
         Ok((
-            Self { files, deleted_topics, purged, are_incomplete, rebuilt, unflushed, disk, table },
+            Self {
+                files,
+                deleted_topics,
+                purged,
+                are_incomplete,
+                saved_ends,
+                rebuilt,
+                unflushed,
+                disk,
+                table,
+            },
             last_units,
         ))
     }

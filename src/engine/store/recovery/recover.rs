@@ -132,7 +132,11 @@ impl Recovery<'_> {
             newest: tail.newest,
             took: began.elapsed(),
         };
-        Ok((report, self.waits_at.filter(|at| *at < tail.end)))
+        let waits_at = self.waits_at.filter(|at| *at < tail.end);
+        if let Some(ends) = self.ends.filter(|_| waits_at.is_some()) {
+            ends.leave_to(self.queues, tail.end);
+        }
+        Ok((report, waits_at))
     }
 
     /// Finds the queues that begin with a later file than the saved list or the replayed log says, and
