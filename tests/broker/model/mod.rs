@@ -49,9 +49,11 @@ fn run(steps: &[Step], ports: Ports, patience: Duration) -> Result<bool, Finding
     runtime().block_on(async {
         let mut history = History::begin(steps, ports, patience).await;
         let result = history.play(steps, ports[1]).await;
-        // A leader that steps down for only a moment shows it in nothing but this refusal.
+        // A leader that steps down for only a moment shows it in nothing but these refusals.
+        let refusals =
+            ["the group did not confirm the message", "the group has not confirmed the change"];
         let is_void = result.as_ref().is_err_and(|finding| {
-            history.is_disturbed() || finding.contains("the group did not confirm the message")
+            history.is_disturbed() || refusals.iter().any(|refusal| finding.contains(refusal))
         });
         history.end().await;
         if is_void { Ok(false) } else { result.map(|()| true) }

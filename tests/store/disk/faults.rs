@@ -57,7 +57,7 @@ impl Hook for Failing {
         match calls.error_of(op).filter(|_| random.random_bool(*share)) {
             None => Verdict::Go,
             Some(errno) if random.random_bool(0.5) => Verdict::Fail(errno),
-            Some(errno) => Verdict::Torn(random.random_range(0..600), errno),
+            Some(errno) => Verdict::Short(random.random_range(0..600), errno),
         }
     }
 }

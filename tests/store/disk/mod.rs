@@ -46,6 +46,8 @@ pub enum Verdict {
     Fail(i32),
     /// A write fails with this error number after the given number of bytes. Other operations fail.
     Torn(usize, i32),
+    /// Like `Torn`, but the write goes on to the end of that sector. A full disk refuses whole blocks.
+    Short(usize, i32),
     /// A flush succeeds, but writes one page to a wrong position. Other operations succeed.
     Astray,
 }
@@ -187,7 +189,7 @@ impl MemDisk {
         let hook = self.0.hook.read().clone();
         match hook.before(self, op, path) {
             Verdict::Go | Verdict::Astray => Ok(()),
-            Verdict::Fail(errno) | Verdict::Torn(_, errno) => {
+            Verdict::Fail(errno) | Verdict::Torn(_, errno) | Verdict::Short(_, errno) => {
                 Err(io::Error::from_raw_os_error(errno))
             }
         }
@@ -402,6 +404,11 @@ impl DiskFile for MemFile {
         match hook.before(&self.disk, Op::WriteAt, &self.path) {
             Verdict::Go | Verdict::Astray => {}
             Verdict::Fail(errno) => return Err(io::Error::from_raw_os_error(errno)),
+            Verdict::Short(len, errno) => {
+                let len = (at as usize + len).next_multiple_of(SECTOR) - at as usize;
+                put(&all[..len.min(all.len())])?;
+                return Err(io::Error::from_raw_os_error(errno));
+            }
             Verdict::Torn(len, errno) => {
                 put(&all[..len.min(all.len())])?;
                 return Err(io::Error::from_raw_os_error(errno));
@@ -451,7 +458,7 @@ impl DiskFile for MemFile {
         match verdict {
             Verdict::Go => self.inode.sync(),
             Verdict::Astray => self.inode.sync_astray(),
-            Verdict::Fail(errno) | Verdict::Torn(_, errno) => {
+            Verdict::Fail(errno) | Verdict::Torn(_, errno) | Verdict::Short(_, errno) => {
                 self.inode.sync_in_vain(&mut self.disk.0.splits.lock());
                 return Err(io::Error::from_raw_os_error(errno));
             }
