@@ -30,10 +30,9 @@ final class SdkReceiving {
         for (String text : List.of("acked", "left", "expired", "sooner", "later")) producer.send(Sdk.message(topic, text).build());
         SimpleConsumer consumer = sdk.simple(sdk.group("invisible"), topic);
         Map<String, MessageView> first = new HashMap<>();
-        long[] began = new long[1];
+        long began = System.currentTimeMillis();
         until(() -> "all messages, received " + first.keySet(), () -> {
             for (MessageView m : consumer.receive(32, Sdk.HIDDEN)) first.put(Sdk.text(m), m);
-            if (began[0] == 0) began[0] = System.currentTimeMillis();
             return first.size() == 5;
         });
         consumer.ack(first.get("acked"));
@@ -44,7 +43,7 @@ final class SdkReceiving {
         until(() -> "what was not acknowledged, received " + again, () -> {
             for (MessageView m : consumer.receive(32, Sdk.HIDDEN)) {
                 consumer.ack(m);
-                again.put(Sdk.text(m) + (again.containsKey(Sdk.text(m)) ? " twice" : ""), new Again(System.currentTimeMillis() - began[0], m.getDeliveryAttempt()));
+                again.put(Sdk.text(m) + (again.containsKey(Sdk.text(m)) ? " twice" : ""), new Again(System.currentTimeMillis() - began, m.getDeliveryAttempt()));
             }
             return again.size() >= 4;
         });
