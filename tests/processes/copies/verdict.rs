@@ -54,9 +54,13 @@ impl Verdict<'_> {
         let mut carried = Carried::new();
         for (place, queue) in &source {
             self.check_messages(place, queue, &target);
-            for group in GROUPS.into_iter().filter(|group| queue.offsets.contains_key(*group)) {
-                self.check_rest((*place, group), queue, &target);
-                carried.insert((*place, group), queue.offsets[group]);
+            for group in GROUPS {
+                let offset = queue.offsets.get(group).copied();
+                if offset.is_some() {
+                    self.check_rest((*place, group), queue, &target);
+                }
+                // A first offset of 0 is no change.
+                carried.insert((*place, group), offset.unwrap_or(0));
             }
         }
         carried
