@@ -232,6 +232,10 @@ impl Raw {
         Self(TcpStream::connect(address).await.unwrap())
     }
 
+    pub async fn accept(listener: &tokio::net::TcpListener) -> Self {
+        Self(listener.accept().await.unwrap().0)
+    }
+
     pub async fn write(&mut self, bytes: &[u8]) {
         self.0.write_all(bytes).await.unwrap();
     }

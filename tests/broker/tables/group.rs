@@ -1,13 +1,16 @@
 //! The members of a failover group keep what the group has confirmed, whatever their files say.
 
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rmq::engine::protocol::headers::members::TransferLeaderHeader;
 use rmq::engine::protocol::headers::messages::send::SendMessageReply;
 use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq::engine::remoting::frame::{Reply, Request};
+use tokio::net::TcpListener;
 
 use super::{Node, files_in, replace_in, request, restore, send, super_user, topic};
 use crate::broker::five::users::{ON, as_user};
@@ -117,6 +120,53 @@ async fn a_reset_that_no_member_has_followed_survives_the_leader() {
     let next =
         eventually("another member leads", || nodes[1..].iter().find(|node| leads(node))).await;
     next.assert_reset_holds().await;
+    stop(&mut nodes).await;
+}
+
+/// Plays a leader that has delivered nothing. Its log grows by 100 kB with each of the `copies` that
+/// followers make of its progress, so that these wait for the log.
+async fn serve_old_progress(listener: TcpListener, copies: Arc<AtomicU64>) {
+    loop {
+        let (mut follower, copies) = (Raw::accept(&listener).await, copies.clone());
+        tokio::spawn(async move {
+            while let Some(asked) = follower.next().await {
+                let body = if asked.request_code() == RequestCode::GetBrokerRuntimeInfo {
+                    let end = (copies.fetch_add(1, Ordering::SeqCst) + 1) * 100_000;
+                    format!(r#"{{"table":{{"commitLogMaxOffset":"{end}"}}}}"#)
+                } else {
+                    r#"{"offsetTable":{}}"#.to_owned()
+                };
+                let mut answer = Vec::new();
+                Reply::with_body(body).encode(&asked, &mut answer);
+                follower.write(&answer).await;
+            }
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_copy_does_not_replace_the_progress_that_a_leader_hands_over() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let settings = format!("advertise={}\n", listener.local_addr().unwrap());
+    let copies = Arc::new(AtomicU64::new(0));
+    tokio::spawn(serve_old_progress(listener, copies.clone()));
+    let copies = || copies.load(Ordering::SeqCst);
+    let has_progress = |node: &Node| !node.broker().delay.to_table().offset_table.is_empty();
+    let mut nodes = start(&settings).await;
+    nodes[0].confirm(topic("T", 1)).await;
+    until("the followers have copies", || copies() >= 2).await;
+    let mut delayed = send("T");
+    delayed.fields.set("properties", "DELAY\u{1}1".to_owned());
+    nodes[0].confirm(delayed).await;
+    until("the message is delivered", || has_progress(&nodes[0])).await;
+    let_lead(&nodes, 1).await;
+    until("the progress is handed over", || has_progress(&nodes[2])).await;
+    nodes[0].stop().await;
+
+    let before = copies();
+    nodes[1].confirm(send("T").with_body(vec![1; before as usize * 100_000])).await;
+    until("the follower is done with its old copy", || copies() > before).await;
+    assert!(has_progress(&nodes[2]));
     stop(&mut nodes).await;
 }
 

@@ -87,6 +87,19 @@ struct DelayProgress {
     checks: ConsumerOffsetTable,
     /// An end of the master's log behind all deliveries that `table` counts.
     log_end: PhysicalOffset,
+    /// In a group, the number of adopted moves before the tables were requested.
+    moves: Option<u64>,
+}
+
+impl DelayProgress {
+    fn adopt(self, broker: &Broker) {
+        let adopted = broker.group.get().map(|group| group.changes.adopted_moves.lock());
+        // A leader that has handed over meanwhile has sent newer progress.
+        if adopted.as_deref() == self.moves.as_ref() {
+            broker.delay.adopt(self.table);
+            broker.offsets.adopt(self.checks);
+        }
+    }
 }
 
 /// What a slave remembers from one round to the next.
@@ -161,7 +174,7 @@ async fn copy_all(
     }
     let mut offsets = exchange_offsets(broker, (&client, master), trust, false).await?;
     let checks = take_checks(&mut offsets);
-    results.push(copy_delay_progress(&client, master, checks, delay_progress).await);
+    results.push(copy_delay_progress(&client, master, checks, moves, delay_progress).await);
     if !is_member {
         results.push(copy_queue_ends(&broker.store, (&client, master), queue_ends).await);
     }
@@ -172,8 +185,7 @@ async fn copy_all(
     let earlier = mem::replace(offset_keys, offsets.offset_table.keys().cloned().collect_sorted());
     let adopting = blocking(broker, move |broker| {
         if let Some(proven) = proven {
-            broker.delay.adopt(proven.table);
-            broker.offsets.adopt(proven.checks);
+            proven.adopt(broker);
         }
         adopt_offsets(broker, offsets, &earlier, moves);
     });
@@ -353,6 +365,7 @@ async fn copy_delay_progress(
     client: &Client,
     master: &str,
     checks: ConsumerOffsetTable,
+    moves: Option<u64>,
     copied: &mut Option<DelayProgress>,
 ) -> Result<(), NotCopied> {
     if copied.as_ref().is_some_and(|copied| copied.master == master) {
@@ -363,7 +376,7 @@ async fn copy_delay_progress(
     // Requested after the progress, so that all deliveries that it counts are before this end.
     let info: KvTable = request(client, master, RequestCode::GetBrokerRuntimeInfo).await?;
     let log_end = log_end_in(&info)?;
-    *copied = Some(DelayProgress { master: master.to_owned(), table, checks, log_end });
+    *copied = Some(DelayProgress { master: master.to_owned(), table, checks, log_end, moves });
     Ok(())
 }
 
