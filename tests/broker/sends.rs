@@ -381,6 +381,30 @@ async fn what_must_not_be_stored_is_refused() {
     broker.broker.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn properties_that_recovery_would_take_for_a_torn_write_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path(), "").await;
+    let mut raw = Raw::connect(&broker.address).await;
+    for (zeros, code) in [(511, 0), (512, 13)] {
+        let text = format!("p\u{1}{0}x{0}", "\0".repeat(zeros));
+        let with = |more| SendMessageHeader {
+            properties: Some(format!("{more}{text}").into()),
+            ..header("T")
+        };
+        for request in [
+            send(&with(""), b"x"),
+            send(&with("DELAY\u{1}18\u{2}"), b"x"),
+            batch(&with(""), &[(b"x", "")]),
+            batch(&header("T"), &[(b"x", ""), (b"x", &text)]),
+        ] {
+            assert_eq!(raw.ask(&request, 1).await.code, code, "{zeros}");
+        }
+    }
+    assert_eq!(broker.stored("T", 0).len(), 4);
+    broker.broker.stop().await;
+}
+
 /// A missing header field is an error; the connection stays open.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_incomplete_header_is_refused() {

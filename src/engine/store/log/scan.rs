@@ -502,6 +502,13 @@ fn lost_sector(bytes: &[u8], record: &Record<'_>, position: u64) -> Option<Strin
     None
 }
 
+/// Whether [`lost_sector`] could take the inside of `text` for a torn write, and so cut the log there.
+pub(crate) fn resembles_lost_sector(text: &str) -> bool {
+    let fills_sector = |part: &[u8]| part.len() as u64 >= SECTOR;
+    let text = text.as_bytes();
+    fills_sector(text) && text.contains(&0) && text.split(|byte| *byte != 0).any(fills_sector)
+}
+
 /// Position of the magic number in a record.
 const MAGIC_AT: i64 = 4;
 const MAGIC: [u8; 4] = MESSAGE_MAGIC.to_be_bytes();

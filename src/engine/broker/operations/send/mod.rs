@@ -38,6 +38,7 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
 use crate::engine::store::{
     Entries, Entry, Group, KeyHashes, Kind, RefusedReason, Ticket, UnitTag, key_hash, key_hashes,
+    resembles_lost_sector,
 };
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::java_hash::string_hash;
@@ -349,6 +350,11 @@ impl<'b, R> Sends<'b, R> {
         part: &Part<'_>,
         facts: Facts,
     ) -> Result<(), Reply> {
+        if resembles_lost_sector(&self.text) {
+            let remark =
+                "a property has 512 or more NUL characters in a row; put binary data into the body";
+            return Err(Reply::refuse(ResponseCode::MessageIllegal, remark));
+        }
         self.body_bytes += part.body.len();
         let header = &send.header;
         let before = self.records.len();
