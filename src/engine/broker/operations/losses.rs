@@ -37,24 +37,27 @@ pub struct CountingFilter<'b> {
     has_copies: bool,
 }
 
+impl CountingFilter<'_> {
+    #[cold]
+    fn count_if_purged(&self, record: &[u8]) -> bool {
+        let Ok(copy) = Record::decode(record) else { return false };
+        let is_purged = self.bookkeeper.0.store.is_purged(&copy);
+        if is_purged {
+            let offsets = copy.queue_offset..copy.queue_offset.plus(1);
+            self.bookkeeper.count(self.place, LossCause::Purged, offsets);
+        }
+        is_purged
+    }
+}
+
 impl Wanted for CountingFilter<'_> {
     fn by_tags_code(&self, tags_code: i64) -> bool {
         self.filter.is_none_or(|filter| filter.by_tags_code(tags_code))
     }
 
     fn by_record(&self, record: &[u8]) -> bool {
-        if self.has_copies
-            && let Ok(copy) = Record::decode(record)
-            && self.bookkeeper.0.store.is_purged(&copy)
-        {
-            self.bookkeeper.count(
-                self.place,
-                LossCause::Purged,
-                copy.queue_offset..copy.queue_offset.plus(1),
-            );
-            return false;
-        }
-        self.filter.is_none_or(|filter| filter.by_record(record))
+        !(self.has_copies && self.count_if_purged(record))
+            && self.filter.is_none_or(|filter| filter.by_record(record))
     }
 
     fn misses(&self, offset: QueueOffset) {

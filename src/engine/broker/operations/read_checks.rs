@@ -13,7 +13,7 @@ use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
+use crate::engine::protocol::bodies::topic_config::{PERM_READ, TopicConfig};
 use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -46,13 +46,13 @@ impl<R: Into<Reply>> From<R> for NotServed {
     }
 }
 
-/// Runs all checks. Returns the settings of the consumer group and the filter of the pull.
+/// Runs all checks. Returns the settings of topic and consumer group, and the filter of the pull.
 pub fn check(
     broker: &Broker,
     config: &BrokerConfig,
     header: &PullMessageHeader<'_>,
     consumer: SocketAddr,
-) -> Result<(Arc<SubscriptionGroupConfig>, MessageFilter), NotServed> {
+) -> Result<(Arc<TopicConfig>, Arc<SubscriptionGroupConfig>, MessageFilter), NotServed> {
     let (group_name, topic_name) = (&*header.consumer_group, &*header.topic);
     let refuse = |code, remark: String| Err(Reply::refuse(code, remark).into());
     if config.broker_permission & PERM_READ == 0 {
@@ -87,7 +87,7 @@ pub fn check(
         return refuse(ResponseCode::SystemError, remark);
     }
     let filter = filter((&broker.consumers, &broker.filters), config, header, &group)?;
-    Ok((group, filter))
+    Ok((topic, group, filter))
 }
 
 /// Creates the consumer group of a pull, or returns the refusal if that is not allowed. Blocks on

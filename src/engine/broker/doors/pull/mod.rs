@@ -17,7 +17,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::blocking::run_blocking;
-use crate::engine::broker::operations::policies::limits::{account_of, for_receiving};
+use crate::engine::broker::operations::policies::limits::{account_of, for_pulling};
 use crate::engine::broker::operations::read_checks::{NotServed, check, create_group, read_limits};
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::broker::parts::waiting::long_poll::{HeldPull, refuse, refuse_all};
@@ -125,7 +125,7 @@ fn run(
     let header: PullMessageHeader<'_> = frame.header()?;
     broker.long_polls.check_open()?;
     let config = broker.config();
-    let (group, filter) = check(broker, &config, &header, connection.peer())?;
+    let (topic_config, group, filter) = check(broker, &config, &header, connection.peer())?;
     let (topic, queue, group_name) = (&*header.topic, header.queue_id, &*header.consumer_group);
     check_not_moved(broker, &header)?;
     let is_first = attempt == Attempt::First;
@@ -134,7 +134,7 @@ fn run(
             broker.offsets.advance(group_name, topic, queue, header.commit_offset);
         }
     };
-    let meter = for_receiving(broker, (topic, group_name), account_of(broker, frame).as_deref());
+    let meter = for_pulling(broker, (&topic_config, &group), account_of(broker, frame).as_deref());
     if meter.has_limits()
         && header.queue_offset < broker.store.max_offset(topic, queue)
         && let Some(debt) = meter.pause()

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::limiters::Meter;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::policy::{
     ACCOUNT_LIMITS, Attributes, Limit, Owner, OwnerKind, Rate, is_policy, policies_in,
 };
@@ -26,6 +27,20 @@ pub fn for_sending(broker: &Broker, topic: &TopicConfig, account: Option<&str>) 
     // A consumer returns a failed message in this way.
     let account = account.filter(|_| !name.starts_with(RETRY_TOPIC_PREFIX));
     meter(broker, own.as_slice(), account, Rate::SENDING)
+}
+
+/// Like [`for_receiving`], without any lookup if there can be no limit.
+pub fn for_pulling(
+    broker: &Broker,
+    (topic, group): (&TopicConfig, &SubscriptionGroupConfig),
+    account: Option<&str>,
+) -> Meter {
+    if account.is_none()
+        && !topic.attributes.keys().chain(group.attributes.keys()).any(|name| is_policy(name))
+    {
+        return Meter::default();
+    }
+    for_receiving(broker, (&topic.topic_name, &group.group_name), account)
 }
 
 pub fn for_receiving(

@@ -211,7 +211,7 @@ pub async fn admit(
         created.map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))??;
         checked = check();
     }
-    checked.map_err(|reason| match reason {
+    checked.map(|(_, group, filter)| (group, filter)).map_err(|reason| match reason {
         NotServed::Refused(refusal) => refusal,
         _ => Reply::refuse(ResponseCode::SubscriptionGroupNotExist, "the group was deleted"),
     })
