@@ -54,8 +54,9 @@ final class Parity extends Comparison {
         try (Received r = env.consumer(online, topic, "TagP || TagQ")) {
             r.await(3);
             env.committed(online, topic, 2, 3);
-            topics(topic);
+            // First, because the broker counts only the last minute.
             figures(topic);
+            topics(topic);
             messages(topic, sent, stored);
             groups(topic, online, gone);
             members(online);
