@@ -83,6 +83,20 @@ fn log_files(root: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_master_remembers_a_slave_that_was_connected_for_a_moment() {
+    let root = tempfile::tempdir().unwrap();
+    let master = TestBroker::start(root.path(), "").await;
+    store(&master, 0..1);
+    let mut slave = TcpStream::connect(master.replication_address()).await.unwrap();
+    slave.write_i64(0).await.unwrap();
+    assert_eq!(slave.read_i64().await.unwrap(), 0);
+    drop(slave);
+    master.broker.stop().await;
+    let health = std::fs::read_to_string(root.path().join("health")).unwrap();
+    assert!(health.contains(r#""copies":1"#), "{health}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_slave_is_a_copy_through_restarts_of_both() {
     let (root, slave_root) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut master = TestBroker::start(root.path(), "").await;

@@ -229,6 +229,8 @@ async fn transfer(
         writing.shutdown().await?;
         return Err(Parting::OutOfRange { asked, min, max });
     }
+    // From the first byte on, damage must wait for this copy.
+    shared.store.mender().repair.notes.raise_copies(1);
     row.link.lock().next = at;
     let mut warm_to = at;
     let mut last_write = Instant::now();

@@ -119,6 +119,12 @@ impl NotesFile {
         !self.expects_copies && self.get().copies == 0
     }
 
+    /// Notes that at least `copies` other brokers have the log.
+    pub fn raise_copies(&self, copies: usize) {
+        let mut notes = self.get();
+        notes.copies = notes.copies.max(copies);
+    }
+
     pub fn exists(&self) -> bool {
         self.saved.lock().is_some()
     }

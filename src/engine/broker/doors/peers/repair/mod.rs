@@ -89,8 +89,7 @@ async fn count_copies(broker: &Broker) {
     }
     // A slave can have two connections for a moment.
     let copies = if seen == 1 { 1 } else { registered(broker).await.len().max(1) };
-    let mut notes = notes.get();
-    notes.copies = notes.copies.max(copies);
+    notes.raise_copies(copies);
 }
 
 /// The addresses of the other brokers with this name, as far as the name servers know them.
