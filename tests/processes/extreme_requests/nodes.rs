@@ -87,16 +87,16 @@ impl Nodes {
         let last = i32::try_from(requests.len()).unwrap();
         let is_answered = |request: &&Request| !MAYBE_UNANSWERED.contains(&request.code);
         let expected = requests.iter().filter(is_answered).count() + 1;
+        let frames = (0..).zip(requests).map(|(id, request)| request.encode(id, false));
+        let frames: Vec<_> = frames.chain([Request::bare(LAST).encode(last, false)]).collect();
         let mut accepted = 0;
         for port in [self.broker_port, self.namesrv_port] {
             let mut stream = connect(port);
             let mut reading = BufReader::new(stream.try_clone().unwrap());
             std::thread::scope(|scope| {
                 scope.spawn(|| {
-                    let last = Request::bare(LAST).encode(last, false);
-                    let frames = (0..).zip(requests).map(|(id, request)| request.encode(id, false));
                     // The node may close the connection; the other thread handles that.
-                    let _ = frames.chain([last]).try_for_each(|frame| stream.write_all(&frame));
+                    let _ = frames.iter().try_for_each(|frame| stream.write_all(frame));
                 });
                 let mut answers = 0;
                 while answers < expected {
