@@ -8,6 +8,8 @@ use rmq::engine::protocol::names::QueueId;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Frame;
 use rmq::engine::remoting::frame::Request;
+use rmq::engine::store::Moment;
+use rmq::engine::util::clock::TimestampMs;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -29,7 +31,7 @@ pub struct Shop {
     pub peer: Peer,
 }
 
-const SMALL: &str = "mappedFileSizeCommitLog=131072\ncleanResourceInterval=20\n";
+pub const SMALL: &str = "mappedFileSizeCommitLog=131072\ncleanResourceInterval=20\n";
 
 impl Shop {
     pub async fn open(more: &str) -> Self {
@@ -150,6 +152,34 @@ async fn a_message_that_was_acknowledged_out_of_order_is_not_lost() {
     shop.expire().await;
     expect(&shop.peer, &["4 expired!"]).await;
     shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_longer_log_takes_back_only_what_the_group_has_not_passed() {
+    for (has_passed, ledger) in [(false, &[][..]), (true, &["5 expired!"])] {
+        let shop = Shop::open("").await;
+        shop.fill(FIRST, 5).await;
+        shop.pop(1).await;
+        (0..3).for_each(|_| _ = shop.running.store("Filler", 0, &[0; 100_000], ""));
+        shop.fill(FIRST, 1).await;
+        let first = shop.root.path().join("commitlog/00000000000000000000");
+        let (store, copy) = (&shop.running.broker.store, std::fs::read(&first).unwrap());
+        std::fs::File::open(&first).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        tokio::task::block_in_place(|| store.clean(Moment { time: TimestampMs::now(), hour: 4 }))
+            .unwrap();
+        expect(&shop.peer, &["5 expired!"]).await;
+        if has_passed {
+            shop.pop(1).await;
+        }
+        shop.running.broker.stop().await;
+        // Like a failover to a member that has cleaned less.
+        std::fs::write(first, copy).unwrap();
+        std::fs::remove_dir_all(shop.root.path().join("consumequeue")).unwrap();
+        let shop = shop.restart("").await;
+        assert_eq!(shop.running.stored("T", 0).len(), 6);
+        expect(&shop.peer, ledger).await;
+        shop.running.broker.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

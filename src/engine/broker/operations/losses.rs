@@ -11,6 +11,7 @@ use crate::engine::broker::operations::progress::{
     has_unsubscribed, is_of_users, oldest_unfinished,
 };
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
+use crate::engine::broker::parts::pop::cursor::Cursor;
 use crate::engine::protocol::bodies::policy::retention_of;
 use crate::engine::protocol::bodies::survey::{Loss, LossCause};
 use crate::engine::protocol::message::record::Record;
@@ -88,10 +89,7 @@ impl<'b> Bookkeeper<'b> {
         if offsets.is_empty() || !self.keeps_book_of(group) {
             return;
         }
-        let cursor = broker
-            .pops
-            .get(topic, group)
-            .and_then(|own| own.inspect(&broker.offsets, queue, Clone::clone));
+        let cursor = self.cursor(place);
         let unfinished = |part: Range<QueueOffset>| match &cursor {
             Some(cursor) => cursor.unfinished_in(part),
             None => part.end.since(part.start),
@@ -103,6 +101,10 @@ impl<'b> Bookkeeper<'b> {
         if messages > 0 {
             tracing::warn!(group, topic, %queue, messages, cause = cause.name(), "a consumer group does not get messages");
         }
+    }
+
+    fn cursor(self, (group, topic, queue): GroupQueue<'_>) -> Option<Cursor> {
+        self.0.pops.get(topic, group)?.inspect(&self.0.offsets, queue, Clone::clone)
     }
 
     fn keeps_book_of(self, group: &str) -> bool {
@@ -173,11 +175,12 @@ impl<'b> Bookkeeper<'b> {
             let min = store.min_offset(topic, queue);
             // A crash can also undo a move.
             let causes = [LossCause::Expired, LossCause::Skipped, LossCause::Purged];
-            offsets.losses.take_back(
-                place,
-                &causes,
-                oldest_unfinished(offsets, store, place).max(min),
-            );
+            // An open message holds the committed offset back while the cursor passes lost ones.
+            let from = match self.cursor(place) {
+                Some(cursor) => cursor.unfinished_from(),
+                None => oldest_unfinished(offsets, store, place),
+            };
+            offsets.losses.take_back(place, &causes, from.max(min));
             if self.0.topics.get(topic).is_some_and(|own| retention_of(&own.attributes).is_none()) {
                 self.count(place, LossCause::Purged, QueueOffset(0)..store.purged_to(topic, queue));
             }

@@ -21,6 +21,13 @@ impl Cursor {
                 as i64
     }
 
+    /// The offset from which on the group has passed no message.
+    pub fn unfinished_from(&self) -> QueueOffset {
+        let newest_first = self.open().keys().rev().zip(1..);
+        let without_gap = newest_first.take_while(|(at, behind)| at.plus(*behind) == self.next());
+        without_gap.last().map_or(self.next(), |(at, _)| *at)
+    }
+
     /// The connection for which the oldest open message stays invisible.
     pub fn first_owner(&self) -> Option<ClientId> {
         self.open().first_key_value()?.1.recipient.owner.clone()
