@@ -1,21 +1,30 @@
 //! Tests that purged messages are out of reach. The model tests add crashes and failovers.
 
 use rmq::engine::protocol::message::received::decode_records;
+use rmq::engine::protocol::names::QueueId;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 use rmq::engine::store::Moment;
 use rmq::engine::util::clock::TimestampMs;
 use serde_json::{Value, json};
 
-use crate::broker::losses::{FIRST, SECOND, Shop, expect};
-use crate::broker::support::consumer;
+use crate::broker::losses::{FIRST, SECOND, SMALL, Shop, expect};
+use crate::broker::replication::slave_of;
+use crate::broker::support::{Peer, TestBroker, consumer};
 use crate::support::requests::{
     commit, create_topic, field, pull, pulled, purge, request, send, set_policy,
 };
+use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
 
 fn offsets(shop: &Shop, (topic, id): (&str, i32)) -> Vec<i64> {
     shop.running.stored(topic, id).iter().map(|message| message.queue_offset.0).collect()
+}
+
+async fn misses_purges(peer: &Peer) -> bool {
+    let figures = peer.call(Request::bare(RequestCode::GetBrokerRuntimeInfo)).await;
+    assert_eq!(figures.code, 0, "{:?}", figures.remark);
+    String::from_utf8_lossy(figures.body()).contains("purgesMissed")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,6 +131,26 @@ async fn a_purge_spares_a_new_topic_whose_predecessor_apache_has_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_purge_reaches_a_queue_that_is_written_after_its_note() {
+    let (shop, root) = (Shop::open("").await, tempfile::tempdir().unwrap());
+    let role = slave_of(&shop.running.replication_address());
+    let slave = TestBroker::start(root.path(), &format!("{SMALL}{role}")).await;
+    let obstacle = root.path().join("consumequeue/T");
+    std::fs::create_dir_all(obstacle.parent().unwrap()).unwrap();
+    std::fs::write(&obstacle, "").unwrap();
+    shop.fill(FIRST, 3).await;
+    shop.ok(purge("topic=T,offset=2")).await;
+    let (peer, mut wait) = (Peer::new(&slave.address), Wait::begin());
+    while !misses_purges(&peer).await {
+        wait.sleep("the slave reports that the purge has to wait").await;
+    }
+    std::fs::remove_file(obstacle).unwrap();
+    until("the slave purges", || slave.broker.store.min_offset("T", QueueId(0)).0 == 2).await;
+    slave.broker.stop().await;
+    shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_log_file_goes_early_only_when_all_its_messages_are_purged() {
     let shop = Shop::open("").await;
     shop.fill(SECOND, 1).await;
@@ -152,8 +181,7 @@ async fn a_note_of_format_1_is_followed_and_an_unknown_one_is_reported() {
         shop.running.store("rmq_sys_purges", 0, note.as_bytes(), "");
         shop = shop.restart("").await;
         assert_eq!(offsets(&shop, FIRST), [1, 2]);
-        let figures = shop.ok(Request::bare(RequestCode::GetBrokerRuntimeInfo)).await;
-        assert_eq!(String::from_utf8_lossy(figures.body()).contains("purgesMissed"), format == 2);
+        assert_eq!(misses_purges(&shop.peer).await, format == 2);
     }
     shop.running.broker.stop().await;
 }

@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,8 @@ use crate::engine::protocol::names::{
 const FORMAT: u32 = 1;
 /// Of the notes of retention, only this many count. Their writer repeats what older ones say.
 pub const RETENTION_NOTES: i64 = 1024;
+/// Longest wait until the dispatcher ends its round.
+const ROUND: Duration = Duration::from_millis(500);
 
 /// Who purges. The number is the queue of the notes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,11 +131,11 @@ impl Store {
         before: &dyn Fn(Purger, &[Purge]),
     ) -> Result<(), StoreError> {
         let (_following, mut result) = (self.queues.purged.following.lock(), Ok(()));
-        if self.queues.are_incomplete.load(Ordering::Acquire) && self.has_new_purges() {
-            result = Err(Fault::Rebuilding.reading(self.queues.files.root()));
-        }
         for purger in [Purger::Operator, Purger::Retention] {
             let notes = self.new_notes(purger);
+            if !notes.is_empty() && !self.queues_reach_notes(purger) {
+                result = Err(Fault::Rebuilding.reading(self.queues.files.root()));
+            }
             // The newest note leaves little to do for the older ones.
             for offset in notes.clone().rev().map(QueueOffset) {
                 result = result.and(self.follow_note(purger, offset, before));
@@ -143,6 +146,14 @@ impl Store {
         }
         self.queues.purged.has_failed.store(result.is_err(), Ordering::Release);
         result
+    }
+
+    /// Whether all records before the readable notes are in their queues. The dispatcher writes the queues
+    /// of a round one by one, and goes on when one of them fails. Blocks.
+    fn queues_reach_notes(&self, purger: Purger) -> bool {
+        let notes = self.find_queue(PURGE_TOPIC, purger.queue());
+        !self.queues.are_incomplete.load(Ordering::Acquire)
+            && notes.is_none_or(|notes| self.dispatched.wait_for(notes.physical_end(), ROUND))
     }
 
     fn follow_note(
