@@ -31,6 +31,7 @@ pub struct Shop {
     pub peer: Peer,
 }
 
+const FIRST_FILE: &str = "commitlog/00000000000000000000";
 pub const SMALL: &str = "mappedFileSizeCommitLog=131072\ncleanResourceInterval=20\n";
 
 impl Shop {
@@ -81,6 +82,27 @@ impl Shop {
             wait.sleep("the messages expire").await;
         }
         self.ok(keep(72)).await;
+    }
+
+    /// Deletes only the first log file. Returns its content.
+    pub fn expire_first_file(&self) -> Vec<u8> {
+        (0..3).for_each(|_| _ = self.running.store("Filler", 0, &[0; 100_000], ""));
+        self.running.dispatched();
+        let (store, path) = (&self.running.broker.store, self.root.path().join(FIRST_FILE));
+        let content = std::fs::read(&path).unwrap();
+        std::fs::File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        tokio::task::block_in_place(|| store.clean(Moment { time: TimestampMs::now(), hour: 4 }))
+            .unwrap();
+        assert_eq!(store.min_physical_offset().0, content.len() as i64);
+        content
+    }
+
+    /// Like a failover to a member that has cleaned less.
+    pub async fn with_first_file(self, content: &[u8]) -> Self {
+        self.running.broker.stop().await;
+        std::fs::write(self.root.path().join(FIRST_FILE), content).unwrap();
+        std::fs::remove_dir_all(self.root.path().join("consumequeue")).unwrap();
+        self.restart("").await
     }
 
     pub async fn pop(&self, count: i32) -> Frame {
@@ -160,22 +182,13 @@ async fn a_longer_log_takes_back_only_what_the_group_has_not_passed() {
         let shop = Shop::open("").await;
         shop.fill(FIRST, 5).await;
         shop.pop(1).await;
-        (0..3).for_each(|_| _ = shop.running.store("Filler", 0, &[0; 100_000], ""));
+        let file = shop.expire_first_file();
         shop.fill(FIRST, 1).await;
-        let first = shop.root.path().join("commitlog/00000000000000000000");
-        let (store, copy) = (&shop.running.broker.store, std::fs::read(&first).unwrap());
-        std::fs::File::open(&first).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-        tokio::task::block_in_place(|| store.clean(Moment { time: TimestampMs::now(), hour: 4 }))
-            .unwrap();
         expect(&shop.peer, &["5 expired!"]).await;
         if has_passed {
             shop.pop(1).await;
         }
-        shop.running.broker.stop().await;
-        // Like a failover to a member that has cleaned less.
-        std::fs::write(first, copy).unwrap();
-        std::fs::remove_dir_all(shop.root.path().join("consumequeue")).unwrap();
-        let shop = shop.restart("").await;
+        let shop = shop.with_first_file(&file).await;
         assert_eq!(shop.running.stored("T", 0).len(), 6);
         expect(&shop.peer, ledger).await;
         shop.running.broker.stop().await;

@@ -107,7 +107,8 @@ fn plan(
             by_time.into_iter().chain(*offset).fold(store.max_offset(topic, id), Ord::min),
         ));
     }
-    starts.retain(|(id, start)| *start > store.min_offset(topic, *id));
+    // Other copies can still have the messages that this one has cleaned.
+    starts.retain(|(id, start)| *start > store.purged_to(topic, *id));
     let waiting_before = match timestamp {
         // A waiting message has no offset in its queue yet.
         _ if queue_id.is_some() || offset.is_some() => PhysicalOffset(0),
