@@ -226,7 +226,12 @@ impl Expected {
     }
 
     pub fn forget_missed(&mut self, group: Group) {
-        self.0.iter_mut().for_each(|message| _ = message.missed.remove(&group));
+        self.forget_missed_in(group, |_, _| true);
+    }
+
+    pub fn forget_missed_in(&mut self, group: Group, is_meant: impl Fn(&str, QueueId) -> bool) {
+        let meant = self.0.iter_mut().filter(|message| is_meant(message.topic, message.queue));
+        meant.for_each(|message| _ = message.missed.remove(&group));
     }
 
     /// Checks and notes one answer to a consumer that acknowledges each message.

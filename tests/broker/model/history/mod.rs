@@ -246,7 +246,7 @@ impl History {
         self.check_cleaning(step)?;
         loop {
             let start = self.machine.running.broker.store.min_physical_offset();
-            let checked = self.check().await;
+            let checked = self.check(step).await;
             // While the disk is full, files can be deleted between the looks at the queues and at the offsets.
             if start == self.machine.running.broker.store.min_physical_offset() {
                 return checked.map_err(|finding| format!("after {step:?}: {finding}"));
@@ -331,7 +331,7 @@ impl History {
     }
 
     /// Waits for the messages that are due, and compares queues and offsets with the model.
-    async fn check(&mut self) -> Result<(), Finding> {
+    async fn check(&mut self, step: Step) -> Result<(), Finding> {
         let (began, running) = (Instant::now(), &self.machine.running);
         loop {
             let mut copies = BTreeMap::<usize, Vec<_>>::new();
@@ -370,6 +370,12 @@ impl History {
         }
         for group in GROUPS {
             self.check_offsets(group).await?;
+            if matches!(step, Step::Promote | Step::Member(_)) {
+                // A new master cannot tell where a group would have begun a queue without an offset.
+                self.expected.forget_missed_in(group, |topic, queue| {
+                    running.broker.offsets.get(&group.name(), topic, queue).is_none()
+                });
+            }
             self.expected.accounted_for(group, &survey(&self.machine.peer, &group.name()).await)?;
         }
         Ok(())
