@@ -226,12 +226,22 @@ impl Expected {
     }
 
     pub fn forget_missed(&mut self, group: Group) {
-        self.forget_missed_in(group, |_, _| true);
+        self.0.iter_mut().for_each(|message| _ = message.missed.remove(&group));
     }
 
-    pub fn forget_missed_in(&mut self, group: Group, is_meant: impl Fn(&str, QueueId) -> bool) {
-        let meant = self.0.iter_mut().filter(|message| is_meant(message.topic, message.queue));
-        meant.for_each(|message| _ = message.missed.remove(&group));
+    /// Notes that no loss before `log_start` can be counted where a group `lacks_offset`.
+    pub fn cleaned_uncounted(
+        &mut self,
+        log_start: PhysicalOffset,
+        lacks_offset: impl Fn(Group, &str, QueueId) -> bool,
+    ) {
+        for m in self.0.iter_mut().filter(|m| m.copies.iter().any(|(_, at)| *at < log_start)) {
+            for group in GROUPS {
+                if lacks_offset(group, m.topic, m.queue) && !m.kept_for.contains(&group) {
+                    m.set(group, Claim::Free);
+                }
+            }
+        }
     }
 
     /// Checks and notes one answer to a consumer that acknowledges each message.

@@ -187,6 +187,11 @@ impl History {
         slave.restart(Stop::Kill).await;
         mem::replace(&mut self.machine, slave).running.broker.stop().await;
         self.expected.crashed();
+        // The same goes for the offsets that groups have got in added queues.
+        let broker = &self.machine.running.broker;
+        self.expected.cleaned_uncounted(broker.store.min_physical_offset(), |group, topic, id| {
+            broker.offsets.get(&group.name(), topic, id).is_none()
+        });
         for topic in TOPICS {
             self.update_topic(topic).await?;
         }
@@ -246,7 +251,7 @@ impl History {
         self.check_cleaning(step)?;
         loop {
             let start = self.machine.running.broker.store.min_physical_offset();
-            let checked = self.check(step).await;
+            let checked = self.check().await;
             // While the disk is full, files can be deleted between the looks at the queues and at the offsets.
             if start == self.machine.running.broker.store.min_physical_offset() {
                 return checked.map_err(|finding| format!("after {step:?}: {finding}"));
@@ -331,7 +336,7 @@ impl History {
     }
 
     /// Waits for the messages that are due, and compares queues and offsets with the model.
-    async fn check(&mut self, step: Step) -> Result<(), Finding> {
+    async fn check(&mut self) -> Result<(), Finding> {
         let (began, running) = (Instant::now(), &self.machine.running);
         loop {
             let mut copies = BTreeMap::<usize, Vec<_>>::new();
@@ -370,12 +375,6 @@ impl History {
         }
         for group in GROUPS {
             self.check_offsets(group).await?;
-            if matches!(step, Step::Promote | Step::Member(_)) {
-                // A new master cannot tell where a group would have begun a queue without an offset.
-                self.expected.forget_missed_in(group, |topic, queue| {
-                    running.broker.offsets.get(&group.name(), topic, queue).is_none()
-                });
-            }
             self.expected.accounted_for(group, &survey(&self.machine.peer, &group.name()).await)?;
         }
         Ok(())
