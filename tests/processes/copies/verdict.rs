@@ -37,12 +37,17 @@ fn places(all: &BTreeMap<Place, Queue>, topic: &str, name: &str) -> Vec<(usize, 
         .collect()
 }
 
-/// A timer that ends during a copy can be delivered twice, and in any order.
-fn is_exact(name: &str) -> bool {
-    !name.starts_with("soon")
-}
-
 impl Verdict<'_> {
+    /// A timer that ends during a copy can be delivered twice, and in any order. A message that has
+    /// expired in the source and was copied back to it can be copied again, and then stays double.
+    fn is_exact(&self, topic: &'static str, queue: &Queue, name: &str) -> bool {
+        let has_expired = |side: &Side| side.expired.contains(&(topic, name.to_owned()));
+        let times = queue.messages.iter().filter(|own| label(own) == name).count();
+        let has_returned =
+            (times > 0 && has_expired(self.source)) || (times > 1 && has_expired(self.target));
+        !(name.starts_with("soon") || has_returned)
+    }
+
     /// Panics at the first finding. Returns the offsets of the source.
     pub fn check(&self) -> Carried {
         let (timers, copied) = (self.source.waiting(), self.target.waiting());
@@ -67,6 +72,7 @@ impl Verdict<'_> {
     }
 
     fn check_messages(&self, place: &Place, queue: &Queue, target: &BTreeMap<Place, Queue>) {
+        let is_exact = |name: &str| self.is_exact(place.0, queue, name);
         let mut last: Option<(usize, i64)> = None;
         for name in queue.messages.iter().map(label) {
             let found = places(target, place.0, name);
@@ -101,7 +107,8 @@ impl Verdict<'_> {
             assert!(is_served, "{group} skips {name} of {place:?}");
         }
         let consumed_there = consumed_there.into_iter().filter(|_| self.groups_have_moved);
-        for name in consumed.into_iter().chain(consumed_there).filter(|name| is_exact(name)) {
+        let is_exact = |name: &&str| self.is_exact(topic, queue, name);
+        for name in consumed.into_iter().chain(consumed_there).filter(is_exact) {
             let is_named = self.warnings.contains(group);
             assert!(!gets.contains(name) || is_named, "{group} repeats {name} of {place:?}");
         }
