@@ -205,17 +205,16 @@ async fn while_busy<F: Future<Output = Result<SendResult>>>(
 ) -> Result<SendResult> {
     let mut pauses = BUSY_PAUSES_MS.into_iter().map(Duration::from_millis);
     loop {
-        match (attempt().await, pauses.next()) {
-            (Err(error), _) if error.to_string().contains(RATE_LIMIT) => {
+        match attempt().await {
+            Err(error) if error.to_string().contains(RATE_LIMIT) => {
                 tokio::time::sleep(LIMIT_PAUSE).await
             }
-            (Err(error), Some(pause))
-                if error.response_code() == Some(ResponseCode::SystemBusy) =>
-            {
+            Err(error) if error.response_code() == Some(ResponseCode::SystemBusy) => {
+                let Some(pause) = pauses.next() else { return Err(error) };
                 tracing::debug!(%error, ?pause, "the broker is busy");
                 tokio::time::sleep(pause).await;
             }
-            (result, _) => return result,
+            result => return result,
         }
     }
 }
@@ -275,4 +274,29 @@ fn is_about_batch(error: &ClientError) -> bool {
     let code = error.response_code();
     matches!(code, Some(ResponseCode::MessageIllegal | ResponseCode::RequestCodeNotSupported))
         || matches!(error, ClientError::IllegalMessage { .. })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::{BUSY_PAUSES_MS, ClientError, RATE_LIMIT, ResponseCode, while_busy};
+    use crate::engine::protocol::request::table::RequestCode;
+
+    #[tokio::test(start_paused = true)]
+    async fn refusals_by_a_limit_leave_all_attempts_for_a_busy_broker() {
+        let (attempts, limited) = (Cell::new(0), 50);
+        let refuse = || async {
+            attempts.set(attempts.get() + 1);
+            Err(ClientError::Broker {
+                request: RequestCode::SendMessage,
+                code: ResponseCode::SystemBusy,
+                remark: if attempts.get() <= limited { RATE_LIMIT } else { "busy" }.to_owned(),
+                broker: None,
+                address: String::new(),
+            })
+        };
+        assert!(while_busy(refuse).await.is_err());
+        assert_eq!(attempts.get(), limited + BUSY_PAUSES_MS.len() + 1);
+    }
 }
