@@ -120,11 +120,10 @@ impl Unit {
 
     /// The unit's bytes.
     pub fn encode(&self) -> [u8; UNIT_LEN] {
-        let mut out = [0; UNIT_LEN];
-        out[..8].copy_from_slice(&self.physical_offset.0.to_be_bytes());
-        out[8..12].copy_from_slice(&self.size.to_be_bytes());
-        out[12..].copy_from_slice(&self.tags_code.to_be_bytes());
-        out
+        let [p0, p1, p2, p3, p4, p5, p6, p7] = self.physical_offset.0.to_be_bytes();
+        let [s0, s1, s2, s3] = self.size.to_be_bytes();
+        let [t0, t1, t2, t3, t4, t5, t6, t7] = self.tags_code.to_be_bytes();
+        [p0, p1, p2, p3, p4, p5, p6, p7, s0, s1, s2, s3, t0, t1, t2, t3, t4, t5, t6, t7]
     }
 
     /// The unit in `bytes`.
@@ -488,12 +487,11 @@ pub struct IndexEntry {
 impl IndexEntry {
     /// The entry's bytes.
     pub fn encode(&self) -> [u8; INDEX_ENTRY_LEN] {
-        let mut out = [0; INDEX_ENTRY_LEN];
-        out[..4].copy_from_slice(&self.key_hash.to_be_bytes());
-        out[4..12].copy_from_slice(&self.physical_offset.0.to_be_bytes());
-        out[12..16].copy_from_slice(&self.seconds.to_be_bytes());
-        out[16..].copy_from_slice(&self.previous.to_be_bytes());
-        out
+        let [h0, h1, h2, h3] = self.key_hash.to_be_bytes();
+        let [p0, p1, p2, p3, p4, p5, p6, p7] = self.physical_offset.0.to_be_bytes();
+        let [s0, s1, s2, s3] = self.seconds.to_be_bytes();
+        let [v0, v1, v2, v3] = self.previous.to_be_bytes();
+        [h0, h1, h2, h3, p0, p1, p2, p3, p4, p5, p6, p7, s0, s1, s2, s3, v0, v1, v2, v3]
     }
 
     /// The entry in `bytes`.

@@ -379,7 +379,11 @@ impl OffsetMessageIds {
                 ids.push(',');
             }
             ids.push_str(&self.host);
-            let digits = offset.0.to_be_bytes().map(hex_pair);
+            // Without link-time optimisation, `array::map` can cost two calls for each byte.
+            let (bytes, mut digits) = (offset.0.to_be_bytes(), [[0; 2]; 8]);
+            for at in 0..8 {
+                digits[at] = hex_pair(bytes[at]);
+            }
             ids.push_str(std::str::from_utf8(digits.as_flattened()).unwrap_or_default());
         }
         ids

@@ -21,12 +21,16 @@ pub fn account_of<'f>(broker: &Broker, request: &'f Frame) -> Option<Cow<'f, str
     request.fields().get(ACCESS_KEY).ok()?
 }
 
-pub fn for_sending(broker: &Broker, topic: &TopicConfig, account: Option<&str>) -> Meter {
+/// `None` if there can be no limit, which needs no lookup.
+#[inline]
+pub fn for_sending(broker: &Broker, topic: &TopicConfig, account: Option<&str>) -> Option<Meter> {
+    if account.is_none() && !topic.attributes.keys().any(|name| is_policy(name)) {
+        return None;
+    }
     let name = &*topic.topic_name;
-    let own = (!topic.attributes.is_empty()).then_some((OwnerKind::Topic, name));
     // A consumer returns a failed message in this way.
     let account = account.filter(|_| !name.starts_with(RETRY_TOPIC_PREFIX));
-    meter(broker, own.as_slice(), account, Rate::SENDING)
+    Some(meter(broker, &[(OwnerKind::Topic, name)], account, Rate::SENDING))
 }
 
 /// Like [`for_receiving`], without any lookup if there can be no limit.

@@ -132,6 +132,7 @@ impl<'b, R> Sends<'b, R> {
         let send = accept((&self.broker.topics, &self.broker.groups), &self.config, send)?;
         let meter = limits::for_sending(self.broker, &send.topic, terms.account);
         if terms.may_be_refused
+            && let Some(meter) = &meter
             && let Some(remark) = meter.refusal()
         {
             return Ok(Pace::Refused(remark));
@@ -159,8 +160,10 @@ impl<'b, R> Sends<'b, R> {
         }
         let recall_handle =
             (*topic == *TIMER_TOPIC && !send.is_batch).then(|| self.recall_handle(&send)).flatten();
-        meter.charge(entries.len(), self.body_bytes);
-        let pause = meter.pause();
+        let pause = meter.and_then(|meter| {
+            meter.charge(entries.len(), self.body_bytes);
+            meter.pause()
+        });
         self.waiting.push(Waiting {
             hold: pause.map(|pause| pause.min(LONGEST_HOLD)),
             recall_handle,
