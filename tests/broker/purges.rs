@@ -152,14 +152,20 @@ async fn a_purge_reaches_a_queue_that_is_written_after_its_note() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_purge_takes_what_only_another_copy_still_has() {
-    let shop = Shop::open("").await;
-    shop.fill(FIRST, 2).await;
-    shop.fill(SECOND, 1).await;
-    let file = shop.expire_first_file();
-    shop.ok(purge("topic=T,queueId=0")).await;
-    let shop = shop.with_first_file(&file).await;
-    assert_eq!((offsets(&shop, FIRST), offsets(&shop, SECOND)), (vec![], vec![0]));
-    shop.running.broker.stop().await;
+    for (bound, left) in [("", &[][..]), (",timestamp=1", &[2]), (",offset=1", &[1, 2])] {
+        let shop = Shop::open("").await;
+        shop.fill(FIRST, 2).await;
+        shop.fill(SECOND, 1).await;
+        let file = shop.expire_first_file();
+        if !left.is_empty() {
+            shop.fill(FIRST, 1).await;
+        }
+        shop.ok(purge(&format!("topic=T,queueId=0{bound}"))).await;
+        let shop = shop.with_first_file(&file).await;
+        assert_eq!(offsets(&shop, FIRST), left, "{bound}");
+        assert_eq!(offsets(&shop, SECOND), [0]);
+        shop.running.broker.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -107,7 +107,8 @@ fn plan(
             by_time.into_iter().chain(*offset).fold(store.max_offset(topic, id), Ord::min),
         ));
     }
-    // Other copies can still have the messages that this one has cleaned.
+    // Other copies can still have the messages that this one has cleaned. Their times are unknown
+    // here, so a purge by time takes all of them.
     starts.retain(|(id, start)| *start > store.purged_to(topic, *id));
     let waiting_before = match timestamp {
         // A waiting message has no offset in its queue yet.
