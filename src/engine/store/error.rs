@@ -106,6 +106,8 @@ pub(super) enum Fault {
     AwaitsRepair(PhysicalOffset),
     #[error("the consume queue is being rebuilt from the commit log")]
     Rebuilding,
+    #[error("the consume queues lag behind the commit log")]
+    QueuesBehind,
     #[error("the message index is incomplete, and is being rebuilt")]
     IndexBehind,
     #[error("another program has removed the file")]

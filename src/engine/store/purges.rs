@@ -24,8 +24,8 @@ use crate::engine::protocol::names::{
 const FORMAT: u32 = 1;
 /// Of the notes of retention, only this many count. Their writer repeats what older ones say.
 pub const RETENTION_NOTES: i64 = 1024;
-/// Longest wait until the dispatcher ends its round.
-const ROUND: Duration = Duration::from_millis(500);
+/// Longest wait until the records before a note are in their queues.
+const DISPATCH: Duration = Duration::from_millis(500);
 
 /// Who purges. The number is the queue of the notes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,7 +134,7 @@ impl Store {
         for purger in [Purger::Operator, Purger::Retention] {
             let notes = self.new_notes(purger);
             if !notes.is_empty() && !self.queues_reach_notes(purger) {
-                result = Err(Fault::Rebuilding.reading(self.queues.files.root()));
+                result = Err(Fault::QueuesBehind.reading(self.queues.files.root()));
             }
             // The newest note leaves little to do for the older ones.
             for offset in notes.clone().rev().map(QueueOffset) {
@@ -153,7 +153,7 @@ impl Store {
     fn queues_reach_notes(&self, purger: Purger) -> bool {
         let notes = self.find_queue(PURGE_TOPIC, purger.queue());
         !self.queues.are_incomplete.load(Ordering::Acquire)
-            && notes.is_none_or(|notes| self.dispatched.wait_for(notes.physical_end(), ROUND))
+            && notes.is_none_or(|notes| self.dispatched.wait_for(notes.physical_end(), DISPATCH))
     }
 
     fn follow_note(
