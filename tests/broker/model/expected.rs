@@ -229,7 +229,7 @@ impl Expected {
         self.0.iter_mut().for_each(|message| _ = message.missed.remove(&group));
     }
 
-    /// Notes that no loss before `log_start` can be counted where a group `lacks_offset`.
+    /// Allows a group to miss the messages before `log_start`, uncounted, in queues where it has no offset.
     pub fn cleaned_uncounted(
         &mut self,
         log_start: PhysicalOffset,

@@ -89,7 +89,7 @@ impl<'b> Bookkeeper<'b> {
         if offsets.is_empty() || !self.keeps_book_of(group) {
             return;
         }
-        let cursor = self.cursor(place);
+        let cursor = self.inspect(place, Cursor::clone);
         let unfinished = |part: Range<QueueOffset>| match &cursor {
             Some(cursor) => cursor.unfinished_in(part),
             None => part.end.since(part.start),
@@ -103,8 +103,12 @@ impl<'b> Bookkeeper<'b> {
         }
     }
 
-    fn cursor(self, (group, topic, queue): GroupQueue<'_>) -> Option<Cursor> {
-        self.0.pops.get(topic, group)?.inspect(&self.0.offsets, queue, Clone::clone)
+    fn inspect<T>(
+        self,
+        (group, topic, queue): GroupQueue<'_>,
+        read: fn(&Cursor) -> T,
+    ) -> Option<T> {
+        self.0.pops.get(topic, group)?.inspect(&self.0.offsets, queue, read)
     }
 
     fn keeps_book_of(self, group: &str) -> bool {
@@ -176,10 +180,9 @@ impl<'b> Bookkeeper<'b> {
             // A crash can also undo a move.
             let causes = [LossCause::Expired, LossCause::Skipped, LossCause::Purged];
             // An open message holds the committed offset back while the cursor passes lost ones.
-            let from = match self.cursor(place) {
-                Some(cursor) => cursor.unfinished_from(),
-                None => oldest_unfinished(offsets, store, place),
-            };
+            let from = self
+                .inspect(place, Cursor::unfinished_from)
+                .unwrap_or_else(|| oldest_unfinished(offsets, store, place));
             offsets.losses.take_back(place, &causes, from.max(min));
             if self.0.topics.get(topic).is_some_and(|own| retention_of(&own.attributes).is_none()) {
                 self.count(place, LossCause::Purged, QueueOffset(0)..store.purged_to(topic, queue));

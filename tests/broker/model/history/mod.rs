@@ -187,7 +187,7 @@ impl History {
         slave.restart(Stop::Kill).await;
         mem::replace(&mut self.machine, slave).running.broker.stop().await;
         self.expected.crashed();
-        // The same goes for the offsets that groups have got in added queues.
+        // The slave may not have copied the offsets of added queues yet.
         let broker = &self.machine.running.broker;
         self.expected.cleaned_uncounted(broker.store.min_physical_offset(), |group, topic, id| {
             broker.offsets.get(&group.name(), topic, id).is_none()

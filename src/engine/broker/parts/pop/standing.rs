@@ -21,7 +21,7 @@ impl Cursor {
                 as i64
     }
 
-    /// The offset from which on the group has passed no message.
+    /// The lowest offset from which every message is open or unread.
     pub fn unfinished_from(&self) -> QueueOffset {
         let newest_first = self.open().keys().rev().zip(1..);
         let without_gap = newest_first.take_while(|(at, behind)| at.plus(*behind) == self.next());
