@@ -137,7 +137,7 @@ def run(case):
         print(f"ok {site.name}: {drill(site, case(site)) if case in INCIDENTS else case(site)}")
         return True
     except Exception:  # noqa: BLE001 - the other cases still run
-        print(f"FAILED {site.name}: {traceback.format_exc(-2)}")
+        print(f"FAILED {site.name}: {traceback.format_exc(-2)}{site.stacks()}")
         return False
     finally:
         site.end()

@@ -111,6 +111,11 @@ class Site:
         alerts = json.loads(get(PROMETHEUS, "/api/v1/alerts"))["data"]["alerts"]
         return [alert for alert in alerts if alert["state"] == "firing" and alert["labels"].get("site") == self.name]
 
+    def stacks(self):
+        """What the threads of the running applications are doing."""
+        apps = [own for own in self.processes if "App" in own.args and own.poll() is None]
+        return "".join(subprocess.run(["timeout", "30", "jstack", str(app.pid)], stdout=subprocess.PIPE, text=True, check=False).stdout for app in apps)
+
     def end(self):
         for process in self.processes + [node.process for node in self.brokers + self.name_servers + self.others]:
             process.kill()
