@@ -45,6 +45,20 @@ async fn restart(group: &mut Group) -> Result<(), String> {
     group.settle().await
 }
 
+/// Starts member 0, which must keep running and keep its log, but confirm nothing to the leader.
+async fn expect_refusal_by_member_0(group: &mut Group) {
+    group.start([0]).await.unwrap();
+    sleep(ELECTIONS).await;
+    let leader = group.leader().unwrap().log.clone();
+    group.stop(3 - leader.member, None).await;
+    assert!(leader.send(100, 8));
+    sleep(ELECTIONS).await;
+    assert!(!group.model.lock().acked.contains(&100));
+    assert!(group.nodes[&0].member.raft.is_initialized().await.unwrap());
+    group.nodes[&0].log.check();
+    group.check().unwrap();
+}
+
 /// The ids of the messages that the real store of a member has set aside.
 fn set_aside(machine: &Machine) -> Vec<u64> {
     let mut files = machine.store.files(Path::new("/store"));
@@ -119,16 +133,32 @@ fn a_member_does_not_follow_a_leader_that_lacks_committed_entries() {
         group.machines.insert(1, old);
         group.start([1, 2]).await.unwrap();
         group.until("a leader", async |group| group.leader().is_some()).await.unwrap();
-        group.start([0]).await.unwrap();
-        sleep(ELECTIONS).await;
-        let leader = group.leader().unwrap().log.clone();
-        group.stop(3 - leader.member, None).await;
-        assert!(leader.send(100, 8));
-        sleep(ELECTIONS).await;
-        assert!(!group.model.lock().acked.contains(&100));
-        group.nodes[&0].log.check();
-        group.check().unwrap();
+        expect_refusal_by_member_0(&mut group).await;
     });
+}
+
+#[test]
+fn a_member_does_not_follow_the_second_leader_of_a_term() {
+    let elect = async |group: &mut Group, ids: [u64; 2]| {
+        group.start(ids).await.unwrap();
+        group.nodes[&ids[0]].member.campaign().await;
+        sleep(ELECTIONS).await;
+        assert_eq!(group.leader().unwrap().log.member, ids[0]);
+        group.nodes[&ids[0]].member.progress().term
+    };
+    for first in [[0, 1], [1, 0]] {
+        simulate(0, 3, async |mut group| {
+            let old = leave_member_2_behind(&mut group, None).await;
+            let term = elect(&mut group, first).await;
+            group.settle().await.unwrap();
+            group.stop(1, None).await;
+            group.stop(0, None).await;
+            group.machines.insert(1, old);
+            assert_eq!(elect(&mut group, [2, 1]).await, term);
+            group.net.lock().problems.retain(|problem| problem != "member 1 votes twice");
+            expect_refusal_by_member_0(&mut group).await;
+        });
+    }
 }
 
 #[test]

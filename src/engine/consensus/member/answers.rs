@@ -83,9 +83,9 @@ impl Member {
         }
     }
 
-    /// Whether the leader that sends `request` lacks an entry that this member knows to be committed. That
-    /// takes the vote of a member that was set back unnoticed. The Raft library would take the entries of
-    /// such a leader for those that it has, and confirm them without storing them.
+    /// Whether the leader that sends `request` lacks an entry that this member knows to be committed, or
+    /// is the second leader of its term. Both take the vote of a member that was set back unnoticed. The
+    /// Raft library would mistake the entries of such a leader for its own, and confirm them unstored.
     fn contradicts(&self, request: &Request) -> bool {
         let (vote, named, entries) = match request {
             Request::Append(rpc) => {
@@ -97,15 +97,24 @@ impl Member {
         let journal = self.storage.journal.lock();
         // The library tells the leader of an earlier term that it is replaced.
         let is_replaced = journal.vote().is_some_and(|own| own > vote);
-        let Some(committed) = journal.committed.filter(|_| !is_replaced) else { return false };
+        if is_replaced {
+            return false;
+        }
+        // Two leaders of one term give the same ids to different entries.
+        let (term, committed) = (vote.leader_id.term, journal.committed);
+        let is_second = journal.last().is_some_and(|last| last.leader_id.term == term)
+            && journal
+                .vote()
+                .is_some_and(|own| own.committed && own.leader_id.term == term && own != vote);
         // Within one log, ids have the same order as their indexes.
-        let is_of_other_log = |id: LogId| id.cmp(&committed) != id.index.cmp(&committed.index);
+        let is_of_other_log =
+            |id: LogId| committed.is_some_and(|own| id.cmp(&own) != id.index.cmp(&own.index));
         let mut refused = self.refused_leader.lock();
         if *refused != Some(vote) {
             let mut ids =
                 named.into_iter().flatten().chain(entries.iter().map(|entry| entry.log_id));
-            *refused = ids.any(is_of_other_log).then_some(vote);
-            refused.inspect(|leader| tracing::error!(%leader, %committed, "{CONTRADICTION}"));
+            *refused = (is_second || ids.any(is_of_other_log)).then_some(vote);
+            refused.inspect(|leader| tracing::error!(%leader, ?committed, "{CONTRADICTION}"));
         }
         refused.is_some()
     }

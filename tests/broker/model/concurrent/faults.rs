@@ -313,6 +313,11 @@ impl Scene<'_, '_> {
         sleep(TEMPTATION).await;
         let mut kept = String::new();
         for machine in &self.cluster.machines {
+            let state = machine.running.broker.group_member().unwrap().raft.is_initialized().await;
+            ensure!(
+                !matches!(state, Err(openraft::errors::Fatal::Panicked)),
+                "a member has panicked"
+            );
             for path in machine.disk.files(machine.root.path()) {
                 kept += &String::from_utf8_lossy(&machine.disk.content(&path).unwrap_or_default());
             }
