@@ -353,6 +353,8 @@ impl Scene<'_, '_> {
         paths.extend(Files::of(&root).iter().map(|(path, _)| path.to_owned()));
         paths.retain(|path| part_of(path.strip_prefix(&root).unwrap()) == part);
         paths.retain(|path| disk.content(path).is_none_or(|bytes| bytes != vec![0; bytes.len()]));
+        // A flip can give the number of a newer format, which a broker must refuse.
+        paths.retain(|path| damage != Damage::Flip || !path.ends_with("rmq.format"));
         // Removing the oldest file of the log counts as cleaning.
         let first = usize::from((part, damage) == (Part::Log, Damage::Deletion));
         let Some(path) = paths[first..].choose(&mut self.random) else { return };
