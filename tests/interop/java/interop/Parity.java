@@ -59,7 +59,7 @@ final class Parity extends Comparison {
             topics(topic);
             messages(topic, sent, stored);
             groups(topic, online, gone);
-            members(online);
+            members(online, r.consumer);
             brokers();
             exports();
             nameServers();
@@ -133,8 +133,15 @@ final class Parity extends Comparison {
         }
     }
 
-    private void members(String online) throws Exception {
+    private void members(String online, DefaultMQPushConsumer member) throws Exception {
         String id = env.admin.examineConsumerConnectionInfo(online).getConnectionSet().iterator().next().getClientId();
+        // A member may take its retry queue only at a later rebalance, which would change the output between two commands.
+        until("the retry queue of " + online, () -> {
+            var client = member.getDefaultMQPushConsumerImpl().getmQClientFactory();
+            client.updateTopicRouteInfoFromNameServer();
+            client.rebalanceImmediately();
+            return env.admin.getConsumerRunningInfo(online, id, false).getMqTable().keySet().stream().anyMatch(queue -> queue.getTopic().startsWith("%RETRY%"));
+        });
         shape("consumerStatus -g " + online);
         shape("consumerStatus -g " + online + " -b " + env.address);
         shape("consumerStatus -g " + online + " -i " + id);

@@ -92,6 +92,12 @@ final class ToolkitMove implements Runnable {
         from.ok("group create " + group);
         from.ok("offset reset " + group + " " + topic + " --new --to-offset " + (overGrpc ? 0 : CONSUMED));
         var puller = from.puller(group);
+        // A pull asks for the route only once, and hides why that has failed.
+        var client = puller.getDefaultMQPullConsumerImpl().getRebalanceImpl().getmQClientFactory();
+        until("the route of " + topic, () -> {
+            client.updateTopicRouteInfoFromNameServer(topic);
+            return client.findBrokerAddressInPublish("broker-a") != null;
+        });
         List<MessageExt> pulled = puller.pull(new MessageQueue(topic, "broker-a", 0), "*", 0, CONSUMED).getMsgFoundList();
         for (MessageExt dead : pulled.subList(0, 2)) puller.sendMessageBack(dead, -1, "broker-a");
         if (!overGrpc) puller.sendMessageBack(pulled.get(CONSUMED - 1), 1, "broker-a");
