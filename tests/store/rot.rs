@@ -102,6 +102,28 @@ fn a_damaged_head_in_a_store_that_was_stopped_properly_costs_its_message_only() 
 }
 
 #[test]
+fn a_unit_that_points_beyond_the_log_does_not_lengthen_it() {
+    for excess in [1024, 1 << 47] {
+        let dir = tempfile::tempdir().unwrap();
+        let (config, _) = stored(dir.path(), true);
+        let store = open(config.clone());
+        let place = append(&store, &config, &[Message::new("U", 0, "only")])[0].physical_offset;
+        wait_dispatched(&store);
+        let end = store.max_physical_offset();
+        store.close().unwrap();
+        drop(store);
+        let path = dir.path().join("consumequeue/U/0/00000000000000000000");
+        let mut units = std::fs::read(&path).unwrap();
+        units[..8].copy_from_slice(&(place.0 + excess).to_be_bytes());
+        std::fs::write(path, units).unwrap();
+        let store = open(config);
+        assert_eq!(store.max_physical_offset(), end, "{excess}");
+        let units = store.units("U", QueueId(0), QueueOffset(0), 9).unwrap();
+        assert_eq!(Vec::from_iter(units.iter().map(|unit| unit.physical_offset)), [place]);
+    }
+}
+
+#[test]
 fn queues_made_anew_pass_over_a_damaged_message() {
     let dir = tempfile::tempdir().unwrap();
     let (config, places) = stored(dir.path(), true);

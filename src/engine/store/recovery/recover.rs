@@ -177,7 +177,10 @@ impl Recovery<'_> {
             None => {
                 let wrong = self.unit_check().wrong_ones(units, false)?;
                 let mut complete = true;
-                let at_damage = AtDamage::SkipFlushed { queued: known };
+                // A damaged unit can point beyond the log. The saved ends have a checksum.
+                let saved = self.ends.as_ref().filter(|ends| ends.is_binding);
+                let end = saved.map_or(known, |ends| ends.log_end.max(self.log.written()));
+                let at_damage = AtDamage::SkipFlushed { queued: known.min(end) };
                 let from = (self.third_from_last(), at_damage);
                 let tail = read_tail(self.config, self.log, from, &mut |item| {
                     if let ScanItem::Record(scanned) = item {
