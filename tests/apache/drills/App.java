@@ -32,6 +32,8 @@ public class App {
     static void pull(String[] words) throws Exception {
         var consumer = new DefaultMQPushConsumer(words[2]);
         consumer.setNamesrvAddr(words[1]);
+        // A request for running information can occupy one of these threads until another one is free.
+        consumer.setClientCallbackExecutorThreads(8);
         consumer.subscribe("Orders", words[3]);
         if (words[0].equals("orderly")) {
             consumer.registerMessageListener((MessageListenerOrderly) (messages, context) ->
