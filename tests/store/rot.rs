@@ -5,6 +5,7 @@ use std::io::IoSlice;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use rmq::engine::protocol::message::record::Record;
 use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
@@ -12,7 +13,7 @@ use rmq::engine::store::{Disk, EndCause, FlushMode, ReadLimits, ReadStatus, Stor
 
 use crate::store::disk::{Hook, MemDisk, Op, Verdict};
 use crate::store::waiting::{append, wait_dispatched};
-use crate::support::stores::{Deaf, Message, open, small_config};
+use crate::support::stores::{Deaf, Message, group, open, small_config};
 
 /// Creates a store with 40 messages in one queue and two log files, with or without a proper stop.
 /// Returns the physical offsets of the records.
@@ -103,7 +104,8 @@ fn a_damaged_head_in_a_store_that_was_stopped_properly_costs_its_message_only() 
 
 #[test]
 fn a_unit_that_points_beyond_the_log_does_not_lengthen_it() {
-    for excess in [1024, 1 << 47] {
+    let cases = [1024, 8192, 1 << 47].map(|excess| [(excess, true), (excess, false)]);
+    for case @ (excess, has_ends) in cases.concat() {
         let dir = tempfile::tempdir().unwrap();
         let (config, _) = stored(dir.path(), true);
         let store = open(config.clone());
@@ -116,10 +118,46 @@ fn a_unit_that_points_beyond_the_log_does_not_lengthen_it() {
         let mut units = std::fs::read(&path).unwrap();
         units[..8].copy_from_slice(&(place.0 + excess).to_be_bytes());
         std::fs::write(path, units).unwrap();
+        if !has_ends {
+            // Apache saves no queue ends, and creates the next file of the log in advance.
+            std::fs::remove_file(dir.path().join("queueEnds")).unwrap();
+            std::fs::write(dir.path().join("commitlog/00000000000000016384"), [0; 8192]).unwrap();
+        }
         let store = open(config);
-        assert_eq!(store.max_physical_offset(), end, "{excess}");
+        assert_eq!(store.max_physical_offset(), end, "{case:?}");
         let units = store.units("U", QueueId(0), QueueOffset(0), 9).unwrap();
-        assert_eq!(Vec::from_iter(units.iter().map(|unit| unit.physical_offset)), [place]);
+        assert_eq!(
+            Vec::from_iter(units.iter().map(|unit| unit.physical_offset)),
+            [place],
+            "{case:?}"
+        );
+    }
+}
+
+#[test]
+fn a_damaged_unit_commits_nothing_in_a_group() {
+    for (excess, properly) in [(1024, true), (1024, false), (1 << 47, true), (1 << 47, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (config, places) = stored(dir.path(), true);
+        let config = StoreConfig { is_in_group: true, ..config };
+        let store = open(config.clone());
+        let (sender, written) = std::sync::mpsc::channel();
+        store.group_log().unwrap().on_written(move |piece| _ = sender.send(piece));
+        store.group_log().unwrap().lead(1).unwrap();
+        store.submit(group(&store, &config, &[Message::new("T", 0, "uncommitted")]).0).unwrap();
+        written.recv_timeout(Duration::from_secs(30)).unwrap();
+        if properly {
+            store.close().unwrap();
+        }
+        drop(store);
+        let (size, at) = (config.consume_queue_file_size as usize, 39 * 20);
+        let path = dir.path().join(format!("consumequeue/T/0/{:020}", at / size * size));
+        let mut units = std::fs::read(&path).unwrap();
+        units[at % size..][..8].copy_from_slice(&(places[39] + excess).to_be_bytes());
+        std::fs::write(path, units).unwrap();
+        let store = open(config);
+        assert_eq!(store.max_offset("T", QueueId(0)), QueueOffset(40), "{excess} {properly}");
+        assert_eq!(served(&store), Vec::from_iter(0..40));
     }
 }
 

@@ -320,8 +320,26 @@ impl<'a> Scan<'a> {
         if at >= known {
             return Ok(None);
         }
-        let next = self.next_record(segment, at)?.unwrap_or(segment.end());
+        let next = match self.next_record(segment, at)? {
+            Some(next) => next,
+            None if segment.end() >= known => return Ok(None),
+            // A queue unit can be damaged too, so it does not prove that the log continues.
+            None if self.at_damage == AtDamage::Search || self.has_record_after(segment)? => {
+                segment.end()
+            }
+            None => return Ok(None),
+        };
         Ok((next < known).then_some(next))
+    }
+
+    /// Whether a later file than `segment` contains an intact record.
+    fn has_record_after(&mut self, segment: &Segment) -> Result<bool, StoreError> {
+        for file in self.log.segments.all().iter().filter(|file| file.base > segment.base) {
+            if self.is_record(file, file.base)? || self.next_record(file, file.base)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether the data at `at`, after a damaged record, shows that the log continues there.

@@ -108,9 +108,6 @@ impl Recovery<'_> {
     /// records have. Also returns [`Recovery::waits_at`].
     pub fn run(mut self) -> Result<(RecoveryReport, Option<PhysicalOffset>), StoreError> {
         let began = Instant::now();
-        if self.config.is_in_group {
-            self.log.commit(self.queues.physical_end().max(self.log.written()));
-        }
         let done = if self.clean { self.after_clean_stop()? } else { self.after_crash()? };
         // The last unit of a deleted queue may have seemed newer than the deletion, until it was cut off.
         self.queues.clear_deleted()?;
@@ -137,6 +134,13 @@ impl Recovery<'_> {
             ends.leave_to(self.queues, tail.end);
         }
         Ok((report, waits_at))
+    }
+
+    /// Marks the log of a group as committed up to the newest unit. Wrong units must be removed first.
+    fn commit_queued(&self) {
+        if self.config.is_in_group {
+            self.log.commit(self.queues.physical_end().max(self.log.written()));
+        }
     }
 
     /// Finds the queues that begin with a later file than the saved list or the replayed log says, and
@@ -177,11 +181,7 @@ impl Recovery<'_> {
             None => {
                 let wrong = self.unit_check().wrong_ones(units, false)?;
                 let mut complete = true;
-                // A damaged unit can point beyond the log. The saved ends have a checksum.
-                let saved = self.ends.as_ref().filter(|ends| ends.is_binding);
-                let end = saved.map_or(known, |ends| ends.log_end.max(self.log.written()));
-                let at_damage = AtDamage::SkipFlushed { queued: known.min(end) };
-                let from = (self.third_from_last(), at_damage);
+                let from = (self.third_from_last(), AtDamage::SkipFlushed { queued: known });
                 let tail = read_tail(self.config, self.log, from, &mut |item| {
                     if let ScanItem::Record(scanned) = item {
                         complete &= self.has_unit(scanned, known);
@@ -191,14 +191,20 @@ impl Recovery<'_> {
                 (tail, wrong, complete)
             }
         };
+        // A unit that points beyond the log may be damaged, while its record is intact.
+        let mut shortened = self.queues.all();
+        shortened.retain(|queue| queue.physical_end() > tail.end);
         let set_aside = self.cut_all(&tail)?;
-        let mut from = known.min(tail.end);
+        let mut from = shortened
+            .iter()
+            .fold(known.min(tail.end), |from, queue| from.min(queue.physical_end()));
         if !complete {
             tracing::error!("queues lack units; they are completed from the commit log");
             from = log_min;
         }
         let queues_rebuilt = wrong.len();
         from = from.min(self.cut_back(wrong)?.unwrap_or(from));
+        self.commit_queued();
         from = from.min(self.restore_listed(Some(tail.end))?.unwrap_or(from));
         self.units_from = from;
         from = from.min(self.index_from.unwrap_or(from)).max(log_min);
@@ -243,6 +249,7 @@ impl Recovery<'_> {
         let queues_rebuilt = wrong.len();
         let safe = self.safe_start()?;
         let mut from = self.cut_back(wrong)?.unwrap_or(safe);
+        self.commit_queued();
         from = from.min(self.restore_listed(None)?.unwrap_or(from)).min(safe);
         self.units_from = from;
         from = from.min(self.index_from.unwrap_or(from)).max(log_min);
