@@ -4,7 +4,7 @@ use super::survey::{GroupState, MemberInfos, Survey};
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::admin::view::GroupRow;
 use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::Result;
+use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
 use crate::engine::protocol::names::GroupName;
 
@@ -12,6 +12,25 @@ impl Admin {
     /// Returns all groups that brokers know or that have a retry topic, with their members and their lag.
     pub async fn group_list(&self) -> Result<Vec<GroupRow>> {
         Ok(self.groups_with(false).await?.into_iter().map(|(row, _)| row).collect())
+    }
+
+    /// Replaces the rate of finished messages in each row with that of received ones, which mqadmin shows.
+    pub(crate) async fn with_received_rates(&self, rows: Vec<GroupRow>) -> Vec<GroupRow> {
+        let rows = for_all(rows, |row| {
+            let admin = self.clone();
+            async move {
+                let (consume_tps, error) = match admin.group_stats(&row.group, None).await {
+                    Ok((stats, failed)) => {
+                        (stats.consume_tps, failed.into_iter().find_map(|broker| broker.error))
+                    }
+                    // The group has never been online.
+                    Err(ClientError::NoRoute { .. }) => (0.0, None),
+                    Err(error) => (row.consume_tps, Some((&error).into())),
+                };
+                GroupRow { consume_tps, error: row.error.or(error), ..row }
+            }
+        });
+        rows.await
     }
 
     /// Like [`Admin::group_list`], with the state of each group. `with_internal` adds the groups of the system.

@@ -93,8 +93,6 @@ abstract class Comparison {
             .replaceAll("(?<![0-9A-F])[0-9A-F]{32}([0-9A-F]{24})?(?![0-9A-F])", shapeOnly ? "ID" : "$0");
         // mqadmin 5.5.0 always prints 0.0 as this rate. The others depend on the moment of the call.
         masked = masked.replaceAll("Put TPS: [\\d.E-]+", "Put TPS: N").replaceAll("\\[now\\], timestamp\\(long\\)\\[\\d+", "[now], timestamp(long)[N").replaceAll("\\(\\d+ s ago", "(N s ago");
-        // mqadmin shows the rate of received messages, and ours that of finished ones.
-        if (masked.contains("#TPS #Diff Total")) masked = masked.replaceAll("(?m) \\d+( -?\\d+ ?)$", " N$1");
         if (masked.contains("#Send Result #MsgId")) masked = masked.replaceAll("[0-9A-F]{32}([0-9A-F]{24})?", "ID");
         if (shapeOnly) masked = masked.replaceAll("-?\\d+(\\.\\d+)?([eE][+-]?\\d+)?", "N").replaceAll("(N )+", "N ").replaceAll(" +", " ");
         return Arrays.stream(masked.split("\n", -1)).map(String::stripTrailing).sorted().collect(Collectors.toList());

@@ -152,7 +152,7 @@ fn progress_of_groups(call: &Call<'_>) -> CommandResult {
         let known = listed_groups(call, &admin).await?;
         let mut rows = admin.group_list().await?;
         rows.retain(|row| known.contains(&row.group));
-        Ok(rows)
+        Ok(admin.with_received_rates(rows).await)
     })?;
     let row = |[group, count, version, kind, model, tps, diff]: [&str; 7]| {
         call.line(format_args!(
