@@ -169,6 +169,7 @@ impl<'a> Cluster<'a> {
 
     /// A broker that crashes is cut off first, so that it confirms nothing that its image lacks.
     pub async fn stop(&mut self, node: usize, stop: Stop) -> Result<(), Finding> {
+        check_for_panic(&self.machines[node]).await?;
         let cut = if self.is_group() { node..node + 1 } else { self.nodes() };
         if stop != Stop::Clean {
             self.clients.running.lock()[node] = None;
@@ -290,4 +291,13 @@ impl<'a> Cluster<'a> {
         })
         .await
     }
+}
+
+/// The Raft library catches the panics of its task, and a restart would hide them.
+pub async fn check_for_panic(machine: &Machine) -> Result<(), Finding> {
+    let Some(member) = machine.running.broker.group_member() else { return Ok(()) };
+    // A member whose disk hangs does not answer.
+    let state = timeout(Duration::from_millis(100), member.raft.is_initialized()).await;
+    ensure!(!matches!(state, Ok(Err(openraft::errors::Fatal::Panicked))), "a member has panicked");
+    Ok(())
 }

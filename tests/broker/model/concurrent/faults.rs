@@ -313,11 +313,6 @@ impl Scene<'_, '_> {
         sleep(TEMPTATION).await;
         let mut kept = String::new();
         for machine in &self.cluster.machines {
-            let state = machine.running.broker.group_member().unwrap().raft.is_initialized().await;
-            ensure!(
-                !matches!(state, Err(openraft::errors::Fatal::Panicked)),
-                "a member has panicked"
-            );
             for path in machine.disk.files(machine.root.path()) {
                 kept += &String::from_utf8_lossy(&machine.disk.content(&path).unwrap_or_default());
             }
@@ -353,8 +348,6 @@ impl Scene<'_, '_> {
         paths.extend(Files::of(&root).iter().map(|(path, _)| path.to_owned()));
         paths.retain(|path| part_of(path.strip_prefix(&root).unwrap()) == part);
         paths.retain(|path| disk.content(path).is_none_or(|bytes| bytes != vec![0; bytes.len()]));
-        // A flip can give the number of a newer format, which a broker must refuse.
-        paths.retain(|path| damage != Damage::Flip || !path.ends_with("rmq.format"));
         // Removing the oldest file of the log counts as cleaning.
         let first = usize::from((part, damage) == (Part::Log, Damage::Deletion));
         let Some(path) = paths[first..].choose(&mut self.random) else { return };
@@ -365,6 +358,14 @@ impl Scene<'_, '_> {
         };
         disk.damage(path, damage, &self.old.image, &mut self.random);
         let damaged = disk.content(path).unwrap_or_default();
+        // A flip can give the number of a newer format, which a broker must refuse.
+        let number = |bytes: &[u8]| {
+            let digits = bytes.split(|byte| !byte.is_ascii_digit()).next()?;
+            String::from_utf8_lossy(digits).parse::<u32>().ok()
+        };
+        if path.ends_with("rmq.format") && number(&damaged) > number(&intact) {
+            return disk.put(path, &intact);
+        }
         let at = intact.iter().zip(&damaged).take_while(|(a, b)| a == b).count();
         self.tell(format!("  in {name} from byte {at}"));
         if (part, self.cluster.clients.settings.shape) == (Part::Log, Shape::Single) {

@@ -98,6 +98,7 @@ async fn run(
     tracing::warn!(?result, "the history ends");
     for machine in &cluster.machines {
         machine.conditions.failing.end();
+        result = result.and(cluster::check_for_panic(machine).await);
         let stopped = tokio::time::timeout(PATIENCE, machine.running.broker.stop()).await;
         result = result.and(stopped.map_err(|_| "a broker does not stop".to_owned()));
     }
