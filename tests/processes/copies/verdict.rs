@@ -38,8 +38,8 @@ fn places(all: &BTreeMap<Place, Queue>, topic: &str, name: &str) -> Vec<(usize, 
 }
 
 impl Verdict<'_> {
-    /// A timer that ends during a copy can be delivered twice, and in any order. A message that has
-    /// expired in the source and was copied back to it can be copied again, and then stays double.
+    /// Whether the message must arrive exactly once, and in order. The exceptions are a timer that ends
+    /// during a copy, and a message that has expired in the source and was copied back to it.
     fn is_exact(&self, topic: &'static str, queue: &Queue, name: &str) -> bool {
         let has_expired = |side: &Side| side.expired.contains(&(topic, name.to_owned()));
         let times = queue.messages.iter().filter(|own| label(own) == name).count();

@@ -84,8 +84,9 @@ impl Member {
     }
 
     /// Whether the leader that sends `request` lacks an entry that this member knows to be committed, or
-    /// is the second leader of its term. Both take the vote of a member that was set back unnoticed. The
-    /// Raft library would mistake the entries of such a leader for its own, and confirm them unstored.
+    /// is the second leader of its term. Such a leader can only be elected by a member whose disk was
+    /// restored unnoticed. The Raft library would mistake its entries for those that this member has,
+    /// and confirm them without storing them.
     fn contradicts(&self, request: &Request) -> bool {
         let (vote, named, entries) = match request {
             Request::Append(rpc) => {

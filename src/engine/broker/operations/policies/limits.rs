@@ -21,10 +21,15 @@ pub fn account_of<'f>(broker: &Broker, request: &'f Frame) -> Option<Cow<'f, str
     request.fields().get(ACCESS_KEY).ok()?
 }
 
-/// `None` if there can be no limit, which needs no lookup.
+fn has_policy(attributes: &Attributes) -> bool {
+    attributes.keys().any(|name| is_policy(name))
+}
+
+/// The limits for a send. Every message passes here, so `None` spares the lookups and the meter when
+/// neither the topic nor an account can have a limit.
 #[inline]
 pub fn for_sending(broker: &Broker, topic: &TopicConfig, account: Option<&str>) -> Option<Meter> {
-    if account.is_none() && !topic.attributes.keys().any(|name| is_policy(name)) {
+    if account.is_none() && !has_policy(&topic.attributes) {
         return None;
     }
     let name = &*topic.topic_name;
@@ -39,9 +44,7 @@ pub fn for_pulling(
     (topic, group): (&TopicConfig, &SubscriptionGroupConfig),
     account: Option<&str>,
 ) -> Meter {
-    if account.is_none()
-        && !topic.attributes.keys().chain(group.attributes.keys()).any(|name| is_policy(name))
-    {
+    if account.is_none() && !has_policy(&topic.attributes) && !has_policy(&group.attributes) {
         return Meter::default();
     }
     for_receiving(broker, (&topic.topic_name, &group.group_name), account)
@@ -117,12 +120,11 @@ pub fn forget_removed(broker: &Broker) {
 }
 
 pub fn all_policies(broker: &Broker) -> BTreeMap<Owner, Attributes> {
-    let (mut all, has_any) =
-        (BTreeMap::new(), |own: &Attributes| own.keys().any(|name| is_policy(name)));
-    for topic in broker.topics.table().select(|topic| has_any(&topic.attributes)) {
+    let mut all = BTreeMap::new();
+    for topic in broker.topics.table().select(|topic| has_policy(&topic.attributes)) {
         all.insert(OwnerKind::Topic.named(&topic.topic_name), policies_in(&topic.attributes));
     }
-    for group in broker.groups.table().select(|group| has_any(&group.attributes)) {
+    for group in broker.groups.table().select(|group| has_policy(&group.attributes)) {
         all.insert(OwnerKind::Group.named(&group.group_name), policies_in(&group.attributes));
     }
     for (name, value) in all.remove(&OwnerKind::Group.named(ACCOUNT_LIMITS)).into_iter().flatten() {
