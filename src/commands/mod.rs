@@ -86,7 +86,7 @@ fn begin(cli: &Cli, is_node: bool) -> CommandResult {
         launch::wait_until_recorded()
             .map_err(|error| CommandError::failed("this node does not start").because(error))?;
     }
-    cli::watchdog::MAY_EXIT.set(!is_node);
+    cli::signals::watchdog::MAY_EXIT.set(!is_node);
     cli::logging::start(cli, is_node)
 }
 

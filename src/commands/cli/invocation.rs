@@ -8,6 +8,7 @@ use super::common_args::GlobalArgs;
 use super::credentials::credentials;
 use super::encryption::encryption;
 use super::error::{CommandError, CommandResult, Kind};
+use super::signals::ctrl_c::CtrlC;
 use crate::commands::administration::context::{Context, Contexts};
 use crate::commands::output::Printer;
 use crate::commands::output::selection::ViewArgs;
@@ -232,12 +233,12 @@ fn result_of<T>(
 }
 
 async fn until_ctrl_c(task: Task<'_>) {
-    super::watchdog::guard(tokio::signal::unix::SignalKind::interrupt());
+    // Without a handler, the signal ends the process.
+    let Ok(mut ctrl_c) = CtrlC::listen() else { return task.await };
     tokio::select! {
-        // Ctrl-C has priority: if it arrives when the task ends, it would otherwise be ignored, and
-        // `--watch` would continue.
+        // A task must not begin if Ctrl-C was pressed after the previous one.
         biased;
-        _ = tokio::signal::ctrl_c() => {}
+        () = ctrl_c.pressed() => {}
         () = task => {}
     }
 }

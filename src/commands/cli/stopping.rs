@@ -1,14 +1,16 @@
 //! Receives Ctrl-C and SIGTERM, for commands that have to finish their work before they end.
 
+use nix::sys::signal::{SIGINT, SIGTERM};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::error::{CommandError, CommandResult};
 use super::invocation::interrupted;
-use super::watchdog::guard;
+use super::signals::ctrl_c::CtrlC;
+use super::signals::watchdog::guard;
 
 /// Receives the signals that ask the command to end.
 pub struct Stopping {
-    interrupt: Signal,
+    interrupt: CtrlC,
     terminate: Signal,
 }
 
@@ -16,10 +18,9 @@ impl Stopping {
     /// Starts to listen. From now on, these signals do not end the process by themselves.
     pub fn listen() -> CommandResult<Self> {
         let failed = |error| CommandError::failed("signals cannot be listened to").because(error);
-        guard(SignalKind::interrupt());
         guard(SignalKind::terminate());
         Ok(Self {
-            interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
+            interrupt: CtrlC::listen().map_err(failed)?,
             terminate: signal(SignalKind::terminate()).map_err(failed)?,
         })
     }
@@ -38,9 +39,14 @@ impl Stopping {
 
     /// Waits for a signal. If the future is dropped, no signal is lost.
     pub async fn asked(&mut self) {
+        self.next().await;
+    }
+
+    /// Like [`Stopping::asked`], and returns which signal has arrived.
+    pub(crate) async fn next(&mut self) -> nix::sys::signal::Signal {
         tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
+            () = self.interrupt.pressed() => SIGINT,
+            _ = self.terminate.recv() => SIGTERM,
         }
     }
 }

@@ -10,7 +10,6 @@ use std::process::{Child, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::up::{LayoutArgs, set_up};
 use crate::commands::cli::command::Command;
@@ -85,7 +84,7 @@ impl Command for Run {
                 Ok((view, claim))
             };
             let outcome = match stopping.or(starting).await {
-                Ok((view, _claim)) => self.execute(cli, &view).await,
+                Ok((view, _claim)) => self.execute(cli, &view, &mut stopping).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = remove(&dir).await {
@@ -101,10 +100,13 @@ impl Command for Run {
 
 impl Run {
     /// Runs the command, and returns its exit code.
-    async fn execute(&self, cli: &Cli, view: &UpView) -> CommandResult<i32> {
+    async fn execute(
+        &self,
+        cli: &Cli,
+        view: &UpView,
+        stopping: &mut Stopping,
+    ) -> CommandResult<i32> {
         let failed = |error| CommandError::failed("the command cannot be watched").because(error);
-        let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
-        let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
         let broker = view.cluster.nodes.iter().find(|node| node.role == Role::Broker);
         let Some((program, arguments)) = self.words.split_first() else { return Ok(0) };
         let mut command = tokio::process::Command::new(program);
@@ -127,10 +129,12 @@ impl Run {
                     let status = status.map_err(failed)?;
                     return Ok(status.code().unwrap_or(128 + status.signal().unwrap_or(0)));
                 }
-                _ = terminate.recv() => Signal::SIGTERM,
-                // A terminal sends Ctrl-C to the command too.
-                _ = interrupt.recv(), if !io::stdin().is_terminal() => Signal::SIGINT,
+                received = stopping.next() => received,
             };
+            // A terminal sends Ctrl-C to the command too.
+            if received == Signal::SIGINT && io::stdin().is_terminal() {
+                continue;
+            }
             // The command may just have ended.
             child.id().into_iter().for_each(|pid| _ = kill(Pid::from_raw(pid as i32), received));
         }

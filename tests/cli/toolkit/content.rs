@@ -96,3 +96,21 @@ fn a_signal_ends_a_command_that_waits_for_its_pipe() {
         assert_eq!(eventually(line, || running.0.try_wait().expect("a child")).code(), Some(130));
     }
 }
+
+#[test]
+fn ctrl_c_ends_a_watched_view_while_it_prints() {
+    let world = World::with_cluster();
+    world.ok("topic create Large --queues 1");
+    world.ok("produce Large --size 2000000");
+    until_stored(&world, "Large", 1);
+    let line = "message list Large -o json --watch=10ms";
+    let mut running = Running(world.command(&words(line)).spawn().expect("rmq starts"));
+    let mut out = running.0.stdout.take().expect("a pipe");
+    out.read_exact(&mut [0]).expect("output");
+    let pid = Pid::from_raw(running.0.id().try_into().expect("a pid"));
+    kill(pid, Signal::SIGINT).expect("a signal");
+    std::thread::spawn(move || std::io::copy(&mut out, &mut std::io::sink()));
+    let ended = eventually("the view ends", || running.0.try_wait().expect("a child"));
+    // The code is 130 if this test reads too slowly.
+    assert!(matches!(ended.code(), Some(0 | 130)), "{ended}");
+}

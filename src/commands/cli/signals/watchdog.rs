@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::error::Kind;
+use crate::commands::cli::error::Kind;
 
 /// Time in which a command must notice a signal.
 const GRACE: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ thread_local! {
 
 /// Ends the process if the command cannot react to the signal `kind`, because it computes or waits for
 /// a pipe. A handler replaces the default action of its signal for good, so each listener calls this.
-pub(super) fn guard(kind: SignalKind) {
+pub(crate) fn guard(kind: SignalKind) {
     if !MAY_EXIT.get() {
         return;
     }

@@ -1,0 +1,44 @@
+//! Receives Ctrl-C for a command that runs several tasks, one after the other.
+//!
+//! A listener replaces the default action of the signal for good, and gets only the signals that arrive
+//! after its creation. Each task therefore leaves its listener to the next one, which receives a Ctrl-C
+//! that was pressed between the two.
+
+use std::cell::Cell;
+use std::io;
+
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use super::watchdog::{MAY_EXIT, guard};
+
+thread_local! {
+    /// The listener of the previous task of this thread's command.
+    static PREVIOUS: Cell<Option<Signal>> = const { Cell::new(None) };
+}
+
+/// Listens for SIGINT. Contains a listener until it is dropped.
+pub(crate) struct CtrlC(Option<Signal>);
+
+impl CtrlC {
+    pub(crate) fn listen() -> io::Result<Self> {
+        guard(SignalKind::interrupt());
+        let listener = PREVIOUS.take().map_or_else(|| signal(SignalKind::interrupt()), Ok)?;
+        Ok(Self(Some(listener)))
+    }
+
+    /// Waits for the signal. If the future is dropped, no signal is lost.
+    pub(crate) async fn pressed(&mut self) {
+        if let Some(listener) = &mut self.0 {
+            listener.recv().await;
+        }
+    }
+}
+
+impl Drop for CtrlC {
+    fn drop(&mut self) {
+        // On other threads, the next task belongs to another command.
+        if MAY_EXIT.get() {
+            PREVIOUS.set(self.0.take());
+        }
+    }
+}
