@@ -188,6 +188,21 @@ fn the_right_to_subscribe_is_enough_to_consume() {
 }
 
 #[test]
+fn a_delay_follows_the_levels_of_the_broker() {
+    let world = World::without_cluster();
+    assert_code(&world.rmq(&["up", "--topic", "Later", "--set", "messageDelayLevel=9d 3h"]), 0);
+    for delay in ["3h", "2h"] {
+        world.ok(&format!("produce Later x --delay {delay}"));
+    }
+    crate::support::waiting::until_ok(|| {
+        let rows = crate::verdicts::rows(&world, "message waiting");
+        let rows = rows.iter().filter(|row| row["messages"] == 1);
+        let found = serde_json::Value::from_iter(rows.map(|row| row["level"].clone()));
+        (found == serde_json::json!([2, null])).then_some(()).ok_or(found.to_string())
+    });
+}
+
+#[test]
 fn delayed_messages_go_in_batches_and_keep_their_delay_and_order() {
     let world = World::with_cluster();
     for (topic, delay) in [("Level", "1s"), ("Timer", "1500ms")] {

@@ -1,5 +1,7 @@
 //! `rmq produce`: send messages from the command line, a file or standard input.
 
+mod delay;
+
 use std::fs::File;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,14 +14,13 @@ use super::template::{Delivery, Template};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{delay_level, duration, future_time, pair};
+use crate::commands::cli::values::{duration, future_time, pair};
 use crate::commands::content::layout::LayoutArgs;
 use crate::commands::content::protobuf::ProtoArgs;
 use crate::commands::messages::send_view::SendView;
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::{BrokerAt, brokers_in};
 use crate::engine::client::produce::producer::{Producer, ProducerConfig};
 use crate::engine::client::produce::transaction::{LocalState, TransactionProducer};
+use crate::engine::client::session::namespace::with_namespace;
 use crate::engine::protocol::name_rules::TRACE_TOPIC;
 use crate::engine::protocol::names::QueueId;
 use crate::engine::util::clock::TimestampMs;
@@ -107,7 +108,7 @@ pub struct Produce {
     #[arg(long, value_name = "KEY")]
     hash_key: Option<String>,
     /// Delay before the delivery, such as 90s or 3d. Apache's brokers before version 5 support only
-    /// 1s, 5s, 10s, 30s, 1m to 10m, 20m, 30m, 1h and 2h
+    /// their delay levels, by default 1s, 5s, 10s, 30s, 1m to 10m, 20m, 30m, 1h and 2h
     #[arg(long, value_name = "TIME", value_parser = duration)]
     delay: Option<Duration>,
     /// Time of the delivery: 10m (from now), 'tomorrow 9:00', a date and time, or epoch ms
@@ -169,10 +170,9 @@ impl Command for Produce {
         config.send_timeout = cli.global.timeout;
         config.trace = self.trace.then(|| TRACE_TOPIC.into());
         cli.run_to_end(async {
-            if self.delivery().needs_timers() {
-                check_timers(cli).await?;
-            }
-            let mut sending = Sending::of(cli, self.template(), source)?;
+            let topic = with_namespace(self.namespace.as_deref(), &self.topic).into();
+            let delivery = delay::supported(cli, &topic, self.delivery()).await?;
+            let mut sending = Sending::of(cli, self.template(delivery), source)?;
             if let Some(end) = self.transaction {
                 let state = LocalState::from(end);
                 let producer = TransactionProducer::start(config, move |_| async move { state });
@@ -248,42 +248,22 @@ impl Produce {
 
     fn delivery(&self) -> Delivery {
         match (self.delay, self.at, self.delay_level) {
-            // Delay levels also work with brokers that support no other delays.
-            (Some(delay), _, _) => {
-                delay_level(delay).map_or(Delivery::After(delay), Delivery::AfterLevel)
-            }
+            (Some(delay), _, _) => Delivery::After(delay),
             (_, Some(time), _) => Delivery::At(time),
             (_, _, Some(level)) => Delivery::AfterLevel(level),
             _ => Delivery::Now,
         }
     }
 
-    fn template(&self) -> Template {
+    fn template(&self, delivery: Delivery) -> Template {
         Template {
             topic: self.topic.as_str().into(),
             tag: self.tag.clone(),
             keys: self.keys.clone(),
             properties: self.properties.clone(),
-            delivery: self.delivery(),
+            delivery,
             queue: self.queue.map(QueueId),
             hash_key: self.hash_key.clone(),
         }
     }
-}
-
-/// Fails if a master only supports its delay levels: it would deliver the messages at once.
-async fn check_timers(cli: &Cli) -> CommandResult {
-    let admin = Admin::with_config(cli.client_config()?);
-    let brokers = brokers_in(&admin.cluster_info().await?).into_iter();
-    for broker in admin.configs_of(brokers.filter(BrokerAt::is_master).collect()).await {
-        let is_on = |(key, value): &(String, String)| key == "timerWheelEnable" && value == "true";
-        if broker.error.is_none() && !broker.config.iter().any(is_on) {
-            let headline =
-                format!("the broker {} supports only its delay levels", broker.broker_name);
-            return Err(CommandError::failed(headline)
-                .because("timerWheelEnable is off, or its version is below 5")
-                .hint("use one of the delays that `rmq produce --help` lists"));
-        }
-    }
-    Ok(())
 }

@@ -1,0 +1,119 @@
+//! Chooses between a delay level and a timer for `rmq produce`, from the settings of the brokers.
+//!
+//! A broker accepts both without an error, although its level can have another delay than expected,
+//! and although it delivers a timer message at once if it has no timers.
+
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::delay_level;
+use crate::commands::messages::template::Delivery;
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::{BrokerAt, brokers_in};
+use crate::engine::client::error::ClientError;
+use crate::engine::protocol::delay_level::DelayLevels;
+use crate::engine::protocol::names::{BrokerName, TopicName};
+
+/// How a master can delay messages.
+struct Support {
+    broker: BrokerName,
+    /// The value of `messageDelayLevel`.
+    levels: String,
+    has_timers: bool,
+}
+
+/// Returns the form of `wanted` that all masters of `topic` follow.
+pub(super) async fn supported(
+    cli: &Cli,
+    topic: &TopicName,
+    wanted: Delivery,
+) -> CommandResult<Delivery> {
+    if !wanted.needs_timers() {
+        return Ok(wanted);
+    }
+    let admin = Admin::with_config(cli.client_config()?);
+    let masters = match admin.masters_of_topic(topic).await {
+        // Any broker can create the topic.
+        Err(ClientError::NoRoute { .. }) => {
+            let brokers = brokers_in(&admin.cluster_info().await?).into_iter();
+            brokers.filter(BrokerAt::is_master).collect()
+        }
+        masters => masters?,
+    };
+    let (mut known, mut unknown) = (Vec::new(), Vec::new());
+    for row in admin.configs_of(masters).await {
+        let value = |key| row.config.iter().find(|(own, _)| own == key).map(|(_, value)| value);
+        match row.error {
+            Some(_) => unknown.push(row.broker_name.to_string()),
+            None => known.push(Support {
+                levels: value("messageDelayLevel").cloned().unwrap_or_default(),
+                has_timers: value("timerWheelEnable").is_some_and(|on| on == "true"),
+                broker: row.broker_name,
+            }),
+        }
+    }
+    let delivery = choose(wanted, &known, unknown.is_empty())?;
+    if !unknown.is_empty() {
+        let assumed = if delivery.needs_timers() { "timers" } else { "the default delay levels" };
+        let brokers = unknown.join(", ");
+        cli.out.warn(&format!("cannot read the settings of {brokers}; the delay needs {assumed}"));
+    }
+    Ok(delivery)
+}
+
+/// Prefers a level, which every version supports. Unless all brokers are `known`, only a default level is tried.
+fn choose(wanted: Delivery, known: &[Support], are_all: bool) -> CommandResult<Delivery> {
+    if let Delivery::After(delay) = wanted {
+        let levels = |broker: &Support| DelayLevels::parse(&broker.levels).ok();
+        let candidate = match known.first().filter(|_| are_all) {
+            Some(first) => levels(first)
+                .and_then(|own| own.iter().find(|(_, own)| *own == delay).map(|(level, _)| level)),
+            None => delay_level(delay),
+        };
+        let fits = |level: &i32| {
+            known
+                .iter()
+                .all(|broker| levels(broker).and_then(|own| own.delay(*level)) == Some(delay))
+        };
+        if let Some(level) = candidate.filter(fits) {
+            return Ok(Delivery::AfterLevel(level));
+        }
+    }
+    match known.iter().find(|broker| !broker.has_timers) {
+        None => Ok(wanted),
+        Some(Support { broker, levels, .. }) => {
+            Err(CommandError::failed(format!("the broker {broker} supports only its delay levels"))
+                .because("timerWheelEnable is off, or its version is below 5")
+                .hint(format!("use a --delay that all brokers have; {broker} has {levels}")))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{Delivery, Support, choose};
+
+    #[test]
+    fn a_level_is_used_only_if_it_has_the_delay_on_every_broker() {
+        let wanted = Delivery::After(Duration::from_secs(5));
+        let level = |level| Some(Delivery::AfterLevel(level));
+        for (brokers, are_all, expected) in [
+            (&[("1s 5s", false), ("2s 5s", true)][..], true, level(2)),
+            (&[("5s", false)], true, level(1)),
+            (&[("1s 9s", true)], true, Some(wanted)),
+            (&[("1s 9s", false)], true, None),
+            (&[("5s", true), ("1s 5s", true)], true, Some(wanted)),
+            (&[("5s", true), ("1s 5s", false)], true, None),
+            (&[], false, level(2)),
+            (&[("5s", true)], false, Some(wanted)),
+        ] {
+            let known = Vec::from_iter(brokers.iter().map(|&(levels, has_timers)| Support {
+                broker: "a".into(),
+                levels: levels.into(),
+                has_timers,
+            }));
+            assert_eq!(choose(wanted, &known, are_all).ok(), expected, "{brokers:?} {are_all}");
+        }
+    }
+}
