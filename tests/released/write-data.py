@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes a local cluster with a released binary and packs its files. See README.md.
 
-Usage: write-data.py RMQ RELEASE [{slaves|group|future|rescued|users} {stopped|killed}]
+Usage: write-data.py RMQ RELEASE [{slaves|group|future|rescued|users|policies} {stopped|killed}]
 Without layout and ending, it writes all archives of a release.
 """
 
@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 if len(sys.argv) == 3:
-    for layout in ("slaves", "group", "future", "rescued", "users"):
+    for layout in ("slaves", "group", "future", "rescued", "users", "policies"):
         for ending in ("stopped", "killed"):
             subprocess.run([sys.executable, *sys.argv, layout, ending], check=True)
     sys.exit()
@@ -44,7 +44,8 @@ SETTINGS = {
     "cleanFileForciblyEnable": "false",
 }
 TOPOLOGIES = {"slaves": "2m-2s-sync", "group": "dledger", "future": "single", "rescued": "2m-2s-sync", "users": "single"}
-if LAYOUT == "users":
+TOPOLOGIES["policies"] = "single"
+if LAYOUT in ("users", "policies"):
     ENV |= {"RMQ_ACCESS_KEY": "admin", "RMQ_SECRET_KEY": "admin-secret"}
     SETTINGS |= {
         "authenticationEnabled": "true",
@@ -194,6 +195,30 @@ def write_users(_address: str) -> dict[str, int]:
     return {}
 
 
+def write_policies(address: str) -> dict[str, int]:
+    """Leaves the notes of a retention and of two purges, a mark, a long retention and rate limits."""
+    for topic in ("Orders", "Clicks", "Delayed"):
+        rmq("topic", "create", topic, "--queues", 1)
+        rmq("produce", topic, "old %i", "--count", 5)
+    rmq("consume", "Orders", "--group", "Billing", "--from", "first", "--count", 1)
+    rmq("group", "keep", "Billing", "--topic", "Orders")
+    rmq("limit", "set", "topic", "Orders", "--send-messages", 5000)
+    rmq("limit", "set", "group", "Billing", "--receive-bytes", "10MiB")
+    rmq("limit", "set", "account", "admin", "--send-bytes", "1MiB")
+    rmq("topic", "retention", "Clicks", "10s", "--yes")
+    # The broker applies a retention every 5 s.
+    time.sleep(20)
+    rmq("topic", "retention", "Clicks", "36000d", "--yes")
+    rmq("produce", "Clicks", "new")
+    rmq("produce", "Delayed", "purged", "--delay-level", 2)
+    rmq("produce", "Delayed", "purged", "--delay", "31s")
+    rmq("topic", "purge", "Delayed", "--yes")
+    rmq("produce", "Delayed", "level", "--delay-level", 2)
+    rmq("produce", "Delayed", "timer", "--delay", "31s")
+    rmq("topic", "purge", "Orders", "--broker", address, "--queue", 0, "--before", "@3", "--yes")
+    return {}
+
+
 def write_rescued(address: str) -> dict[str, int]:
     """Makes the slave delete log files with waiting messages, which it then keeps in its folder `rescued`."""
     master = Broker(address)
@@ -228,7 +253,8 @@ def write():
     address = start()
     rmq("context", "add", "staging", "-n", "staging.invalid:9876")
     pids = [row["pid"] for row in rmq("ps")]
-    facts = {"rescued": write_rescued, "users": write_users}.get(LAYOUT, write_messages)(address)
+    writers = {"rescued": write_rescued, "users": write_users, "policies": write_policies}
+    facts = writers.get(LAYOUT, write_messages)(address)
     if ENDING == "killed":
         for stop in (signal.SIGSTOP, signal.SIGKILL):
             for pid in pids:

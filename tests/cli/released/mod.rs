@@ -8,6 +8,7 @@ mod columns;
 mod data;
 mod definitions;
 mod http;
+mod policies;
 mod users;
 
 use std::collections::BTreeSet;

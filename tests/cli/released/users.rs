@@ -6,7 +6,7 @@ use super::archive::unpack_each;
 use crate::support::waiting::until_ok;
 use crate::world::World;
 
-fn signed(user: &str, line: &str) -> String {
+pub fn signed(user: &str, line: &str) -> String {
     format!("{line} --access-key {user} --secret-key {user}-secret")
 }
 
