@@ -64,13 +64,16 @@ class Node:
         self.options += [option, self.folder / name]
         return self
 
-    def start(self, program):
+    def start(self, program, attempts=5):
         command = [*java(JARS[program], self.folder), f"org.apache.rocketmq.{MAIN[self.script]}"] if program in JARS else [program, "sh", self.script]
         with open(self.folder / "log", "a") as out:
             self.process = subprocess.Popen([*self.machine, *command, *self.options], stdin=subprocess.DEVNULL, stdout=out, stderr=out,
                                             env=os.environ | {"HOME": str(self.folder)})
         atexit.register(self.process.kill)
         until(180, lambda: self.process.poll() is not None or self.listens(), 0.1)
+        # Apache's proxy ends if no broker creates its topic within 3 s, which a new broker can miss.
+        if program in JARS and attempts > 1 and self.process.poll() is not None and "create system broadcast topic" in self.log():
+            return self.start(program, attempts - 1)
         assert self.listens(), f"{program} {self.script} does not start:\n{self.log()}"
         return self
 

@@ -22,6 +22,7 @@ import org.apache.rocketmq.common.message.MessageConst;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 import org.apache.rocketmq.common.subscription.SubscriptionGroupConfig;
+import org.apache.rocketmq.remoting.exception.RemotingTimeoutException;
 import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
 /**
@@ -52,6 +53,11 @@ public final class Replicated {
     }
 
     public static void main(String[] args) throws Exception {
+        // The threads of the client would keep the JVM alive after an exception.
+        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
+            error.printStackTrace();
+            System.exit(1);
+        });
         Replicated run = new Replicated(args[0], args[1], args[2]);
         String what = args[3];
         if (what.equals("begin")) run.begin();
@@ -63,7 +69,15 @@ public final class Replicated {
     }
 
     private void begin() throws Exception {
-        admin.createAndUpdateTopicConfig(master, new TopicConfig(TOPIC, QUEUES, QUEUES, 6));
+        // On a busy machine, a new Apache broker can exceed the timeout with its first answer.
+        Check.until("the master creates the topic", () -> {
+            try {
+                admin.createAndUpdateTopicConfig(master, new TopicConfig(TOPIC, QUEUES, QUEUES, 6));
+                return true;
+            } catch (RemotingTimeoutException e) {
+                return false;
+            }
+        });
         SubscriptionGroupConfig group = new SubscriptionGroupConfig();
         group.setGroupName(GROUP);
         group.setRetryMaxTimes(7);
