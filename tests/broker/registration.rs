@@ -215,6 +215,40 @@ async fn a_topic_that_is_created_during_the_first_registration_is_registered_too
     server.stop().await;
 }
 
+/// A name server ignores the topics of a registration whose version it has seen last.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_server_that_misses_a_new_topic_gets_all_topics_under_another_version() {
+    let root = tempfile::tempdir().unwrap();
+    let (asked, mut requests) = unbounded_channel();
+    let idle = Duration::from_secs(120);
+    let server =
+        Server::bind("127.0.0.1:0".parse().unwrap(), Arc::new(Slow(asked)), idle).await.unwrap();
+    let properties = format!("namesrvAddr={}\n", server.local_addr());
+    let broker = TestBroker::start(root.path(), &properties).await;
+    let mut answer_next = async |reply: Reply| {
+        let request = tokio::time::timeout(PATIENCE, requests.recv()).await;
+        let (connection, frame) = request.unwrap().unwrap();
+        connection.reply(&frame, &reply);
+        registration(&frame).1.topic_config_serialize_wrapper
+    };
+    let is_registered = || broker.broker.registration.status().values().all(|knows| *knows);
+    answer_next(Reply::success()).await;
+    until("the first registration", is_registered).await;
+
+    let owner = broker.broker.clone();
+    tokio::task::spawn_blocking(move || owner.registration.create_announced(&owner, "new", 4, 0));
+    let part = answer_next(Reply::not_supported(0)).await;
+    assert_eq!(part.topic_config_table.len(), 1);
+    assert_ne!(part.data_version, broker.broker.topics.version());
+
+    until("the refusal", || !is_registered()).await;
+    let whole = answer_next(Reply::success()).await;
+    assert!(whole.topic_config_table.contains_key("new"));
+    assert_eq!(whole.data_version, broker.broker.topics.version());
+    server.stop().await;
+    broker.broker.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn many_topics_are_registered_again_only_on_a_new_connection() {
     let root = tempfile::tempdir().unwrap();

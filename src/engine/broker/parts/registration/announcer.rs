@@ -17,11 +17,13 @@ use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
 use crate::engine::broker::parts::catalog::system_topics::{PERM_READ_WRITE, plain_topic};
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
 use crate::engine::protocol::headers::register::RegisterBrokerReply;
 use crate::engine::protocol::names::dead_letter_topic;
 use crate::engine::remoting::frame::Frame;
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{CollectSorted, boxed};
 
 /// Pause after a failed attempt at startup, when the name servers may still be starting.
@@ -179,16 +181,17 @@ impl Announcer<'_> {
 
     /// Registers new topics with all name servers that know this broker, so that clients find the
     /// routes as soon as this method returns. Waits no longer than `patience`. A name server that
-    /// has not answered by then gets the topics with its next full registration, and later calls do
-    /// not wait for it until then. Blocks.
+    /// has not accepted the topics by then gets a full registration, and later calls do not wait for
+    /// it until then. Blocks.
     pub fn announce(&self, topics: &Snapshot<TopicConfig>, patience: Duration) {
         let Some(runtime) = self.registration.runtime.get().filter(|_| !topics.entries.is_empty())
         else {
             return;
         };
         let config = self.config.current();
-        let request =
-            Arc::new(self.registration.register_request(&config, TopicConfig::to_file(topics)));
+        let mut part = TopicConfig::to_file(topics);
+        part.data_version = version_of_part(topics.version);
+        let request = Arc::new(self.registration.register_request(&config, part));
         let timeout = timeout_of(&config);
         let (answered, answers) = std::sync::mpsc::channel();
         let known = self.registration.status().into_iter().filter(|(_, knows)| *knows);
@@ -197,12 +200,12 @@ impl Announcer<'_> {
             let (client, request, answered) =
                 (self.registration.client.clone(), request.clone(), answered.clone());
             runtime.spawn(boxed(async move {
-                let result = client.call(&server, &request, timeout).await;
-                if let Err(error) = &result {
-                    tracing::warn!(%server, %error, "a topic is not registered yet");
+                let answer = client.call(&server, &request, timeout).await;
+                match answer.map_err(RegisterError::from).and_then(accepted) {
+                    // The caller may have stopped waiting.
+                    Ok(_) => drop(answered.send(server)),
+                    Err(error) => tracing::warn!(%server, %error, "a topic is not registered yet"),
                 }
-                // The caller may have stopped waiting.
-                let _ = answered.send(server);
             }));
         }
         drop(answered);
@@ -214,9 +217,9 @@ impl Announcer<'_> {
                 Err(_) => break,
             }
         }
-        for slow in &asked {
-            tracing::warn!(server = slow, "a name server is slow: it gets new topics later");
-            self.registration.now_knows(slow, false);
+        for server in &asked {
+            tracing::warn!(server, "a name server has not accepted new topics: it gets them later");
+            self.registration.now_knows(server, false);
         }
         if !asked.is_empty() {
             self.registration.wake.wake();
@@ -244,4 +247,12 @@ impl Announcer<'_> {
     pub fn dead_letters(&self, group: &str) -> Option<Arc<TopicConfig>> {
         self.create(&dead_letter_topic(group), 1, 0)
     }
+}
+
+/// The version under which a part of the table with the version `whole` is registered.
+///
+/// A name server ignores the topics of a registration whose version it has seen last. If a part had
+/// the version of the table, a name server that lacks an earlier topic would never get that topic.
+fn version_of_part(whole: DataVersion) -> DataVersion {
+    DataVersion { timestamp: TimestampMs(whole.timestamp.0.wrapping_sub(1)), ..whole }
 }
