@@ -5,15 +5,17 @@
 //! releases the locks when the process ends.
 
 use std::fs::File;
-use std::net::TcpListener;
+use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::sync::LazyLock;
 
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use parking_lot::Mutex;
+use tokio::net::TcpSocket;
 
-const PORTS: Range<u16> = 12_000..32_000;
+/// Above the ports from which `rmq run` chooses, because that command knows nothing of the claims.
+const PORTS: Range<u16> = 20_000..32_700;
 
 static CLAIMS: LazyLock<File> = LazyLock::new(|| {
     let path = std::env::temp_dir().join(format!("rmq-test-ports-{}", nix::unistd::getuid()));
@@ -36,12 +38,19 @@ fn claim(count: u16) -> u16 {
             l_len: count.into(),
             l_pid: 0,
         };
-        let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
         if fcntl(&*CLAIMS, FcntlArg::F_SETLK(&bytes)).is_ok() && (first..*next).all(is_free) {
             return first;
         }
     }
     panic!("no {count} consecutive ports are free");
+}
+
+/// Binds `port` without listening. A child process that another test is starting has a copy of the
+/// socket for a moment, and a listening copy would keep the node from the port.
+fn is_free(port: u16) -> bool {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind((Ipv4Addr::LOCALHOST, port).into()).is_ok()
 }
 
 /// Returns a port for one node. A broker also uses the ports at -2 and +1.

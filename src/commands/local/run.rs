@@ -21,7 +21,7 @@ use crate::engine::cluster::{ClusterError, Clusters, Place, UpRequest, UpView};
 use crate::engine::node::{Role, RunDir};
 
 /// Ports for clusters: below those that systems give to outgoing connections.
-const PORTS: std::ops::Range<u16> = 12_000..32_000;
+const PORTS: std::ops::Range<u16> = 12_000..20_000;
 /// Ports of one cluster: one that marks them as taken, nine for name servers, and ten for each broker.
 const BLOCK: u16 = 100;
 /// Blocks of ports that are tried.
