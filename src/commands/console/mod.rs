@@ -25,7 +25,6 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
-use futures_util::future::join_all;
 use http_body_util::BodyExt;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -49,7 +48,7 @@ use crate::engine::node::{CONSOLE_PORT, state_dir};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::addresses::listening::{bindable, listen};
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::spawn_blocking;
+use crate::engine::util::generics::{join_all, spawn_blocking};
 
 /// Seconds before each of the first samples, so that a new cluster has charts at once.
 const FIRST_PAUSES: [u64; 7] = [2, 2, 2, 4, 5, 5, 10];

@@ -15,13 +15,14 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use futures_util::future::{join_all, select_all};
+use futures_util::future::select_all;
 use maud::Markup;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::data::cache::{Answer, Key};
 use crate::commands::output::language::chinese;
+use crate::engine::util::generics::join_all;
 
 use super::data::history::History;
 use super::data::page::Page;

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use openraft::ServerState;
 use tokio::time::Instant;
 
@@ -23,7 +22,7 @@ use super::member::Member;
 use super::network::addresses::{Locating, progress_of};
 use super::peers::{Dial, Peer};
 use super::types::{LogId, MemberId};
-use crate::engine::util::generics::CollectSorted;
+use crate::engine::util::generics::{CollectSorted, join_all};
 
 /// Pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -1,7 +1,5 @@
 //! `rmq broker forget`: remove a vanished broker from the brokers that commands expect.
 
-use futures_util::future::join_all;
-
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -9,6 +7,7 @@ use crate::commands::diagnosis::doctor::seen::SeenBrokers;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::protocol::bodies::survey::AbsentBroker;
+use crate::engine::util::generics::join_all;
 
 /// Stop reporting a vanished broker that will not return
 ///

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::join_all;
 use serde::Serialize;
 
 use super::progress::never_online;
@@ -15,7 +14,7 @@ use crate::engine::admin::groups::survey::MEMBER_PATIENCE;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
 use crate::engine::protocol::version::version_name;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use crate::engine::util::generics::{CollectSorted, SortIndirect, join_all};
 use crate::engine::util::text::escaping::one_line;
 
 /// List the online members of a consumer group

@@ -1,7 +1,5 @@
 //! `rmq group losses` and `rmq group acknowledge`: the ledger of the messages that groups have not got.
 
-use futures_util::future::join_all;
-
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -13,6 +11,7 @@ use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::groups::trouble::LossRow;
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::protocol::names::GroupName;
+use crate::engine::util::generics::join_all;
 
 /// List the messages that consumer groups have not got, and why
 ///

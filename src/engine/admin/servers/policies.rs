@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Outcome;
@@ -13,6 +11,7 @@ use crate::engine::protocol::bodies::policy::{Attributes, Owner, PoliciesOnBroke
 use crate::engine::protocol::headers::own::{PurgeHeader, SetPolicyHeader};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::join_all;
 
 /// A purge reads all waiting messages of its broker.
 const PURGE_PATIENCE: Duration = Duration::from_secs(60);

@@ -16,7 +16,6 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
@@ -84,7 +83,7 @@ use crate::engine::store::{
     Arrival, ArrivalListener, Arrivals, Disk, OsDisk, Store, check_format, check_supported,
 };
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::boxed;
+use crate::engine::util::generics::{boxed, join_all};
 
 pub use super::config::startable::check;
 

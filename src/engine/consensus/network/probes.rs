@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 
 use crate::engine::consensus::peers::{Dial, Peer, Request};
 use crate::engine::consensus::types::Types;
+use crate::engine::util::generics::join_all;
 
 /// Asks all other members again and again, until the Raft library stops.
 pub(crate) async fn run(

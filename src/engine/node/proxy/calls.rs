@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use hyper::body::Incoming;
 use hyper::{HeaderMap, Request, Response};
@@ -36,7 +35,7 @@ use crate::engine::remoting::passing::link::{
 use crate::engine::remoting::passing::origin::{Entrance, Origin};
 use crate::engine::remoting::passing::undecoded::Undecoded;
 use crate::engine::util::addresses::Ends;
-use crate::engine::util::generics::spawn;
+use crate::engine::util::generics::{join_all, spawn};
 
 /// Pause after the first failed attempt. It grows with each further one.
 const PAUSE: Duration = Duration::from_millis(10);

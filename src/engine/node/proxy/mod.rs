@@ -17,7 +17,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use hyper::Request;
 use hyper::body::Incoming;
 use parking_lot::Mutex;
@@ -41,6 +40,7 @@ use crate::engine::remoting::tls::{ClientTls, ServerTls, TlsError};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::addresses::listening::bindable;
 use crate::engine::util::generics;
+use crate::engine::util::generics::join_all;
 use crate::engine::util::monitor::{Labels, Metrics, Monitor, Monitored};
 
 /// A connection without traffic for this long is closed, as by a broker.

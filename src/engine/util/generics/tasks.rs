@@ -1,4 +1,4 @@
-//! Starts tasks with one copy of the runtime's code for each type of result.
+//! Starts and joins tasks with one copy of the runtime's code for each type of result.
 
 use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
@@ -21,4 +21,42 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 ) -> JoinHandle<T> {
     let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     tokio::task::spawn_blocking(work)
+}
+
+/// Like `futures_util::future::join_all`, with one copy of the code that polls the futures.
+pub(crate) fn join_all<'f, T: Send + 'f>(
+    futures: impl IntoIterator<Item: Future<Output = T> + Send + 'f>,
+) -> BoxFuture<'f, Vec<T>> {
+    let mut erased: Vec<BoxFuture<'f, T>> = Vec::new();
+    for future in futures {
+        erased.push(Box::pin(future));
+    }
+    Box::pin(join_erased(erased))
+}
+
+async fn join_erased<T: Send>(futures: Vec<BoxFuture<'_, T>>) -> Vec<T> {
+    let mut results = Vec::new();
+    results.resize_with(futures.len(), || None);
+    let mut running: Vec<BoxFuture<'_, ()>> = Vec::new();
+    for (future, result) in futures.into_iter().zip(&mut results) {
+        running.push(Box::pin(async move { *result = Some(future.await) }));
+    }
+    futures_util::future::join_all(running).await;
+    results.into_iter().map_while(|result| result).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    #[tokio::test(start_paused = true)]
+    async fn joined_futures_run_at_the_same_time_and_keep_their_order() {
+        let began = tokio::time::Instant::now();
+        let sleeps = [3, 1, 2].map(async |seconds| {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            seconds
+        });
+        assert_eq!(super::join_all(sleeps).await, [3, 1, 2]);
+        assert_eq!(began.elapsed(), Duration::from_secs(3));
+    }
 }

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::site::Site;
 use crate::engine::admin::messages::cursor::ended_early;
@@ -24,6 +23,7 @@ use crate::engine::protocol::names::{MessageQueue, QueueOffset};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::join_all;
 
 /// Most messages in a pull. By default, brokers return at most 32.
 const PULL_COUNT: i64 = 1024;

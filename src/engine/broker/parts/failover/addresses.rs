@@ -8,14 +8,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::keys::MemberKeys;
 use crate::engine::consensus::member::Member;
 use crate::engine::remoting::frame::Frame;
-use crate::engine::util::generics::CollectSorted;
+use crate::engine::util::generics::{CollectSorted, join_all};
 
 /// Shortest and longest pause between two rounds of lookups.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use super::GroupPlace;
 use crate::engine::consensus::transport::for_broker;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::join_all;
 
 /// Request code, sent with [`for_broker`].
 pub const ASK_FIT: i32 = 51_140;

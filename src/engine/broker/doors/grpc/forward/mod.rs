@@ -12,7 +12,7 @@ use std::future::pending;
 use std::time::{Duration, Instant};
 
 use futures_util::TryFutureExt;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use hyper::HeaderMap;
 use prost::Message;
 use tokio::sync::watch;
@@ -24,7 +24,7 @@ use crate::engine::broker::parts::failover::{GroupPlace, Master};
 use crate::engine::protocol::grpc::definition::{Code, Status};
 use crate::engine::protocol::grpc::service::StatusResponse;
 use crate::engine::remoting::passing::link::Link;
-use crate::engine::util::generics::spawn;
+use crate::engine::util::generics::{join_all, spawn};
 
 /// Most brokers that pass one call on. Brokers can disagree about the master for a moment.
 const MAX_HOPS: u8 = 4;

@@ -4,8 +4,6 @@ pub mod names;
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
-
 use self::names::{topic_and_group, topic_name};
 use super::caller::Call;
 use super::forward::rule::Rule;
@@ -27,7 +25,7 @@ use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::retry_topic;
 use crate::engine::protocol::version::Language;
-use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::generics::{SortIndirect, join_all};
 
 /// QueryRoute.
 pub async fn query_route(
