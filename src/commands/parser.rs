@@ -389,11 +389,11 @@ mod tests {
 
     #[test]
     fn the_short_help_fits_on_a_screen() {
-        let parser = COMMANDS.parser(Help::Short).term_width(80);
+        let mut parser = COMMANDS.parser(Help::Short).term_width(80);
         let mut long = Vec::new();
         for path in std::iter::once("").chain(COMMANDS.rows().map(|row| row.path)) {
             let words = ["rmq"].into_iter().chain(path.split_whitespace()).chain(["-h"]);
-            let help = parser.clone().try_get_matches_from(words).expect_err("a help text");
+            let help = parser.try_get_matches_from_mut(words).expect_err("a help text");
             if help.to_string().lines().count() > 24 {
                 long.push(path);
             }

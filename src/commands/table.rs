@@ -362,13 +362,13 @@ mod tests {
 
     #[test]
     fn every_example_parses_and_leads_to_its_row() {
+        let mut parser = COMMANDS.parser(Help::Full);
         for row in COMMANDS.rows() {
             for example in row.examples {
                 // An example can be a pipeline. All rmq commands in it are checked.
                 let mut found = Vec::new();
                 for part in example.split(" | ").filter(|p| p.starts_with("rmq ")) {
-                    let matches =
-                        COMMANDS.parser(Help::Full).try_get_matches_from(shell_words(part));
+                    let matches = parser.try_get_matches_from_mut(shell_words(part));
                     let matches = matches.unwrap_or_else(|e| panic!("`{part}`: {e}"));
                     found.extend(COMMANDS.chosen(&matches).map(|(row, _)| row.path));
                 }

@@ -53,8 +53,10 @@ fn pages_have_every_message_once_in_both_directions() {
     // The messages of a batch have the same store time, and one pull cannot return two large ones.
     world.ok("produce Paged %i --count 60 --batch 20");
     world.ok("produce Paged %i --count 11");
-    let mut incompressible = vec![0; 600_000];
+    let mut incompressible = vec![0_u8; 720_000];
     StdRng::seed_from_u64(0).fill_bytes(&mut incompressible);
+    // Text is printed several times faster than other bytes. It still compresses to only 85 %.
+    incompressible.iter_mut().for_each(|byte| *byte = b' ' + *byte % 95);
     std::fs::write(world.path().join("large"), incompressible).unwrap();
     for _ in 0..3 {
         world.ok("produce Paged --file large --queue 1");

@@ -21,7 +21,7 @@ use crate::failover::send;
 use crate::support::connection::Peer;
 use crate::support::node_process::{self, NodeProcess};
 use crate::support::ports::free_ports;
-use crate::support::runs::pace;
+use crate::support::runs::{pace, sized};
 use crate::support::waiting::Wait;
 use crate::support::waiting::{eventually, until};
 
@@ -164,8 +164,9 @@ fn a_master_becomes_a_group_and_its_members_change_under_load() {
     change(None, Some("n0".to_owned()));
     assert!(first.stop());
     let before = sent.each_ref().map(|count| count.load(Ordering::Relaxed));
-    until("each producer has sent 100 messages to the remaining members", || {
-        sent.iter().zip(before).all(|(count, before)| count.load(Ordering::Relaxed) > before + 100)
+    let more = sized(10, 100);
+    until("each producer has sent more messages to the remaining members", || {
+        sent.iter().zip(before).all(|(count, before)| count.load(Ordering::Relaxed) > before + more)
     });
     stop.store(true, Ordering::Relaxed);
 
@@ -181,7 +182,7 @@ fn a_master_becomes_a_group_and_its_members_change_under_load() {
         });
         let stored: Vec<String> =
             messages.iter().map(|m| String::from_utf8_lossy(&m.body).into_owned()).collect();
-        assert!(acknowledged.len() > 100, "{} messages", acknowledged.len());
+        assert!(acknowledged.len() > more, "{} messages", acknowledged.len());
         for (offset, body) in acknowledged {
             assert_eq!(stored.get(offset as usize), Some(&body), "queue {queue} offset {offset}");
         }

@@ -318,7 +318,7 @@ fn has_entry_with(journal: &Path, text: &str) -> bool {
     };
     std::fs::read_dir(journal).unwrap().flatten().any(|file| {
         let bytes = std::fs::read(file.path()).unwrap_or_default();
-        (0..bytes.len()).any(|at| bytes[at] == 0x78 && has_text(&bytes[at..]))
+        memchr::memchr_iter(0x78, &bytes).any(|at| has_text(&bytes[at..]))
     })
 }
 

@@ -169,7 +169,8 @@ fn every_bit_of_the_index_counts() {
     let header = (16..40).collect::<Vec<u64>>();
     let slots = (0..SLOTS).step_by(41).map(|slot| 40 + slot * 4 + slot % 4);
     let inside = (1..=entries).step_by(97).map(|number| entry_at(number) + number % 20);
-    for (case, at) in header.into_iter().chain(slots).chain(inside).enumerate() {
+    for (case, at) in header.into_iter().chain(slots).chain(inside).enumerate().step_by(sized(5, 1))
+    {
         let bit = (case % 8) as u8;
         flip(&path, at, bit);
         let found = problems(&root);

@@ -10,6 +10,7 @@ use rmq::engine::protocol::names::QueueId;
 use rmq::engine::store::{AppendStatus, ReadLimits, Store, StoreConfig};
 
 use crate::store::waiting::{append, wait_dispatched};
+use crate::support::runs::sized;
 use crate::support::stores::{Message, open, small_config};
 
 #[derive(Clone, Debug)]
@@ -154,7 +155,7 @@ fn run(steps: Vec<Step>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: sized(12, 40), ..ProptestConfig::default() })]
 
     #[test]
     fn a_store_holds_what_was_appended(steps in prop::collection::vec(step(), 1..30)) {

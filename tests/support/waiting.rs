@@ -44,7 +44,7 @@ impl Wait {
     /// The pause before the next attempt. It grows with the wait, so that attempts which start a
     /// process do not fill the machine.
     pub fn interval(&self) -> Duration {
-        (self.began.elapsed() / 6).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+        (self.began.elapsed() / 3).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
     }
 
     #[track_caller]

@@ -15,8 +15,10 @@ use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::remoting::client::Client;
 use crate::engine::util::properties;
 
-/// Pause between two checks of a node.
-const LOOK_AGAIN: Duration = Duration::from_millis(2);
+/// Limits of the pause between two checks of a node. The pause is a tenth of the time waited so far,
+/// so that the checks leave the processors to a node that starts slowly.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(2);
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 /// Timeout of a single request.
 const PROBE: Duration = Duration::from_millis(500);
 /// Number of lines that are shown from the log of a failed node.
@@ -31,7 +33,7 @@ impl Clusters {
         node: &PlannedNode,
         mut launched: Option<&mut Launched>,
     ) -> Result<(), ClusterError> {
-        let deadline = Instant::now() + self.patience;
+        let began = Instant::now();
         loop {
             let missing = match self.missing(client, plan, node).await? {
                 None => return Ok(()),
@@ -42,11 +44,11 @@ impl Clusters {
                 let (node, log) = (node.node.clone(), node.log.clone());
                 return Err(ClusterError::Ended { node, status, log, tail });
             }
-            if Instant::now() >= deadline {
+            if began.elapsed() >= self.patience {
                 let (node, after) = (node.node.clone(), self.patience);
                 return Err(ClusterError::NotReady { node, after, missing });
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep((began.elapsed() / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
         }
     }
 

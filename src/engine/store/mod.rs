@@ -51,6 +51,7 @@ pub use self::append::replica::Replica;
 pub use self::append::replica::error::ReplicaError;
 pub use self::append::waiting_groups::{AppendedBy, WaitingAppends};
 pub use self::cleaning::rules::{CleaningRules, Moment};
+pub(crate) use self::disk::data_len;
 pub use self::disk::mmap::{WritableRegion, release_free_memory, resolve_without_plugins};
 pub use self::dispatch::dispatcher::{Arrival, ArrivalListener, Arrivals, unit_tag};
 pub(crate) use self::layout::{AUDIT_DIR, GROUP_MARKS_DIR, timer_code};

@@ -68,7 +68,7 @@ impl Inode {
         let file = File::from(memfd_create("file", MFdFlags::MFD_CLOEXEC).unwrap());
         file.set_len(live.len() as u64).unwrap();
         let bytes = OsDisk.open(Path::new(&format!("/proc/self/fd/{}", file.as_raw_fd()))).unwrap();
-        if live.iter().any(|byte| *byte != 0) {
+        if *live != vec![0; live.len()] {
             bytes.write_at(&mut [IoSlice::new(live)], 0).unwrap();
         }
         Arc::new(Self { bytes, device: Mutex::new(content.device.clone()) })

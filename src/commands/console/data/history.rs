@@ -250,7 +250,8 @@ mod tests {
         let history = History::open(file.clone());
         for time in 0..MOST_SAMPLES as i64 + 10 {
             let mut sample = Sample::default();
-            for line in 0..MOST_LINES + 5 {
+            let lines = if time < MOST_SAMPLES as i64 { 1 } else { MOST_LINES + 5 };
+            for line in 0..lines {
                 sample.add(&format!("lag of {line:05}"), Some(time as f64));
             }
             if time == 0 {

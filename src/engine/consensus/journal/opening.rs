@@ -13,7 +13,7 @@ use super::record::{RECORD_LEN, Record};
 use super::state::{Complete, FORMAT, State, StateFiles};
 use super::{Journal, READ_STEP};
 use crate::engine::consensus::types::{LogId, MemberId, Vote};
-use crate::engine::store::Disk;
+use crate::engine::store::{Disk, data_len};
 
 impl Journal {
     /// Opens the journal in `dir`, or creates it. Files have `per_file` records.
@@ -87,7 +87,7 @@ impl Journal {
             while self.load_next(rest)? {
                 rest = &rest[RECORD_LEN..];
             }
-            if rest.iter().any(|byte| *byte != 0) {
+            if data_len(rest) > 0 {
                 return Ok(Some(super::damaged(self.next_index()).to_string()));
             } else if !rest.is_empty() {
                 break;
