@@ -22,8 +22,10 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
 use crate::broker::support::{Peer, Raw, TestBroker, consumer};
+use crate::store::waiting::append;
 use crate::support::gated_disk::Gate;
 use crate::support::runs::sized;
+use crate::support::stores::Message;
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
 
@@ -92,9 +94,11 @@ async fn broker_with(root: &std::path::Path, messages: i32) -> TestBroker {
 async fn gated_broker_with(root: &std::path::Path, messages: i32) -> (TestBroker, Arc<Gate>) {
     let (broker, gate) = TestBroker::start_gated(root, "").await;
     broker.broker.topics.create_if_absent("T", 1, 6, 0);
-    for n in 0..messages {
-        broker.store("T", 0, n.to_string().as_bytes(), "");
+    let messages = Vec::from_iter((0..messages).map(|n| Message::new("T", 0, n.to_string())));
+    for some in messages.chunks(100) {
+        append(&broker.broker.store, &broker.broker.config().store_config(), some);
     }
+    broker.dispatched();
     (broker, gate)
 }
 

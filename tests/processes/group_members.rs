@@ -65,6 +65,7 @@ impl Nodes {
             settings.push(format!("dLegerPeers={}", peers.join(";")));
             settings.push(format!("dLegerSelfId=n{id}"));
             settings.push("groupHeartbeatMillis=250".to_owned());
+            settings.push(format!("groupDrainSeconds={}", sized(1, 35)));
         }
         let store = home.join("store");
         let mut command = node_process::broker(&home, self.ports[id], Path::new(&store), &settings);

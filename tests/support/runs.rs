@@ -13,7 +13,7 @@ pub fn sized<T>(short: T, long: T) -> T {
 /// Waits between two sends of a load that runs beside a test. Without a pause, such a load takes
 /// all processors while the test waits for an election.
 pub async fn pace() {
-    if let Some(pause) = sized(Some(Duration::from_millis(10)), None) {
+    if let Some(pause) = sized(Some(Duration::from_millis(30)), None) {
         tokio::time::sleep(pause).await;
     }
 }
