@@ -14,6 +14,7 @@ pub mod local;
 pub mod messages;
 pub mod output;
 pub mod parser;
+mod scope;
 pub mod shell;
 pub mod table;
 pub(crate) mod toolkit;
@@ -56,6 +57,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             // Help goes to standard output, errors go to standard error. If that stream is closed,
             // nothing can be printed.
             let _ = error.print();
+            if let Some(hint) = hint_for_mqadmin(&arguments) {
+                Cli::new(GlobalArgs::default()).out.note(&hint);
+            }
             let usage = error.use_stderr();
             return ExitCode::from(if usage { Kind::Usage.exit_code() } else { 0 });
         }
@@ -77,6 +81,14 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         None => row.run(inner, &cli),
     });
     conclude(&cli, outcome)
+}
+
+/// Returns a hint if the first argument is a command of Apache's mqadmin, and none of rmq.
+fn hint_for_mqadmin(arguments: &[OsString]) -> Option<String> {
+    let word = arguments.get(1)?.to_str()?;
+    compat::mqadmin::table::find(word)?;
+    let is_own = COMMANDS.rows().any(|row| row.begins_with(word));
+    (!is_own).then(|| format!("hint: this is a command of mqadmin: rmq mqadmin {word}"))
 }
 
 /// Starts logging. A server first configures the memory allocator, and waits until it may start.

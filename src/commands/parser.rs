@@ -12,6 +12,7 @@ use super::cli::spellings;
 use super::cli::values::Start;
 use super::output::selection::ViewArgs;
 use super::output::{self, fitting::wrapped};
+use super::scope::Scope;
 use super::shell::live;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
@@ -26,11 +27,10 @@ const FIRST_STEPS: &str = "Start here:
   rmq produce TopicTest hello
   rmq consume TopicTest --from first --exit-at-end";
 /// The end of the main help text.
-const LAST_LINES: &str =
-    "All commands take -n ADDRS for the name servers, and -o FORMAT, such as json.
+const LAST_LINES: &str = "Commands take -n ADDRS for the name servers, and -o FORMAT, such as json.
 More: rmq help COMMAND, rmq help connections, rmq help output";
 /// Commands that the main help text names without their descriptions.
-const RARE: &str = "kill start run namesrv-config ready shutdown find cluster client kv export mirror compare bench store shims man help version";
+const RARE: &str = "kill start namesrv-config ready shutdown client kv export compare bench store shims man help version";
 
 /// A table of commands.
 pub struct Table {
@@ -63,6 +63,7 @@ pub struct Row {
     pub json: &'static [JsonForm],
     more_help: &'static str,
     is_hidden: bool,
+    scope: Scope,
     augment: fn(clap::Command) -> clap::Command,
     run: fn(&ArgMatches, &Cli) -> CommandResult,
 }
@@ -96,6 +97,7 @@ pub const fn command<C: Command>(path: &'static str, mqadmin: &'static str) -> R
         json: C::JSON,
         more_help: C::MORE_HELP,
         is_hidden: false,
+        scope: Scope::Connected,
         augment: C::augment_args,
         // Unit tests only parse. Without the code of the commands, they compile in half the time.
         run: if cfg!(test) { |_, _| Ok(()) } else { run::<C> },
@@ -141,8 +143,13 @@ impl Row {
         Self { is_hidden: true, ..self }
     }
 
+    /// For a command that does not connect to a cluster: says what it acts on.
+    pub(super) const fn on(self, scope: Scope) -> Self {
+        Self { scope, ..self }
+    }
+
     /// Whether a command line for this command can have `word` as its first word.
-    fn begins_with(&self, word: &str) -> bool {
+    pub(super) fn begins_with(&self, word: &str) -> bool {
         self.path.split(' ').next() == Some(word) || self.alias == Some(word)
     }
 
@@ -156,6 +163,7 @@ impl Row {
 
     /// Runs the command.
     pub fn run(&self, matches: &ArgMatches, cli: &Cli) -> CommandResult {
+        self.scope.check(&cli.global)?;
         cli.out.ending_with_gaps((self.run)(matches, cli))
     }
 
@@ -255,9 +263,33 @@ impl Table {
         let rows = self.rows().filter(|row| first.is_some_and(|word| row.begins_with(word)));
         let mut rows = rows.peekable();
         match rows.peek() {
+            Some(row) if help == Help::Full && self.hides_options(row) => {
+                self.tailored(self.parser_with(rows, help))
+            }
             Some(_) => self.parser_with(rows, help),
             None => self.parser(help),
         }
+    }
+
+    /// Whether a command with the first word of `row` has global options without an effect.
+    fn hides_options(&self, row: &Row) -> bool {
+        let word = row.path.split(' ').next().unwrap_or(row.path);
+        self.rows().any(|other| other.begins_with(word) && other.scope != Scope::Connected)
+    }
+
+    /// Completes the parser `root`, and hides in each command the global options without an effect.
+    pub(super) fn tailored(&self, mut root: clap::Command) -> clap::Command {
+        // Copies the global options into each command.
+        root.build();
+        for row in self.rows() {
+            let mut words = row.path.split(' ');
+            if let Some(own) =
+                words.try_fold(&mut root, |outer, word| outer.find_subcommand_mut(word))
+            {
+                *own = std::mem::take(own).mut_args(|argument| row.scope.tailored(argument));
+            }
+        }
+        root
     }
 
     /// Creates a parser with the global options and the commands in `rows`.
@@ -413,9 +445,9 @@ mod tests {
     }
 
     #[test]
-    fn the_main_help_has_60_lines_and_names_each_command_once() {
+    fn the_main_help_has_64_lines_and_names_each_command_once() {
         let help = COMMANDS.parser(Help::Full).term_width(80).render_help().to_string();
-        assert!(help.lines().count() <= 60 && help.lines().all(|line| line.len() <= 80), "{help}");
+        assert!(help.lines().count() <= 64 && help.lines().all(|line| line.len() <= 80), "{help}");
         let mut named = Vec::new();
         for line in help.lines().filter_map(|line| line.strip_prefix("  ")) {
             match line.strip_prefix("Also: ") {

@@ -75,6 +75,7 @@ use super::messages::message::{
 };
 use super::messages::{consume::Consume, produce::Produce};
 use super::parser::{Row, Table, command, view};
+use super::scope::Scope;
 use super::shell::{completions::Completions, help::ShowHelp, help::Version, man::Man};
 use super::toolkit::backup::{create::BackupCreate, restore::BackupRestore, show::BackupShow};
 use super::toolkit::{apply::Apply, compare::Compare, mirror::Mirror};
@@ -92,20 +93,20 @@ const SECTIONS: &[(&str, &[Row])] = &[
     //  type                                command                     the same in Apache's mqadmin
     ("Local clusters", &[
         command::<Up>                      ("up",                       ""),
-        command::<Down>                    ("down",                     ""),
-        view::<Ps>                         ("ps",                       ""),
-        command::<Logs>                    ("logs",                     ""),
-        command::<Kill>                    ("kill",                     ""),
-        command::<Start>                   ("start",                    ""),
-        command::<Run>                     ("run",                      ""),
+        command::<Down>                    ("down",                     "").on(Scope::LocalCluster),
+        view::<Ps>                         ("ps",                       "").on(Scope::LocalCluster),
+        command::<Logs>                    ("logs",                     "").on(Scope::LocalCluster),
+        command::<Kill>                    ("kill",                     "").on(Scope::LocalCluster),
+        command::<Start>                   ("start",                    "").on(Scope::LocalCluster),
+        command::<Run>                     ("run",                      "").on(Scope::NewCluster),
     ]),
     ("Servers", &[
-        command::<Standalone>              ("standalone",               ""),
-        command::<Namesrv>                 ("namesrv",                  ""),
-        command::<Proxy>                   ("proxy",                    ""),
+        command::<Standalone>              ("standalone",               "").on(Scope::NewCluster),
+        command::<Namesrv>                 ("namesrv",                  "").on(Scope::NameServer),
+        command::<Proxy>                   ("proxy",                    "").on(Scope::JoiningServer),
         view::<NamesrvConfigGet>           ("namesrv-config get",       "getNamesrvConfig"),
         command::<NamesrvConfigSet>        ("namesrv-config set",       "updateNamesrvConfig"),
-        command::<Broker>                  ("broker",                   ""),
+        command::<Broker>                  ("broker",                   "").on(Scope::JoiningServer),
         view::<BrokerList>                 ("broker list",              ""),
         view::<BrokerStatus>               ("broker status",            "brokerStatus"),
         view::<BrokerConfigGet>            ("broker config get",        "getBrokerConfig"),
@@ -119,8 +120,8 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<BrokerScrub>             ("broker scrub",             ""),
         command::<BrokerSkipDamaged>       ("broker skip-damaged",      ""),
         command::<BrokerForget>            ("broker forget",            ""),
-        command::<Ready>                   ("ready",                    ""),
-        command::<Shutdown>                ("shutdown",                 ""),
+        command::<Ready>                   ("ready",                    "").on(Scope::Machine),
+        command::<Shutdown>                ("shutdown",                 "").on(Scope::Machine),
     ]),
     ("Messages", &[
         command::<Produce>                 ("produce",                  "sendMessage"),
@@ -203,7 +204,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<ExportMetrics>           ("export metrics",           "exportMetrics"),
         command::<Apply>                   ("apply",                    ""),
         command::<BackupCreate>            ("backup create",            ""),
-        command::<BackupShow>              ("backup show",              ""),
+        command::<BackupShow>              ("backup show",              "").on(Scope::Offline),
         command::<BackupRestore>           ("backup restore",           ""),
         command::<Mirror>                  ("mirror",                   ""),
         command::<Compare>                 ("compare",                  ""),
@@ -211,31 +212,31 @@ const SECTIONS: &[(&str, &[Row])] = &[
     ("Diagnosis", &[
         view::<Doctor>                     ("doctor",                   ""),
         view::<DoctorRoute>                ("doctor route",             ""),
-        command::<DoctorConfig>            ("doctor config",            ""),
-        view::<Explain>                    ("explain",                  ""),
+        command::<DoctorConfig>            ("doctor config",            "").on(Scope::Offline),
+        view::<Explain>                    ("explain",                  "").on(Scope::Offline),
         command::<BenchProduce>            ("bench produce",            "sendMsgStatus, checkMsgSendRT"),
         command::<BenchConsume>            ("bench consume",            ""),
         command::<BenchLatency>            ("bench latency",            "clusterRT"),
-        command::<StoreVerify>             ("store verify",             ""),
-        command::<StoreDump>               ("store dump",               ""),
-        command::<StoreRepair>             ("store repair",             ""),
-        command::<StoreRebuild>            ("store rebuild",            ""),
-        command::<StoreConvert>            ("store convert",            ""),
+        command::<StoreVerify>             ("store verify",             "").on(Scope::Offline),
+        command::<StoreDump>               ("store dump",               "").on(Scope::Offline),
+        command::<StoreRepair>             ("store repair",             "").on(Scope::Offline),
+        command::<StoreRebuild>            ("store rebuild",            "").on(Scope::Offline),
+        command::<StoreConvert>            ("store convert",            "").on(Scope::Offline),
     ]),
     ("Migration from Apache", &[
         command::<Mqadmin>                 ("mqadmin",                  ""),
-        command::<Shims>                   ("shims",                    ""),
+        command::<Shims>                   ("shims",                    "").on(Scope::Offline),
     ]),
     ("Command line", &[
-        view::<ContextList>                ("context list",             ""),
+        view::<ContextList>                ("context list",             "").on(Scope::Offline),
         view::<ContextShow>                ("context show",             ""),
         command::<ContextAdd>              ("context add",              ""),
-        command::<ContextUse>              ("context use",              ""),
-        command::<ContextRemove>           ("context remove",           ""),
-        command::<Completions>             ("completions",              ""),
-        command::<Man>                     ("man",                      ""),
-        command::<ShowHelp>                ("help",                     ""),
-        command::<Version>                 ("version",                  ""),
+        command::<ContextUse>              ("context use",              "").on(Scope::Offline),
+        command::<ContextRemove>           ("context remove",           "").on(Scope::Offline),
+        command::<Completions>             ("completions",              "").on(Scope::Offline),
+        command::<Man>                     ("man",                      "").on(Scope::Offline),
+        command::<ShowHelp>                ("help",                     "").on(Scope::Offline),
+        command::<Version>                 ("version",                  "").on(Scope::Offline),
     ]),
 ];
 

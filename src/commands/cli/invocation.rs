@@ -13,7 +13,7 @@ use crate::commands::administration::context::{Context, Contexts};
 use crate::commands::output::Printer;
 use crate::commands::output::selection::ViewArgs;
 use crate::engine::admin::Admin;
-use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
+use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs, share_a_name_server};
 use crate::engine::node::host::open_files;
 
 /// Name server that is used if none is configured.
@@ -91,11 +91,8 @@ impl Cli {
             // A command that names its cluster works without a readable file.
             let contexts = Contexts::load().unwrap_or_default();
             let Some((name, own)) = contexts.current() else { return };
-            let is_named = |address: &str| {
-                namesrv.split([',', ';']).any(|given| given.trim() == address.trim())
-            };
             if (own.tls || own.insecure || own.ca.is_some() || own.cert.is_some())
-                && own.namesrv.split([',', ';']).any(is_named)
+                && share_a_name_server(&own.namesrv, namesrv)
             {
                 self.out.warn(&format!(
                     "connecting without TLS; add `--context {name}` for its TLS options"
@@ -132,10 +129,31 @@ impl Cli {
     /// Asks the user to confirm an action that cannot be undone. `--yes` answers the question.
     ///
     /// # Errors
-    /// The user does not confirm, or there is no terminal to ask on.
+    /// The user does not confirm, there is no terminal to ask on, or the options name two clusters.
     pub fn confirm(&self, question: &str) -> CommandResult {
+        self.refuse_two_clusters()?;
         let context = self.context()?;
         self.confirm_in(context.as_ref().map(|(name, context)| (name.as_str(), context)), question)
+    }
+
+    /// Fails if `-n` has the address of another context than `--context`. An address that no context
+    /// has can be another way to the same cluster, such as a tunnel.
+    fn refuse_two_clusters(&self) -> CommandResult {
+        let GlobalArgs { namesrv: Some(namesrv), context: Some(name), .. } = &self.global else {
+            return Ok(());
+        };
+        let contexts = Contexts::load()?;
+        let has_address = |context: &Context| share_a_name_server(&context.namesrv, namesrv);
+        if has_address(contexts.named(name)?) {
+            return Ok(());
+        }
+        match contexts.contexts.iter().find(|(_, context)| has_address(context)) {
+            Some((other, _)) => Err(CommandError::usage(format!(
+                "-n names the cluster of context `{other}`, but --context names `{name}`"
+            ))
+            .hint("name the cluster with one option only")),
+            None => Ok(()),
+        }
     }
 
     /// Like [`Cli::confirm`], for an action that affects `context`. If the context is protected,
@@ -255,7 +273,7 @@ fn run_on_all_processors(task: Task<'_>) -> CommandResult<()> {
     Ok(())
 }
 
-fn name_servers_of_environment() -> Option<String> {
+pub(crate) fn name_servers_of_environment() -> Option<String> {
     std::env::var("NAMESRV_ADDR").ok().filter(|text| !text.trim().is_empty())
 }
 

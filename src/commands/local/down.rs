@@ -1,13 +1,15 @@
 //! `rmq down`: stop a local cluster.
 
 use super::nodes::Which;
-use crate::commands::administration::context::Contexts;
+use super::nodes::selection::{Effect, Local};
+use crate::commands::administration::context::{Context, Contexts};
 use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::progress;
 use crate::commands::output::view::{Column, View};
-use crate::engine::cluster::{Clusters, DownView};
+use crate::engine::client::session::config::share_a_name_server;
+use crate::engine::cluster::{ClusterView, Clusters, DownView};
 
 /// Stop a local cluster
 ///
@@ -20,40 +22,77 @@ pub struct Down {
     /// Also delete the files of the cluster, with all messages
     #[arg(long)]
     purge: bool,
+    /// Stop all local clusters
+    #[arg(long, conflicts_with_all = ["name", "dir", "purge"])]
+    all: bool,
 }
 
 impl Down {
     /// Stops the cluster `name`.
     pub fn of(name: &str) -> Self {
-        Self { which: Which::of(name), purge: false }
+        Self { which: Which::of(name), purge: false, all: false }
     }
 }
 
 impl Command for Down {
-    const EXAMPLES: &'static [&'static str] = &["rmq down", "rmq down --purge --yes"];
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq down", "rmq down --all", "rmq down --purge --yes"];
     const EXITS: &'static [Kind] = &[Kind::Failed, Kind::NotFound, Kind::Interrupted];
-    const JSON: &'static [JsonForm] = &[JsonForm::one::<DownView>("")];
+    const JSON: &'static [JsonForm] =
+        &[JsonForm::one::<DownView>(""), JsonForm::rows::<DownView>("with --all")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let clusters = Clusters::from_env();
-        let place = self.which.existing(&clusters)?;
-        if self.purge {
-            let cluster = clusters.ps(&place)?;
-            let (name, dir) = (&cluster.name, cluster.dir.display());
-            cli.confirm(&format!("Stop cluster `{name}` and delete all its messages in {dir}?"))?;
+        if self.all {
+            return stop_all(cli);
         }
-        let view = cli.block_on(async {
-            let _spinner = progress::spinner(&cli.out, "stopping the nodes");
-            Ok(clusters.down(&place, self.purge).await?)
-        })?;
-        if self.purge {
-            Contexts::change(|contexts| {
-                contexts.remove(&view.name);
-                Ok(())
-            })?;
+        let local = self.which.select(&cli.global, Effect::Destructive)?;
+        let view = if self.purge { purge(cli, &local)? } else { stop(cli, &local, false)? };
+        cli.out.item(&view, || text(&view))?;
+        if !self.purge && !local.is_throwaway() {
+            cli.out.note(&format!("To start it again: rmq up {}", local.option()));
         }
-        cli.out.item(&view, || text(&view))
+        Ok(())
     }
+}
+
+fn stop(cli: &Cli, local: &Local, purges: bool) -> CommandResult<DownView> {
+    cli.out.note(&format!("Stopping cluster `{}` ({})", local.view.name, local.view.namesrv));
+    cli.block_on(async {
+        let _spinner = progress::spinner(&cli.out, "stopping the nodes");
+        Ok(local.clusters.down(&local.place(), purges).await?)
+    })
+}
+
+/// Deletes the cluster and its context. A context of the same name for another cluster stays.
+fn purge(cli: &Cli, local: &Local) -> CommandResult<DownView> {
+    let ClusterView { name, dir, namesrv, .. } = &local.view;
+    let contexts = Contexts::load()?;
+    let connects = |context: &Context| share_a_name_server(&context.namesrv, namesrv);
+    let protected =
+        contexts.contexts.iter().find(|(_, context)| context.protected && connects(context));
+    cli.confirm_in(
+        protected.map(|(name, context)| (name.as_str(), context)),
+        &format!("Stop cluster `{name}` and delete all its messages in {}?", dir.display()),
+    )?;
+    let view = stop(cli, local, true)?;
+    if contexts.contexts.get(name).is_some_and(connects) {
+        Contexts::change(|contexts| {
+            contexts.remove(name);
+            Ok(())
+        })?;
+    }
+    Ok(view)
+}
+
+fn stop_all(cli: &Cli) -> CommandResult {
+    if cli.global.namesrv.is_some() || cli.global.context.is_some() {
+        return Err(CommandError::usage("--all cannot be combined with -n or --context"));
+    }
+    let mut views = Vec::new();
+    for name in Clusters::from_env().names()? {
+        views.push(stop(cli, &Local::named(&name)?, false)?);
+    }
+    cli.out.list(&views)
 }
 
 fn text(view: &DownView) -> String {

@@ -2,11 +2,11 @@
 
 use nix::sys::signal::Signal;
 
+use super::nodes::selection::Effect;
 use super::nodes::{NodeRow, Which};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::engine::cluster::Clusters;
 
 /// Kill a node of a local cluster
 ///
@@ -36,11 +36,13 @@ impl Command for Kill {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<NodeRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let clusters = Clusters::from_env();
-        let place = self.which.existing(&clusters)?;
-        let name = clusters.ps(&place)?.name;
-        let view =
-            cli.block_on(async { Ok(clusters.kill(&place, &self.node, self.signal).await?) })?;
-        cli.out.list(&[NodeRow::new(&name, view)])
+        let local = self.which.select(&cli.global, Effect::Destructive)?;
+        let name = &local.view.name;
+        cli.out.note(&format!("Sending {} to {} of cluster `{name}`", self.signal, self.node));
+        let view = cli.block_on(async {
+            let killed = local.clusters.kill(&local.place(), &self.node, self.signal).await;
+            killed.map_err(|error| local.explain(error))
+        })?;
+        cli.out.list(&[NodeRow::new(name, view)])
     }
 }

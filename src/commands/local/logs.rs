@@ -1,11 +1,12 @@
 //! `rmq logs`: show the logs of the nodes of a local cluster.
 
 use super::nodes::Which;
+use super::nodes::selection::Effect;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::view::{Column, View};
-use crate::engine::cluster::{Clusters, LogLine, TailFrom};
+use crate::engine::cluster::{LogLine, TailFrom};
 
 /// Show the logs of a local cluster
 #[derive(Debug, clap::Args)]
@@ -28,10 +29,9 @@ impl Command for Logs {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<LogLine>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let clusters = Clusters::from_env();
+        let local = self.which.select(&cli.global, Effect::Harmless)?;
         let from = TailFrom::Last(self.tail);
-        let mut tail =
-            clusters.logs(&self.which.existing(&clusters)?, self.node.as_deref(), from)?;
+        let mut tail = local.clusters.logs(&local.place(), self.node.as_deref(), from)?;
         print_lines(cli, &tail.read_new().map_err(unreadable)?)?;
         if !self.follow {
             return Ok(());

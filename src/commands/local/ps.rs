@@ -1,5 +1,6 @@
 //! `rmq ps`: show the nodes of local clusters.
 
+use super::nodes::selection::Local;
 use super::nodes::{NodeRow, Which};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
@@ -8,7 +9,7 @@ use crate::engine::cluster::Clusters;
 
 /// List the nodes of local clusters
 ///
-/// Shows all local clusters unless you select one.
+/// Shows all local clusters unless you select one. Inside `rmq run`, shows the cluster of that command.
 #[derive(Debug, clap::Args)]
 pub struct Ps {
     #[command(flatten)]
@@ -28,11 +29,13 @@ impl Command for Ps {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<NodeRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let clusters = Clusters::from_env();
-        let views = if self.which.is_named() {
-            vec![clusters.ps(&self.which.place())?]
-        } else {
-            clusters.all()?
+        let selected = match self.which.of_all_options(&cli.global)? {
+            Some(local) => Some(local),
+            None => Local::throwaway()?,
+        };
+        let views = match selected {
+            Some(local) => vec![local.view],
+            None => Clusters::from_env().all()?,
         };
         if views.is_empty() {
             cli.out.note("No local clusters; `rmq up` creates one");

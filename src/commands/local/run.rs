@@ -11,14 +11,16 @@ use std::process::{Child, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::up::{LayoutArgs, set_up};
+use super::nodes::Which;
+use super::nodes::selection::{THROWAWAY_VARIABLE, throwaway_clusters};
+use super::up::{LayoutArgs, refuse_open, set_up};
 use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::stopping::Stopping;
 use crate::commands::toolkit::apply::SetupArgs;
-use crate::engine::cluster::{ClusterError, Clusters, Place, UpRequest, UpView};
-use crate::engine::node::{Role, RunDir};
+use crate::engine::cluster::{ClusterError, Place, UpRequest, UpView};
+use crate::engine::node::Role;
 
 /// Ports for clusters: below those that systems give to outgoing connections.
 const PORTS: std::ops::Range<u16> = 12_000..20_000;
@@ -26,6 +28,8 @@ const PORTS: std::ops::Range<u16> = 12_000..20_000;
 const BLOCK: u16 = 100;
 /// Blocks of ports that are tried.
 const ATTEMPTS: usize = 100;
+/// Name of the cluster.
+const NAME: &str = "run";
 /// Beginning of the name of a cluster's directory.
 const PREFIX: &str = "rmq-run-";
 
@@ -63,14 +67,11 @@ impl Command for Run {
             drop(io::copy(&mut io::stdin(), &mut io::sink()));
             return cli.run_to_end(remove(dir));
         }
-        if cli.global.namesrv.is_some() || cli.global.context.is_some() {
-            return Err(CommandError::usage(
-                "`rmq run` starts its own cluster, and takes no -n or --context",
-            ));
-        }
-        let (setup, request) = (self.setup.read()?, self.layout.request()?);
+        let setup = self.setup.read()?;
+        let request = UpRequest { place: Which::of(NAME).place(), ..self.layout.request()? };
         let dir = std::env::temp_dir().join(format!("{PREFIX}{:016x}", rand::random::<u64>()));
         let dir = std::path::absolute(&dir).unwrap_or(dir);
+        refuse_open(&cli.global, &throwaway_clusters(&dir).plan_for(&request)?)?;
         let failed = |error| {
             CommandError::failed(format!("creating {} failed", dir.display())).because(error)
         };
@@ -84,7 +85,7 @@ impl Command for Run {
                 Ok((view, claim))
             };
             let outcome = match stopping.or(starting).await {
-                Ok((view, _claim)) => self.execute(cli, &view, &mut stopping).await,
+                Ok((view, _claim)) => self.execute(cli, &dir, &view, &mut stopping).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = remove(&dir).await {
@@ -103,6 +104,7 @@ impl Run {
     async fn execute(
         &self,
         cli: &Cli,
+        dir: &Path,
         view: &UpView,
         stopping: &mut Stopping,
     ) -> CommandResult<i32> {
@@ -111,6 +113,7 @@ impl Run {
         let Some((program, arguments)) = self.words.split_first() else { return Ok(0) };
         let mut command = tokio::process::Command::new(program);
         command.args(arguments).env("NAMESRV_ADDR", &view.cluster.namesrv);
+        command.env(THROWAWAY_VARIABLE, dir);
         command.envs(broker.map(|broker| ("RMQ_GRPC_ENDPOINT", &broker.address)));
         let mut child = match command.spawn() {
             Ok(child) => child,
@@ -148,15 +151,6 @@ fn start_watcher(dir: &Path) -> io::Result<Child> {
     watcher.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
 }
 
-/// Keeps the cluster apart from the other clusters and nodes of the user.
-fn clusters_in(dir: &Path) -> Clusters {
-    Clusters {
-        home: dir.to_owned(),
-        run_dir: RunDir::at(dir.join(".nodes")),
-        ..Clusters::from_env()
-    }
-}
-
 /// Starts the cluster on free ports. Other runs avoid them while the listener exists.
 async fn start(dir: &Path, mut request: UpRequest) -> CommandResult<(UpView, TcpListener)> {
     request.settings.insert(0, ("consolePort".to_owned(), "0".to_owned()));
@@ -165,7 +159,7 @@ async fn start(dir: &Path, mut request: UpRequest) -> CommandResult<(UpView, Tcp
         let first = rand::random_range(PORTS) / BLOCK * BLOCK;
         let Ok(claim) = TcpListener::bind((Ipv4Addr::LOCALHOST, first)) else { continue };
         (request.namesrv_port, request.base_port) = (Some(first + 1), Some(first + 12));
-        match clusters_in(dir).up(&request).await {
+        match throwaway_clusters(dir).up(&request).await {
             Ok(view) => return Ok((view, claim)),
             // A file of --conf can fix a port.
             Err(error @ ClusterError::PortTaken { port, .. }) if port / BLOCK == first / BLOCK => {
@@ -185,7 +179,7 @@ async fn remove(dir: &Path) -> CommandResult {
     if !dir.exists() {
         return Ok(());
     }
-    match clusters_in(dir).down(&Place::default(), false).await {
+    match throwaway_clusters(dir).down(&Place::default(), false).await {
         Ok(_) | Err(ClusterError::NoCluster { .. }) => {}
         Err(error) => return Err(error.into()),
     }

@@ -4,11 +4,12 @@ use std::path::PathBuf;
 
 use super::namesrv::{run_with_console, warn};
 use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::cli::error::CommandResult;
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::pair;
 use crate::commands::console::SharedConsole;
 use crate::commands::parser::Table;
+use crate::commands::scope::{ENFORCE_TLS, Purpose, REQUIRE_ACCOUNTS};
 use crate::commands::toolkit::apply::SetupArgs;
 use crate::engine::node::StandaloneOptions;
 
@@ -48,10 +49,6 @@ pub struct Standalone {
 impl Standalone {
     /// Runs the server until a signal stops it. Its web console shows results of the commands in `table`.
     pub fn serve(self, table: &'static Table, cli: &Cli) -> CommandResult {
-        if cli.global.namesrv.is_some() {
-            let error = "a standalone server is its own name server";
-            return Err(CommandError::usage(error).hint("rmq broker -n ADDRS joins other ones"));
-        }
         let setup = self.setup.read()?;
         let options = StandaloneOptions {
             port: self.port,
@@ -62,6 +59,12 @@ impl Standalone {
             strict: self.strict_config,
         };
         let prepared = options.prepare()?;
+        if !prepared.insists_on_tls() {
+            Purpose::Encryption.refuse(&cli.global, ENFORCE_TLS)?;
+        }
+        if setup.is_none() {
+            Purpose::Account.refuse(&cli.global, REQUIRE_ACCOUNTS)?;
+        }
         let global = GlobalArgs {
             namesrv: Some(prepared.address().to_string()),
             insecure: prepared.insists_on_tls(),

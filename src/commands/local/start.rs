@@ -1,11 +1,11 @@
 //! `rmq start`: start a stopped node of a local cluster.
 
+use super::nodes::selection::Effect;
 use super::nodes::{NodeRow, Which};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::progress;
-use crate::engine::cluster::Clusters;
 
 /// Start a stopped node of a local cluster
 ///
@@ -26,13 +26,12 @@ impl Command for Start {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<NodeRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let clusters = Clusters::from_env();
-        let place = self.which.existing(&clusters)?;
-        let name = clusters.ps(&place)?.name;
+        let local = self.which.select(&cli.global, Effect::Harmless)?;
         let view = cli.block_on(async {
             let _spinner = progress::spinner(&cli.out, "starting the node");
-            Ok(clusters.start(&place, &self.node).await?)
+            let started = local.clusters.start(&local.place(), &self.node).await;
+            started.map_err(|error| local.explain(error))
         })?;
-        cli.out.list(&[NodeRow::new(&name, view)])
+        cli.out.list(&[NodeRow::new(&local.view.name, view)])
     }
 }

@@ -29,8 +29,7 @@ impl ShowHelp {
             "connections" => topic(CONNECTIONS, false),
             "output" => topic(OUTPUT, true),
             _ => {
-                let mut root = table.parser(Help::Full);
-                root.build();
+                let root = table.tailored(table.parser(Help::Full));
                 self.words.iter().try_fold(&root, |outer, word| inner(outer, word))?.clone()
             }
         };

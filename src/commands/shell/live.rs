@@ -18,6 +18,7 @@ use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::CommandResult;
 use crate::commands::cli::invocation::Cli;
 use crate::commands::local::nodes::Which;
+use crate::commands::local::nodes::selection::Effect;
 use crate::engine::admin::Admin;
 use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::topics::tables::is_user_group;
@@ -146,10 +147,9 @@ fn fitting(names: Vec<String>, typed: &str) -> Vec<CompletionCandidate> {
 
 /// Returns the nodes of the local cluster that the command line selects.
 fn nodes() -> CommandResult<Vec<String>> {
-    let clusters = Clusters::from_env();
     let which = Which::of_options(typed_value("--name"), typed_value("--dir").map(PathBuf::from));
-    let place = which.existing(&clusters)?;
-    Ok(clusters.ps(&place)?.nodes.into_iter().map(|node| node.node).collect())
+    let local = which.select(&typed_options(), Effect::Harmless)?;
+    Ok(local.view.nodes.into_iter().map(|node| node.node).collect())
 }
 
 /// Returns the names in the cluster, from the cache or from the name server.

@@ -32,7 +32,7 @@ use crate::engine::util::file_lock::FileLock;
 /// Interval at which offsets are translated and the state is shown.
 const STEP: Duration = Duration::from_secs(1);
 
-/// Copy a cluster into another one continuously, to move without downtime
+/// Copy a cluster continuously, to move without downtime
 ///
 /// Creates the topics and consumer groups in the target, copies the messages in the order of each
 /// queue, and translates the offsets of the groups every second. Brokers that fail are waited for.

@@ -165,6 +165,20 @@ impl Clusters {
 }
 
 impl Plan {
+    /// Whether all brokers will require an account. The user can have added the setting to their files.
+    pub(crate) fn requires_accounts(&self) -> bool {
+        self.of_role(Role::Broker).all(|broker| {
+            let planned = properties::parse(&broker.config_text);
+            // A new broker has no file, and one with an unreadable file does not start.
+            let file = properties::read(&broker.config);
+            let saved = file.map(|text| properties::parse(text.as_str())).unwrap_or_default();
+            ["aclEnable", "authenticationEnabled"].into_iter().any(|key| {
+                let value = properties::value(&planned, key).or(properties::value(&saved, key));
+                value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+            })
+        })
+    }
+
     /// The nodes of `role`.
     pub fn of_role(&self, role: Role) -> impl Iterator<Item = &PlannedNode> {
         self.nodes.iter().filter(move |node| node.role == role)

@@ -17,7 +17,6 @@ use crate::engine::node::host::ports;
 use crate::engine::node::host::process::ProcessId;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::remoting::connection::NoRequests;
-use crate::engine::remoting::tls::Mode;
 use crate::engine::util::holder;
 
 /// How long to wait for the end of a process after SIGKILL.
@@ -31,6 +30,12 @@ struct Stopped {
 }
 
 impl Clusters {
+    /// Returns the nodes that [`Clusters::up`] would run. Changes nothing.
+    pub(crate) fn plan_for(&self, request: &UpRequest) -> Result<Plan, ClusterError> {
+        let (known, _) = self.find_or_new(&request.place)?;
+        Ok(Plan::new(&request.applied_to(known))?)
+    }
+
     /// Starts all missing nodes, and waits until every broker is registered and writable.
     pub async fn up(&self, request: &UpRequest) -> Result<UpView, ClusterError> {
         let began = Instant::now();
@@ -69,7 +74,7 @@ impl Clusters {
         }
         let started = absent.iter().map(|node| node.node.clone()).collect();
         let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let insists_on_tls = plan.tls.mode() == Mode::Enforcing;
+        let insists_on_tls = plan.insists_on_tls();
         let shows_test_certificate = plan.tls.is_test_mode();
         let cluster = self.view(&plan)?;
         Ok(UpView { cluster, started, took_ms, insists_on_tls, shows_test_certificate })

@@ -125,10 +125,15 @@ impl Plan {
         Ok(Self { name, topology, dir, namesrv, nodes, tls })
     }
 
+    /// Whether the nodes accept only TLS connections.
+    pub(crate) fn insists_on_tls(&self) -> bool {
+        self.tls.mode() == Mode::Enforcing
+    }
+
     /// Creates a client for requests to the nodes. With TLS, the client accepts any certificate,
     /// because this machine has started the nodes itself.
     pub(super) fn client(&self, router: Arc<dyn Router>) -> Result<Arc<Client>, ClusterError> {
-        if self.tls.mode() != Mode::Enforcing {
+        if !self.insists_on_tls() {
             return Ok(Client::new(router));
         }
         let dialling = Dialling { trust: ServerTrust::Everyone, own: self.tls.client_files() };

@@ -21,7 +21,8 @@ impl Command for ContextShow {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let contexts = Contexts::load()?;
-        let name = self.name.or_else(|| contexts.current.clone()).ok_or_else(|| {
+        let named = self.name.or_else(|| cli.global.context.clone());
+        let name = named.or_else(|| contexts.current.clone()).ok_or_else(|| {
             CommandError::not_found("no context is selected").hint("rmq context use NAME")
         })?;
         contexts.named(&name)?;

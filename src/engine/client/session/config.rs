@@ -1,5 +1,6 @@
 //! Settings that all clients share, with Apache's defaults (`config.md` 6.7).
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -69,6 +70,28 @@ impl std::fmt::Display for NamesrvAddrs {
             Self::FetchedFrom(server) => server.fmt(f),
         }
     }
+}
+
+/// Whether two lists of name servers have an address in common. Resolves no name but `localhost`.
+pub(crate) fn share_a_name_server(one: &str, other: &str) -> bool {
+    let others = comparable(other);
+    comparable(one).iter().any(|address| others.contains(address))
+}
+
+/// Whether a list of name servers has a loopback address.
+pub(crate) fn has_loopback(list: &str) -> bool {
+    let is_loopback = |address: SocketAddr| address.ip().is_loopback();
+    comparable(list).iter().any(|address| address.parse().is_ok_and(is_loopback))
+}
+
+/// Returns the valid addresses in `list`, each in one spelling.
+fn comparable(list: &str) -> Vec<String> {
+    let parts = list.split([';', ',']).map(str::trim).filter(|part| !part.is_empty());
+    let numeric = |address: String| match address.strip_prefix("localhost:") {
+        Some(port) => format!("127.0.0.1:{port}"),
+        None => address,
+    };
+    parts.filter_map(with_port).map(numeric).collect()
 }
 
 fn illegal(value: &str, problem: &str) -> ClientError {

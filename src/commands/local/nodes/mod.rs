@@ -1,5 +1,7 @@
 //! Code that the commands for local clusters share: selection of a cluster, table of nodes, errors.
 
+pub(crate) mod selection;
+
 use std::path::PathBuf;
 
 use serde::Serialize;
@@ -22,7 +24,7 @@ pub fn running() -> CommandResult<Vec<NodeRecord>> {
 /// Options that choose a local cluster.
 #[derive(Debug, clap::Args)]
 pub struct Which {
-    /// Name of the local cluster [default: that of the current context]
+    /// Name of the local cluster [default: that of NAMESRV_ADDR or the current context]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// Directory of the local cluster
