@@ -157,7 +157,7 @@ fn peek(input: &mut impl BufRead) -> Result<Option<u8>, String> {
 }
 
 fn parse(text: &[u8]) -> Result<Incoming, String> {
-    const AS_BODY: &str = "without --input, each line is sent as a body";
+    const AS_BODY: &str = "--input lines sends each line as a body";
     let fields: serde_json::Map<String, Value> = serde_json::from_slice(text)
         .map_err(|error| format!("the line is no JSON object (column {})", error.column()))?;
     let has_json_body = fields.get("body").is_some_and(|body| !body.is_string() && !body.is_null());

@@ -5,7 +5,9 @@
 
 use std::collections::VecDeque;
 use std::io::Read;
+use std::num::NonZeroU32;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
@@ -24,6 +26,8 @@ use crate::engine::util::generics::spawn_blocking;
 const AHEAD: usize = 2048;
 /// No further message is read while the waiting bodies have this many bytes.
 const AHEAD_LEN: usize = 8 << 20;
+/// With a rate, shorter delays than this are made up for, because a thread often sleeps too long.
+const MOST_LATE: Duration = Duration::from_millis(20);
 
 /// A structured format of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -32,6 +36,8 @@ pub(crate) enum InputFormat {
     Jsonl,
     /// A table with a header row
     Csv,
+    /// One body per line
+    Lines,
 }
 
 /// Returns the message with a number, and sets a line of the input for errors about this message.
@@ -61,11 +67,13 @@ impl Source {
         input: Box<dyn Read + Send>,
         name: String,
     ) -> Self {
+        let source = name.clone();
         let failed = move |number: u64, line: u64, problem: String| {
-            CommandError::failed(format!("cannot read message {number} from {name}"))
+            CommandError::failed(format!("cannot read message {number} from {source}"))
                 .because(format!("line {}: {problem}", line.max(1)))
         };
         let next: Next = match format {
+            InputFormat::Lines => return Payload::records(input, None, name).into(),
             InputFormat::Jsonl => {
                 let (mut lines, mut objects) = (Lines::new(input), Objects::default());
                 Box::new(move |number, line| {
@@ -87,6 +95,23 @@ impl Source {
             }
         };
         Self { next, total: None }
+    }
+
+    /// Releases `rate` messages a second. Time in which the input is slower is not made up for.
+    pub(crate) fn paced(mut self, rate: NonZeroU32) -> Self {
+        let interval = Duration::from_secs(1) / rate.get();
+        let mut due = Instant::now();
+        let next = move |number, line: &mut u64| {
+            let Some(message) = (self.next)(number, line)? else { return Ok(None) };
+            let now = Instant::now();
+            if now > due + MOST_LATE {
+                due = now;
+            }
+            std::thread::sleep(due.saturating_duration_since(now));
+            due += interval;
+            Ok(Some(message))
+        };
+        Self { next: Box::new(next), total: self.total }
     }
 
     /// Converts the bodies from JSON to protobuf.

@@ -40,7 +40,7 @@ impl Payload {
         Self::records(std::io::stdin(), format, "standard input".to_owned())
     }
 
-    fn records(
+    pub(super) fn records(
         input: impl Read + Send + 'static,
         format: Option<MessageFormat>,
         name: String,

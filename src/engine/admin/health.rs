@@ -149,9 +149,27 @@ impl Admin {
         }
         // Every broker has a topic with its own name.
         match self.topic_route(&TopicName::from(master.name.as_str())).await {
-            Ok(route) if is_writable(&route, &master.name) => None,
+            Ok(route) if is_writable(&route, &master.name) => {
+                let has_slave =
+                    route.broker(&master.name).is_some_and(|own| own.broker_addrs.len() > 1);
+                if has_slave || group_place(figures).is_some() {
+                    return None;
+                }
+                self.why_slave_is_needed(master).await
+            }
             Ok(_) => Some("its topics are not writable".to_owned()),
             Err(error) => Some(format!("cannot check whether its topics are writable: {error}")),
+        }
+    }
+
+    /// Checks the role of a master that has no slave.
+    async fn why_slave_is_needed(&self, master: &BrokerAt) -> Option<String> {
+        match self.settings_at(&master.address).await {
+            Ok(settings) => (properties::value(&settings, "brokerRole") == Some("SYNC_MASTER"))
+                .then(|| "it is a SYNC_MASTER without a slave, so sends fail".to_owned()),
+            // An account can have the right to read the figures, but not the settings.
+            Err(error) if error.is_refused() => None,
+            Err(error) => Some(format!("cannot check whether it needs a slave: {error}")),
         }
     }
 

@@ -20,7 +20,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// Check that brokers are writable and slaves are in sync
 ///
-/// A healthy master answers, accepts messages and has free disk space. A healthy slave has all
+/// A healthy master answers, accepts messages and has free disk space; a SYNC_MASTER also needs a
+/// slave. A healthy slave has all
 /// messages that its master had a moment ago; LAG(bytes) is the amount of data that is missing. The
 /// exit code is 0 if all brokers are healthy, otherwise 1. -o wide also shows the member and term
 /// of a broker in a group with automatic failover.

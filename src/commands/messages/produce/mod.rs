@@ -3,6 +3,7 @@
 mod delay;
 
 use std::fs::File;
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -74,6 +75,9 @@ pub struct Produce {
     /// Number of messages
     #[arg(long, value_name = "N")]
     count: Option<u64>,
+    /// Messages per second [default: as many as possible]
+    #[arg(long, value_name = "N")]
+    rate: Option<NonZeroU32>,
     /// File to send as one message; with -f or --input, file that contains the messages
     #[arg(long, value_name = "FILE", conflicts_with_all = ["body", "count"])]
     file: Option<PathBuf>,
@@ -83,7 +87,7 @@ pub struct Produce {
     /// Format of the messages in the input, see below
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "body")]
     format: Option<MessageFormat>,
-    /// Structured format of the input: jsonl or csv
+    /// Format of the input: lines (each line is a body), jsonl or csv
     #[arg(long, value_name = "FORMAT", value_enum, hide_possible_values = true)]
     #[arg(conflicts_with_all = ["body", "format", "count", "size", "batch"])]
     input: Option<InputFormat>,
@@ -160,7 +164,10 @@ impl Command for Produce {
     const MORE_HELP: &'static str = FORMAT_HELP;
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let source = self.source(cli)?;
+        let source = match self.rate {
+            Some(rate) => self.source(cli)?.paced(rate),
+            None => self.source(cli)?,
+        };
         if self.at.is_some_and(|at| at < TimestampMs::now()) {
             cli.out.warn("--at is in the past, so the messages are delivered at once");
         }

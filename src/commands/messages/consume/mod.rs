@@ -1,9 +1,12 @@
 //! `rmq consume`: receive messages and print them.
 
+mod probe;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use self::probe::Probe;
 use super::answering::Answering;
 use super::message_format::{FORMAT_HELP, MessageFormat};
 use super::message_view::{MessageView, with_fields};
@@ -78,6 +81,9 @@ pub struct Consume {
     /// Exit after this number of messages
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
+    /// Fail unless --count messages arrive within this time, such as 30s
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "count")]
+    within: Option<Duration>,
     /// Exit at the current end of the queues
     #[arg(long)]
     exit_at_end: bool,
@@ -137,17 +143,16 @@ impl Command for Consume {
         let mut shown =
             Shown::new(cli, self.format.clone(), self.count, self.content.compile(cli)?)?;
         cli.run_to_end(async {
-            let outcome = match self.joins() {
-                Some(group) => self.join(cli, group, filter, &mut shown).await,
-                None => self.read(cli, filter, &mut shown).await,
-            };
-            match outcome {
-                Ok(Ended::Interrupted) if self.has_an_end() => {
+            let mut stopping = Stopping::listen()?;
+            match self.consume(cli, filter, &mut shown, &mut stopping).await? {
+                Ended::Interrupted if self.has_an_end() => {
                     shown.finish()?;
                     Err(interrupted())
                 }
-                Ok(_) => shown.finish(),
-                Err(error) => Err(error),
+                _ => {
+                    let verdict = self.check_count(shown.shown);
+                    shown.finish().and(verdict)
+                }
             }
         })
     }
@@ -157,21 +162,65 @@ impl Command for Consume {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ended {
     Enough,
+    /// The time of `--idle` or `--within` has passed.
+    TimedOut,
     Interrupted,
 }
 
 impl Consume {
+    /// Consumes until an option or a signal ends the command. Silence counts as an end only if the
+    /// topics can be read.
+    async fn consume(
+        &self,
+        cli: &Cli,
+        filter: Filter,
+        shown: &mut Shown<'_>,
+        stopping: &mut Stopping,
+    ) -> CommandResult<Ended> {
+        let mut probe =
+            Probe::new(self.pull_consumer(cli)?, self.topics().collect(), self.group.is_some());
+        let member = self.joins().map(|group| self.push_config(cli, group, &filter)).transpose()?;
+        let first_look = async {
+            match (&member, self.idle.or(self.within)) {
+                (Some(_), _) => probe.check_before_joining(cli).await,
+                (None, Some(_)) => Ok(probe.find_brokers().await?),
+                (None, None) => Ok(()),
+            }
+        };
+        match stopping.or(first_look).await {
+            Err(error) if error.kind == Kind::Interrupted => return Ok(Ended::Interrupted),
+            outcome => outcome?,
+        }
+        let ended = match member {
+            Some(config) => self.join(cli, config, shown, stopping).await?,
+            None => self.read(cli, filter, shown, stopping).await?,
+        };
+        if ended == Ended::TimedOut {
+            stopping.or(async { Ok(probe.check().await?) }).await?;
+        }
+        Ok(ended)
+    }
+
+    /// With `--within`, fails if fewer messages than `--count` have arrived.
+    fn check_count(&self, arrived: u64) -> CommandResult {
+        match (self.count, self.within) {
+            (Some(count), Some(within)) if arrived < count => Err(CommandError::failed(format!(
+                "{arrived} of {count} expected messages arrived within {within:?}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    fn pull_consumer(&self, cli: &Cli) -> CommandResult<PullConsumer> {
+        Ok(PullConsumer::start(
+            self.client_config(cli)?,
+            self.group.as_deref().unwrap_or(TOOLS_GROUP),
+        ))
+    }
+
     /// Whether an option makes the command end without Ctrl-C.
     fn has_an_end(&self) -> bool {
         self.count.is_some() || self.exit_at_end || self.until.is_some() || self.idle.is_some()
-    }
-
-    /// Waits until no message has arrived for `--idle` since `last`.
-    async fn until_idle(&self, last: Instant) {
-        match self.idle {
-            Some(idle) => tokio::time::sleep(idle.saturating_sub(last.elapsed())).await,
-            None => std::future::pending().await,
-        }
     }
 
     /// Returns the group to join as a member. Returns `None` if the queues are read without joining
@@ -214,24 +263,24 @@ impl Consume {
         Ok(config)
     }
 
-    /// Consumes as a member of `group`.
+    /// Consumes as a member of a group.
     async fn join(
         &self,
         cli: &Cli,
-        group: &str,
-        filter: Filter,
+        config: PushConfig,
         shown: &mut Shown<'_>,
+        stopping: &mut Stopping,
     ) -> CommandResult<Ended> {
-        let mut stopping = Stopping::listen()?;
-        let config = self.push_config(cli, group, &filter)?;
+        let began = Instant::now();
         let answering = self.reply.clone().map(|text| Answering::start(&config, text));
         let mut consumer = PushConsumer::start(config).await?;
         let outcome = loop {
             let delivery = tokio::select! {
                 biased;
                 () = stopping.asked() => break Ok(Ended::Interrupted),
+                () = expiry(self.within, began) => break Ok(Ended::TimedOut),
                 delivery = consumer.next() => delivery,
-                () = self.until_idle(Instant::now()) => None,
+                () = expiry(self.idle, Instant::now()) => break Ok(Ended::TimedOut),
             };
             let Some(delivery) = delivery else { break Ok(Ended::Enough) };
             match (shown.show(&mut delivery.message.clone(), delivery.queue()), &answering) {
@@ -254,7 +303,14 @@ impl Consume {
 
     /// Reads the queues without joining a group. With `--group`, continues at the offsets of the
     /// group and stores its progress.
-    async fn read(&self, cli: &Cli, filter: Filter, shown: &mut Shown<'_>) -> CommandResult<Ended> {
+    async fn read(
+        &self,
+        cli: &Cli,
+        filter: Filter,
+        shown: &mut Shown<'_>,
+        stopping: &mut Stopping,
+    ) -> CommandResult<Ended> {
+        let began = Instant::now();
         let group = self.group.as_deref();
         let otherwise = if group.is_some() { Start::Last } else { Start::First };
         let reading = Reading {
@@ -266,10 +322,8 @@ impl Consume {
             exit_at_end: self.exit_at_end,
             to: self.until,
         };
-        let config = self.client_config(cli)?;
-        let consumer = Arc::new(PullConsumer::start(config, group.unwrap_or(TOOLS_GROUP)));
+        let consumer = Arc::new(self.pull_consumer(cli)?);
         let mut progress = Progress::new(&consumer, group.is_some() && !self.no_commit);
-        let mut stopping = Stopping::listen()?;
         let mut reader = tokio::select! {
             biased;
             () = stopping.asked() => return Ok(Ended::Interrupted),
@@ -280,8 +334,9 @@ impl Consume {
             let batch = tokio::select! {
                 biased;
                 () = stopping.asked() => break Ok(Ended::Interrupted),
+                () = expiry(self.within, began) => break Ok(Ended::TimedOut),
                 batch = reader.next() => batch,
-                () = self.until_idle(last) => None,
+                () = expiry(self.idle, last) => break Ok(Ended::TimedOut),
             };
             let has_news = matches!(&batch, Some(Ok(batch)) if !batch.messages.is_empty());
             match batch {
@@ -299,6 +354,16 @@ impl Consume {
         shown.skipped = consumer.unreadable();
         progress.store().await?;
         outcome
+    }
+}
+
+/// Waits until `limit` has passed since `start`. Without a limit, waits forever.
+async fn expiry(limit: Option<Duration>, start: Instant) {
+    match limit.map(|limit| limit.saturating_sub(start.elapsed())) {
+        // A timer would not be ready at once, and further messages would always come first.
+        Some(Duration::ZERO) => {}
+        Some(left) => tokio::time::sleep(left).await,
+        None => std::future::pending().await,
     }
 }
 
