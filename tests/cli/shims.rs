@@ -88,6 +88,10 @@ fn the_quickstart_of_the_manual_runs_line_by_line() {
     let property = format!("-Xmx1g -Drocketmq.namesrv.addr={}", world.namesrv());
     broker.env("JAVA_OPT_EXT", property).env_remove("NAMESRV_ADDR");
     let broker = start(broker, "The broker[broker-a, 127.0.0.1:");
+    for (node, class) in [(&namesrv, "NamesrvStartup"), (&broker, "BrokerStartup")] {
+        let shown_by_ps = std::fs::read_to_string(format!("/proc/{}/cmdline", node.id())).unwrap();
+        assert!(shown_by_ps.contains(class), "{shown_by_ps}");
+    }
 
     // Like Apache's, the broker registers after it has printed its banner.
     until_ok(|| {

@@ -43,7 +43,9 @@ use super::cli::invocation::Cli;
 use super::cli::stopping::Stopping;
 use super::parser::Table;
 use crate::engine::node::host::allocator;
-use crate::engine::node::http::{Answering, Arrival, HttpService, boxed, serve_port};
+use crate::engine::node::http::{
+    Answering, Arrival, HttpService, boxed, is_grpc, misdirected_grpc, serve_port,
+};
 use crate::engine::node::{CONSOLE_PORT, state_dir};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::addresses::listening::{bindable, listen};
@@ -224,6 +226,9 @@ struct Pages(Router);
 
 impl HttpService for Pages {
     fn answer(&self, request: Request<Incoming>, connection: Ends) -> Answering {
+        if is_grpc(&request) {
+            return misdirected_grpc("the web console");
+        }
         // Connections with a login that is not checked yet stay within the limits for stalled ones.
         let arrival = (request.uri().path() != server::SIGN_IN).then(|| Arrival::of(&request));
         // A page drops the body when it has read it.

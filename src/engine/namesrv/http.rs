@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 
 use super::NameServer;
-use crate::engine::remoting::http::{Answering, HttpService, boxed};
+use crate::engine::remoting::http::{Answering, HttpService, boxed, is_grpc, misdirected_grpc};
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::monitor::{Labels, Metrics, Monitor, Monitored};
 
@@ -24,6 +24,9 @@ impl NamesrvHttp {
 
 impl HttpService for NamesrvHttp {
     fn answer(&self, request: Request<Incoming>, _: Ends) -> Answering {
+        if is_grpc(&request) {
+            return misdirected_grpc("a name server");
+        }
         let monitor = self.0.clone();
         Box::pin(async move {
             if let Some(page) = monitor.answer(&request).await {

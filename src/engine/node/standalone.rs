@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use hyper::Request;
 use hyper::body::Incoming;
-use hyper::header::CONTENT_TYPE;
 use tokio::task::JoinHandle;
 
 use super::broker::{explain, refuse_used_store};
@@ -28,7 +27,7 @@ use crate::engine::namesrv::NameServer;
 use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::Frame;
-use crate::engine::remoting::http::{Answering, HttpService};
+use crate::engine::remoting::http::{Answering, HttpService, is_grpc};
 use crate::engine::remoting::tls::Mode;
 use crate::engine::store::OsDisk;
 use crate::engine::util::addresses::Ends;
@@ -298,10 +297,8 @@ struct SharedHttp {
 
 impl HttpService for SharedHttp {
     fn answer(&self, request: Request<Incoming>, connection: Ends) -> Answering {
-        let kind = request.headers().get(CONTENT_TYPE).map(|kind| kind.as_bytes());
-        let is_call = kind.is_some_and(|kind| kind.starts_with(b"application/grpc"));
         match &self.console {
-            Some(console) if !is_call && !monitor::is_asked_by(&request) => {
+            Some(console) if !is_grpc(&request) && !monitor::is_asked_by(&request) => {
                 console.answer(request, connection)
             }
             _ => self.broker.answer(request, connection),

@@ -149,7 +149,13 @@ impl Plan<'_> {
             [topic] => format!("topic {topic}"),
             topics => counted(topics.len(), "topic"),
         };
-        cli.confirm(&format!("Change the offsets of consumer group {} in {topics}?", self.group))?;
+        let changes = self.moves.iter().filter_map(|row| row.by);
+        let skipped = changes.clone().filter(|by| *by > 0).fold(0, i64::saturating_add);
+        let repeated = changes.filter(|by| *by < 0).fold(0, i64::saturating_sub);
+        cli.confirm(&format!(
+            "Change the offsets of consumer group {} in {topics}? Messages to skip: {skipped}, to consume again: {repeated}.",
+            self.group
+        ))?;
         if told {
             self.tell(cli, admin).await?;
         } else {

@@ -14,7 +14,7 @@ use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::route::{BrokerData, ClusterInfo, MASTER_ID, QueueData};
-use crate::engine::protocol::bodies::topic_config::{MESSAGE_TYPE, TopicType};
+use crate::engine::protocol::bodies::topic_config::{MESSAGE_TYPE, PERM_WRITE, TopicType};
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::{BrokerName, TopicName};
 
@@ -71,6 +71,9 @@ impl Command for TopicCreate {
             attributes: self.kind.map(|kind| format!("+{MESSAGE_TYPE}={}", kind.name())),
             ..TopicSpec::new(self.topic.as_str())
         };
+        if self.perm & PERM_WRITE == 0 {
+            cli.out.warn("producers cannot send to this topic: -p is the permission, --queues the number of queues");
+        }
         cli.block_on(async {
             if self.dry_run {
                 check_topic(&spec.topic).map_err(ClientError::from)?;

@@ -129,7 +129,7 @@ fn text(script: &Script, program: &Path, dir: &Path, mqadmin_version: Option<&st
         "exec {} {} {} \"$@\"\n",
         quoted(program),
         SCRIPT_OPTION,
-        script.name()
+        script.call()
     ));
     text
 }

@@ -65,6 +65,10 @@ pub static SCRIPTS: &[Script] = &[
     script("dledger/fast-try.sh", "starts a local group of three brokers", Client(servers::fast_try)),
 ];
 
+const NAMESRV_CLASS: &str = "org.apache.rocketmq.namesrv.NamesrvStartup";
+const BROKER_CLASS: &str = "org.apache.rocketmq.broker.BrokerStartup";
+const PROXY_CLASS: &str = "org.apache.rocketmq.proxy.ProxyStartup";
+
 /// The known Java classes.
 #[rustfmt::skip]
 const CLASSES: &[(&str, Program)] = &[
@@ -75,15 +79,26 @@ const CLASSES: &[(&str, Program)] = &[
     ("org.apache.rocketmq.example.benchmark.TransactionProducer", Client(benchmark::transaction_producer)),
     ("org.apache.rocketmq.example.benchmark.Consumer", Client(benchmark::consumer)),
     ("org.apache.rocketmq.tools.command.MQAdminStartup", MQADMIN),
-    ("org.apache.rocketmq.namesrv.NamesrvStartup", Server(servers::namesrv)),
-    ("org.apache.rocketmq.broker.BrokerStartup", Server(servers::broker)),
-    ("org.apache.rocketmq.proxy.ProxyStartup", Server(servers::proxy)),
+    (NAMESRV_CLASS, Server(servers::namesrv)),
+    (BROKER_CLASS, Server(servers::broker)),
+    (PROXY_CLASS, Server(servers::proxy)),
 ];
 
 impl Script {
     /// Returns the file name of the script, under which it is called.
     pub fn name(&self) -> &'static str {
         self.path.rsplit('/').next().unwrap_or(self.path)
+    }
+
+    /// Returns the words after [`SCRIPT_OPTION`] that run this script. A server is started by its
+    /// class, because users' scripts look for that name in the output of `ps`.
+    pub(super) fn call(&self) -> String {
+        match self.name() {
+            "mqnamesrv" => format!("runserver.sh {NAMESRV_CLASS}"),
+            "mqbroker" => format!("runbroker.sh {BROKER_CLASS}"),
+            "mqproxy" => format!("runserver.sh {PROXY_CLASS}"),
+            name => name.to_owned(),
+        }
     }
 
     fn named(name: &str) -> Option<&'static Self> {

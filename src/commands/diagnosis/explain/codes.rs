@@ -72,7 +72,7 @@ pub static CODES: &[Explanation] = &[
         what: "SERVICE_NOT_AVAILABLE",
         meaning: "The broker cannot store messages now.",
         cause: "The disk is more than 90 % full, the broker is a slave, or the store stopped after a disk error.",
-        fix: "The remark of an rmq broker names the cause. Check `rmq broker status commitLogDiskRatio`. To free disk space, run `rmq broker clean expired-log` or lower fileReservedTime.",
+        fix: "The remark of an rmq broker names the cause. Check `rmq broker status commitLogDiskRatio`. To free disk space, run `rmq broker clean expired-log` or lower fileReservedTime. If other files fill the disk, raise diskSpaceWarningLevelRatio.",
     },
     Explanation {
         code: Some(15),
@@ -84,9 +84,9 @@ pub static CODES: &[Explanation] = &[
     Explanation {
         code: Some(16),
         what: "NO_PERMISSION",
-        meaning: "The broker, the topic or the consumer group does not permit this.",
-        cause: "The topic or the broker is not writable or not readable, the consumer group is disabled or may not use broadcasting mode, or the broker is a slave. Name servers return this code to addresses that are not in writeAllowList.",
-        fix: "Check `rmq topic route TOPIC`, `rmq group describe GROUP` and `rmq broker config get brokerPermission`.",
+        meaning: "Access control, the broker, the topic or the consumer group does not permit this.",
+        cause: "The request has no account, a wrong secret, or an account without this right. Or the topic or the broker is not writable or not readable, the consumer group is disabled or may not use broadcasting mode, or the broker is a slave. Name servers return this code to addresses that are not in writeAllowList.",
+        fix: "Name an account with --access-key and --secret-key; `rmq acl show NAME` shows its rights. Otherwise check `rmq topic route TOPIC`, `rmq group describe GROUP` and `rmq broker config get brokerPermission`.",
     },
     Explanation {
         code: Some(17),

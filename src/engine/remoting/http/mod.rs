@@ -16,6 +16,7 @@ use std::time::Duration;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
+use hyper::header::CONTENT_TYPE;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -76,6 +77,21 @@ where
     B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
     answer.map(|body| body.map_err(Into::into).boxed_unsync())
+}
+
+/// Whether `request` is a call of a gRPC client.
+pub(crate) fn is_grpc(request: &Request<Incoming>) -> bool {
+    let kind = request.headers().get(CONTENT_TYPE);
+    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// Answers a gRPC call that has arrived at the port of `server`, which serves none.
+pub(crate) fn misdirected_grpc(server: &str) -> Answering {
+    let status = tonic::Status::unimplemented(format!(
+        "this is the port of {server}; set the endpoint to a broker (usually port 10911, see \
+         `rmq cluster list`) or a proxy"
+    ));
+    Box::pin(std::future::ready(status.into_http()))
 }
 
 /// The limits for the HTTP connections of one port (`stalled.rs`).

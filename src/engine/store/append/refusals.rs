@@ -27,7 +27,10 @@ impl std::fmt::Display for FullDisk {
         let Self { space, limit, .. } = self;
         let used = space.used as f64 * 100.0 / space.total().max(1) as f64;
         let (free, limit) = (space.available, limit * 100.0);
-        write!(f, "{used:.2}% of the disk are used, {limit:.0}% may be, {free} B are free")
+        write!(
+            f,
+            "{used:.2}% of the disk are used, diskSpaceWarningLevelRatio allows {limit:.0}%, {free} B are free"
+        )
     }
 }
 

@@ -10,7 +10,6 @@ use std::time::Instant;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::header::CONTENT_TYPE;
 use hyper::{Request, Response, StatusCode};
 use prost::Message;
 use tonic::body::Body;
@@ -24,7 +23,7 @@ use super::status::Answer;
 use super::{acknowledge, receive, routes, send, settings, telemetry, transaction};
 use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
 use crate::engine::protocol::grpc::definition::{Code, Status};
-use crate::engine::remoting::http::{Answering, Arrival, Lifeline, boxed};
+use crate::engine::remoting::http::{Answering, Arrival, Lifeline, boxed, is_grpc};
 use crate::engine::remoting::passing::link::{MAX_LEN, SERVICE};
 use crate::engine::util::addresses::Ends;
 
@@ -36,8 +35,7 @@ const YIELD_AFTER: usize = 32 << 10;
 /// Answers one call that arrived on `connection`. Each kind of call has a future of its own size: a
 /// common one would be as large as the largest, and be copied for every call.
 pub fn answer(sessions: &Arc<Sessions>, connection: Ends, request: Request<Incoming>) -> Answering {
-    let kind = request.headers().get(CONTENT_TYPE).map(|kind| kind.as_bytes());
-    if !kind.is_some_and(|kind| kind.starts_with(b"application/grpc")) {
+    if !is_grpc(&request) {
         let mut refusal = Response::new(Body::empty());
         *refusal.status_mut() = match request.uri().path().starts_with(SERVICE) {
             true => StatusCode::UNSUPPORTED_MEDIA_TYPE,
