@@ -15,8 +15,10 @@
 //! server, broker), `cluster/` runs against that cluster instead, for example to compare the
 //! snapshots with an Apache broker.
 
+mod advice;
 mod answers;
 mod apache_files;
+mod assertions;
 mod at_once;
 mod behaviour;
 mod bench;
@@ -39,6 +41,7 @@ mod mqadmin_for_apache;
 mod offsets;
 mod policies;
 mod released;
+mod selection;
 mod shims;
 mod standalone;
 mod store;

@@ -229,3 +229,9 @@ impl Drop for World {
         }
     }
 }
+
+#[track_caller]
+pub fn assert_ends(output: &Output, code: i32, text: &str) {
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(code) && said.contains(text), "{}: {said}", output.status);
+}

@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use crate::support::node_process::NodeProcess;
 use crate::support::waiting::until_ok;
-use crate::world::World;
+use crate::world::{World, assert_ends};
 
 /// Starts a command that runs beside the test, and is killed on drop.
 fn start(world: &World, line: &str) -> NodeProcess {
@@ -38,12 +38,6 @@ fn fed(world: &World, line: &str, input: &[u8]) -> Output {
         scope.spawn(move || drop(pipe.write_all(input)));
         child.wait_with_output().expect("rmq ends")
     })
-}
-
-#[track_caller]
-fn assert_ends(output: &Output, code: i32, text: &str) {
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(code) && said.contains(text), "{}: {said}", output.status);
 }
 
 #[track_caller]
