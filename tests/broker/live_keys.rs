@@ -20,6 +20,7 @@ use crate::broker::pulls::{header, held, pull};
 use crate::broker::registration::{NameServer, registration};
 use crate::broker::support::{Peer, Raw, TestBroker, consumer};
 use crate::broker::sync_sends::slave_of;
+use crate::broker::transactions::{checked, producer};
 use crate::support::waiting::in_task::until;
 
 /// Keys whose effect another test checks by changing them on a running broker, with the file of
@@ -294,7 +295,10 @@ async fn changes_groups(key: &str) -> bool {
             let start = "fileReservedTime=1000000\ntransactionCheckInterval=20\n\
                          transactionTimeOut=0\ntransactionCheckMax=2147483647\n";
             let mut running = Running::start(start).await;
-            assert_eq!(running.send("T", "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}P").await.code, 0);
+            // Without a producer, the broker would give the message up because of its age.
+            let mut producer = producer(&running.broker).await;
+            assert_eq!(running.send("T", "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}PG").await.code, 0);
+            checked(&producer.pushed().await);
             running.change("transactionCheckMax=1").await;
             let store = running.broker.broker.store.clone();
             let given_up = || store.max_offset("TRANS_CHECK_MAX_TIME_TOPIC", QueueId(0)).0 == 1;
