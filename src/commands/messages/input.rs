@@ -48,6 +48,8 @@ pub(crate) struct Source {
     next: Next,
     /// The number of messages, if it is known.
     pub(crate) total: Option<u64>,
+    /// Time between two messages; `None` without a rate.
+    interval: Option<Duration>,
 }
 
 impl From<Payload> for Source {
@@ -55,7 +57,7 @@ impl From<Payload> for Source {
         let (total, mut line) = (payload.total(), 1);
         let next =
             move |number, _: &mut u64| Ok(payload.next_at(number, &mut line)?.map(Into::into));
-        Self { next: Box::new(next), total }
+        Self { next: Box::new(next), total, interval: None }
     }
 }
 
@@ -94,24 +96,12 @@ impl Source {
                 })
             }
         };
-        Self { next, total: None }
+        Self { next, total: None, interval: None }
     }
 
     /// Releases `rate` messages a second. Time in which the input is slower is not made up for.
-    pub(crate) fn paced(mut self, rate: NonZeroU32) -> Self {
-        let interval = Duration::from_secs(1) / rate.get();
-        let mut due = Instant::now();
-        let next = move |number, line: &mut u64| {
-            let Some(message) = (self.next)(number, line)? else { return Ok(None) };
-            let now = Instant::now();
-            if now > due + MOST_LATE {
-                due = now;
-            }
-            std::thread::sleep(due.saturating_duration_since(now));
-            due += interval;
-            Ok(Some(message))
-        };
-        Self { next: Box::new(next), total: self.total }
+    pub(crate) fn paced(self, rate: NonZeroU32) -> Self {
+        Self { interval: Some(Duration::from_secs(1) / rate.get()), ..self }
     }
 
     /// Converts the bodies from JSON to protobuf.
@@ -127,7 +117,7 @@ impl Source {
             }
             Ok(Some(message))
         };
-        Self { next: Box::new(next), total: self.total }
+        Self { next: Box::new(next), total: self.total, interval: self.interval }
     }
 }
 
@@ -167,8 +157,17 @@ impl Input {
         let own = shared.clone();
         spawn_blocking(move || {
             let mut line = 0;
+            let mut due = Instant::now();
             for number in 1.. {
-                if !own.put((source.next)(number, &mut line)) {
+                let read = (source.next)(number, &mut line);
+                if let (Ok(Some(_)), Some(interval)) = (&read, source.interval) {
+                    if due.elapsed() > MOST_LATE {
+                        due = Instant::now();
+                    }
+                    own.pause_until(due);
+                    due += interval;
+                }
+                if !own.put(read) {
                     return;
                 }
             }
@@ -217,6 +216,11 @@ impl Drop for Input {
 }
 
 impl Shared {
+    /// Waits until `due`, or until the command needs no more messages.
+    fn pause_until(&self, due: Instant) {
+        self.has_room.wait_while_until(&mut self.state.lock(), |state| state.end.is_none(), due);
+    }
+
     /// Passes the result of a read to the command, and waits for room. Returns whether to read on.
     fn put(&self, read: CommandResult<Option<Incoming>>) -> bool {
         let mut state = self.state.lock();
