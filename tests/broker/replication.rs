@@ -19,6 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::broker::delays::message;
 use crate::broker::support::{Raw, TestBroker};
 use crate::support::waiting::PATIENCE;
+use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
 
 pub const SLAVE: &str = "brokerRole=SLAVE\nbrokerId=1\n";
@@ -379,7 +380,14 @@ async fn a_master_sends_what_a_slave_asks_for_in_batches_within_files() {
     assert_eq!(slave.transfer().await, Some((max, Vec::new())));
     let appended = master.store("T", 1, b"news", "");
     assert_eq!(appended.physical_offset.0, max);
-    assert_eq!(take_all(&mut slave, max, 5000).await, end(&master).0);
+    // Heartbeats from before the message can still be unread.
+    let mut reached = max;
+    let wait = Wait::begin();
+    while reached == max {
+        wait.check("the new message");
+        reached = take_all(&mut slave, max, 5000).await;
+    }
+    assert_eq!(reached, end(&master).0);
     // The master closes the connection when a slave reports more than the master has.
     slave.report(end(&master).0 + 1).await;
     while slave.transfer().await.is_some() {}

@@ -293,7 +293,8 @@ async fn a_producer_is_asked_about_what_it_left_open() {
     assert_eq!(broker.stored(HALF, 0).len(), 4);
     let [given_up] = broker.stored(GIVEN_UP, 0).try_into().unwrap();
     assert_eq!(property(&given_up, "TRANSACTION_CHECK_TIMES"), "3");
-    // An operator resumes the checks, and this time the producer answers.
+    // An operator resumes the checks, and this time the producer answers, however long that takes.
+    configure(&peer, "transactionCheckMax=1000000").await;
     let msg_id = Some(given_up.offset_message_id());
     let resume =
         Request::new(RequestCode::ResumeCheckHalfMessage, &ResumeCheckHalfMessageHeader { msg_id });
@@ -358,10 +359,12 @@ async fn what_is_decided_or_young_or_immune_is_not_asked_about() {
     broker.broker.stop().await;
     // After a restart, the broker continues from this progress.
     let settings = format!(
-        "fileReservedTime=1000000\ntransactionCheckInterval=20\ntransactionTimeOut=0\n{UNASKED}"
+        "fileReservedTime=1000000\ntransactionCheckInterval=3600000\ntransactionTimeOut=0\n{UNASKED}"
     );
     let broker = TestBroker::start(root.path(), &settings).await;
     let mut peer = producer(&broker).await;
+    // A round before the heartbeat would store one more copy.
+    configure(&peer, "transactionCheckInterval=20").await;
     let (header, _) = checked(&peer.pushed().await);
     assert_eq!(header.tran_state_table_offset, QueueOffset(3));
     until("progress of the notes", || progress(&broker, OP) == 2).await;
@@ -442,4 +445,9 @@ async fn a_damaged_half_message_is_neither_committed_nor_asked_about() {
     assert!(copies.iter().all(|copy| *copy.body == *b"good"));
     assert!(broker.stored("T", 0).is_empty());
     broker.broker.stop().await;
+}
+
+async fn configure(peer: &Peer, setting: &'static str) {
+    let change = Request::bare(RequestCode::UpdateBrokerConfig).with_body(setting);
+    assert_eq!(peer.call(change).await.code, 0);
 }
