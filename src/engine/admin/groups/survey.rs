@@ -240,7 +240,13 @@ impl Admin {
             }
             let rate = consume_tps / topics.len() as f64;
             for (topic, queues) in topics {
-                let mut topic = ConsumedTopic { topic, in_tps: rate, finished_tps: rate, queues };
+                let mut topic = ConsumedTopic {
+                    topic,
+                    in_tps: rate,
+                    finished_tps: rate,
+                    queues,
+                    wants_none: false,
+                };
                 if topic.queues.iter().any(|queue| queue.lag() > 0) {
                     self.look_closer(address, &mut part, &mut topic).await?;
                 }

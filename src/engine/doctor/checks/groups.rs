@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{listed, span};
 use crate::engine::admin::groups::members::{Trouble, troubles};
-use crate::engine::doctor::facts::{Facts, Group};
+use crate::engine::doctor::facts::{Facts, Further, Group};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::groups::heartbeat::{MessageModel, SubscriptionData};
 use crate::engine::protocol::bodies::groups::running_info::{ConsumerRunningInfo, property};
@@ -49,6 +49,15 @@ pub(in crate::engine::doctor) fn offline(facts: &Facts) -> Vec<Hit> {
         }
     }
     hits
+}
+
+/// Whether `hit` of the rule `code` is about an offline group whose lag has only tags that it does not want.
+pub(in crate::engine::doctor) fn misses_nothing(code: &str, hit: &Hit, further: &Further) -> bool {
+    let Some(state) = further.groups.get(hit.place.as_str()) else { return false };
+    let topics = state.topics().map(|(_, topic)| topic);
+    let mut lagging =
+        topics.filter(|topic| topic.queues.iter().any(|own| own.next < own.end)).peekable();
+    code == "group-offline" && lagging.peek().is_some() && lagging.all(|topic| topic.wants_none)
 }
 
 pub(in crate::engine::doctor) fn subscriptions_differ(facts: &Facts) -> Vec<Hit> {

@@ -100,6 +100,9 @@ pub struct ConsumedTopic {
     pub in_tps: f64,
     pub finished_tps: f64,
     pub queues: Vec<ConsumedQueue>,
+    /// Whether the group is offline, and its last subscription selects none of the waiting messages.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub wants_none: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

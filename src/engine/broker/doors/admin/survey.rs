@@ -118,12 +118,31 @@ fn progress_in(broker: &Broker, group: &GroupName, topic: TopicName) -> Option<C
         };
         queue
     };
-    let queues = (0..count)
+    let queues: Vec<_> = (0..count)
         .map(QueueId)
         .zip(standstills.into_iter().chain(std::iter::repeat(None)))
         .map(state)
         .collect();
-    Some(ConsumedTopic { in_tps: rate_into(&broker.stats, &topic), finished_tps, queues, topic })
+    let in_tps = rate_into(&broker.stats, &topic);
+    let wants_none = wants_none(broker, group, &topic, &queues);
+    Some(ConsumedTopic { in_tps, finished_tps, queues, wants_none, topic })
+}
+
+/// See [`ConsumedTopic::wants_none`]. False in doubt, and for a lag that is too long to look at.
+fn wants_none(broker: &Broker, group: &str, topic: &str, queues: &[ConsumedQueue]) -> bool {
+    const LONGEST_LAG: usize = 256;
+    let lag = |queue: &ConsumedQueue| usize::try_from(queue.end.since(queue.next)).unwrap_or(0);
+    if broker.consumers.is_online(group) || queues.iter().map(lag).sum::<usize>() > LONGEST_LAG {
+        return false;
+    }
+    let Some(codes) = broker.consumers.last_tags.of(group, topic) else { return false };
+    // A larger number is no hash code, but an address in the extension of the queue.
+    let is_other = |code: i64| i32::try_from(code).is_ok_and(|code| !codes.contains(&code));
+    queues.iter().filter(|queue| lag(queue) > 0).all(|queue| {
+        broker.store.units(topic, queue.id, queue.next, lag(queue)).is_ok_and(|units| {
+            units.len() == lag(queue) && units.iter().all(|unit| is_other(unit.tags_code))
+        })
+    })
 }
 
 fn rate_into(stats: &Stats, topic: &str) -> f64 {

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 
+use super::last_tags::LastTags;
 use super::members::{Member, Members};
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::heartbeat::{
@@ -60,6 +61,7 @@ pub struct Consumers {
     changed: Mutex<HashSet<GroupName>>,
     /// Whether clients are usually connected twice, so that lists name each client id only once.
     merges: bool,
+    pub(in crate::engine::broker) last_tags: LastTags,
 }
 
 /// An owner of messages counts as online while this value exists.
@@ -75,7 +77,14 @@ impl Consumers {
     /// With `merges`, a client that is connected several times is listed once.
     pub(in crate::engine::broker) fn new(merges: bool) -> Self {
         let (groups, room) = (RwLock::default(), Room::new(limits::SUBSCRIPTIONS));
-        Self { groups, room, present: Mutex::default(), changed: Mutex::default(), merges }
+        Self {
+            groups,
+            room,
+            present: Mutex::default(),
+            changed: Mutex::default(),
+            merges,
+            last_tags: LastTags::default(),
+        }
     }
 
     pub(in crate::engine::broker) fn presence(&self, owner: ClientId) -> Presence {
@@ -237,6 +246,7 @@ impl Consumers {
             let is_newer = data.subscription_data_set.iter().any(|new| group.is_newer(new));
             let changed = group.take(data, room);
             if joined || changed || is_newer {
+                self.last_tags.note(&name, &group.subscriptions);
                 self.changed.lock().insert(name.clone());
             }
             if !joined && !changed {

@@ -1,6 +1,7 @@
 //! The clients that are connected, and the queues that they have locked.
 
 pub mod consumers;
+mod last_tags;
 pub mod members;
 pub mod order_locks;
 pub mod producers;
