@@ -11,5 +11,6 @@ pub mod limiters;
 pub mod online;
 pub mod registration;
 
+pub(super) mod letter_case;
 pub mod transactions;
 pub mod waiting;

@@ -94,7 +94,13 @@ fn put(broker: &Broker, topics: Vec<(TopicName, TopicConfig)>) -> Result<(), Rep
         .iter()
         .map(|(name, new)| (name.clone(), queues_of(name)..new.read_queue_nums))
         .collect();
+    let mut folders = broker.topics.folders();
+    if let Some(folders) = &mut folders {
+        let claimed = topics.iter().try_for_each(|(name, _)| folders.claim(name));
+        claimed.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
+    }
     let changed = broker.topics.table().try_put(topics).map_err(not_saved)?;
+    drop(folders);
     lifecycle::new_queues::begin(broker, added);
     confirm(broker)?;
     broker.announcer().announce(&changed, Duration::MAX);

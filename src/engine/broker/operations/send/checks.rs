@@ -16,7 +16,7 @@ use crate::engine::protocol::message::properties::{property, property_values, wi
 use crate::engine::protocol::message::record::MAX_PROPERTIES_LEN;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::name_rules::{NameError, check_open_to_send, check_topic};
-use crate::engine::protocol::names::{QueueId, RETRY_TOPIC_PREFIX, dead_letter_topic};
+use crate::engine::protocol::names::{QueueId, RETRY_TOPIC_PREFIX, TopicName, dead_letter_topic};
 use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::version::VERSION_5;
@@ -202,7 +202,11 @@ pub fn prepare(
 ) -> Result<(), Reply> {
     let (config, header) = (announcer.config.current(), &send.header);
     if announcer.topics.get(&header.topic).is_none() {
-        let remark = format!("topic[{}] not exist, apply first please!{FAQ}", header.topic);
+        let topic = TopicName::from(&*header.topic);
+        let remark = match announcer.topics.folders().map(|mut folders| folders.claim(&topic)) {
+            Some(Err(shared)) => shared.to_string(),
+            _ => format!("topic[{topic}] not exist, apply first please!{FAQ}"),
+        };
         let refusal = Reply::refuse(ResponseCode::TopicNotExist, remark);
         return Err(refusal.and_fields(common_fields(&config)));
     }

@@ -25,6 +25,7 @@ use self::system_topics::{PERM_READ_WRITE, SystemTopics, plain_topic};
 use self::table_file::TableFile;
 use self::versioned_table::{Unsaved, VersionedTable};
 use self::wake::Wake;
+use super::letter_case::{Folders, LetterCase};
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::topic_config::{
@@ -43,6 +44,7 @@ pub struct Topics {
     table: VersionedTable<TopicConfig>,
     system: SystemTopics,
     registration: Wake,
+    letter_case: LetterCase,
 }
 
 impl Topics {
@@ -51,7 +53,13 @@ impl Topics {
         let built_in = system_topics::built_in(config);
         let built_in = built_in.into_iter().map(|topic| (topic.topic_name.clone(), topic));
         let table = VersionedTable::open_file(TableFile::of(config, "topics.json"), built_in)?;
-        Ok(Self { table, system: SystemTopics::new(config), registration })
+        let letter_case = LetterCase::of_store(config.root());
+        Ok(Self { table, system: SystemTopics::new(config), registration, letter_case })
+    }
+
+    /// On a disk that ignores letter case, returns the folders that new topics have to claim. Blocks.
+    pub(in crate::engine::broker) fn folders(&self) -> Option<Folders<'_>> {
+        self.letter_case.folders(&|| self.snapshot().entries.keys().cloned().collect())
     }
 
     /// Adds the built-in topics of `config` that are missing.
@@ -128,7 +136,14 @@ impl Topics {
 
     /// Creates those of `topics` that do not exist, with one write. Returns the created ones, which
     /// the caller must announce to the name servers. Creates none if the table cannot be saved.
-    pub fn create_all(&self, topics: Vec<TopicConfig>) -> Snapshot<TopicConfig> {
+    pub fn create_all(&self, mut topics: Vec<TopicConfig>) -> Snapshot<TopicConfig> {
+        let mut folders = if topics.is_empty() { None } else { self.folders() };
+        if let Some(folders) = &mut folders {
+            topics.retain(|topic| {
+                let claimed = folders.claim(&topic.topic_name);
+                claimed.inspect_err(|error| tracing::warn!(%error, "a topic is refused")).is_ok()
+            });
+        }
         let topics = topics.into_iter().map(|topic| (topic.topic_name.clone(), topic));
         let created = self.table.add_new(topics.collect(), Unsaved::Refuse);
         if let Some(first) = created.entries.keys().next() {
