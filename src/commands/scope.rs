@@ -8,9 +8,9 @@ use super::cli::common_args::GlobalArgs;
 use super::cli::error::{CommandError, CommandResult};
 
 pub(super) const ENFORCE_TLS: &str =
-    "servers accept only encrypted connections with --set tls.server.mode=enforcing";
+    "servers require TLS with --set tls.server.mode=enforcing; the command `up` has --secure";
 pub(super) const REQUIRE_ACCOUNTS: &str =
-    "brokers require accounts with --set authenticationEnabled=true or --set aclEnable=true";
+    "brokers require accounts with --set authenticationEnabled=true; the command `up` has --secure";
 
 /// What a command acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -60,6 +60,7 @@ use super::diagnosis::store::{
     convert::StoreConvert, dump::StoreDump, rebuild::StoreRebuild, repair::StoreRepair,
     verify::StoreVerify,
 };
+use super::local::outage::{Freeze, Restart, Stop, Thaw};
 use super::local::{
     down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, proxy::Proxy, ps::Ps, ready::Ready,
     run::Run, shutdown::Shutdown, standalone::Standalone, start::Start, up::Up,
@@ -98,6 +99,10 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<Logs>                    ("logs",                     "").on(Scope::LocalCluster),
         command::<Kill>                    ("kill",                     "").on(Scope::LocalCluster),
         command::<Start>                   ("start",                    "").on(Scope::LocalCluster),
+        command::<Stop>                    ("stop",                     "").on(Scope::LocalCluster),
+        command::<Restart>                 ("restart",                  "").on(Scope::LocalCluster),
+        command::<Freeze>                  ("freeze",                   "").on(Scope::LocalCluster),
+        command::<Thaw>                    ("thaw",                     "").on(Scope::LocalCluster),
         command::<Run>                     ("run",                      "").on(Scope::NewCluster),
     ]),
     ("Servers", &[
@@ -424,11 +429,12 @@ mod tests {
                 (None, ' ') => {
                     words.extend(Some(std::mem::take(&mut word)).filter(|w| !w.is_empty()))
                 }
+                (None, '|' | '*' | ';') => panic!("a shell would act on the {c} in `{line}`"),
                 (_, c) => word.push(c),
             }
         }
         words.extend(Some(word).filter(|w| !w.is_empty()));
-        let end = words.iter().position(|w| w == ">" || w == "<").unwrap_or(words.len());
+        let end = words.iter().position(|w| w.starts_with(['>', '<'])).unwrap_or(words.len());
         words.truncate(end);
         words
     }

@@ -29,6 +29,7 @@ mod grpc_client;
 mod hostile;
 mod java_store;
 mod keeping;
+mod laptop;
 mod limits;
 mod live_keys;
 mod losses;

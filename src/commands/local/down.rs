@@ -9,6 +9,7 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::output::progress;
 use crate::commands::output::view::{Column, View};
 use crate::engine::client::session::config::share_a_name_server;
+use crate::engine::cluster::state::foreign_directories;
 use crate::engine::cluster::{ClusterView, Clusters, DownView};
 
 /// Stop a local cluster
@@ -74,12 +75,19 @@ fn purge(cli: &Cli, local: &Local) -> CommandResult<DownView> {
         protected.map(|(name, context)| (name.as_str(), context)),
         &format!("Stop cluster `{name}` and delete all its messages in {}?", dir.display()),
     )?;
+    for kept in foreign_directories(dir) {
+        cli.out
+            .warn(&format!("{} stays: it had files before the cluster", dir.join(kept).display()));
+    }
     let view = stop(cli, local, true)?;
     if contexts.contexts.get(name).is_some_and(connects) {
         Contexts::change(|contexts| {
             contexts.remove(name);
             Ok(())
         })?;
+        if contexts.current.as_ref() == Some(name) && contexts.contexts.len() > 1 {
+            cli.out.note("No context is current now; `rmq context use NAME` selects one");
+        }
     }
     Ok(view)
 }

@@ -2,8 +2,8 @@
 
 use nix::sys::signal::Signal;
 
-use super::nodes::selection::Effect;
-use super::nodes::{NodeRow, Which};
+use super::nodes::NodeRow;
+use super::nodes::action::{Action, NodeArgs};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -14,10 +14,8 @@ use crate::commands::cli::invocation::Cli;
 /// again. After KILL, TERM and INT, the command waits until the process has ended.
 #[derive(Debug, clap::Args)]
 pub struct Kill {
-    /// Name of the node, as in `rmq ps`
-    node: String,
     #[command(flatten)]
-    which: Which,
+    node: NodeArgs,
     /// Signal to send: KILL, TERM, INT, STOP, CONT, ...
     #[arg(long, value_name = "NAME", default_value = "KILL", value_parser = signal)]
     signal: Signal,
@@ -31,18 +29,11 @@ fn signal(text: &str) -> Result<Signal, String> {
 
 impl Command for Kill {
     const EXAMPLES: &'static [&'static str] =
-        &["rmq kill broker-a", "rmq kill broker-a --signal STOP"];
+        &["rmq kill broker-a", "rmq kill namesrv --signal TERM"];
     const EXITS: &'static [Kind] = &[Kind::Failed, Kind::NotFound, Kind::Interrupted];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<NodeRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let local = self.which.select(&cli.global, Effect::Destructive)?;
-        let name = &local.view.name;
-        cli.out.note(&format!("Sending {} to {} of cluster `{name}`", self.signal, self.node));
-        let view = cli.block_on(async {
-            let killed = local.clusters.kill(&local.place(), &self.node, self.signal).await;
-            killed.map_err(|error| local.explain(error))
-        })?;
-        cli.out.list(&[NodeRow::new(name, view)])
+        self.node.apply(cli, Action::Send(self.signal))
     }
 }

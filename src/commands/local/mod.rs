@@ -5,6 +5,7 @@ pub mod kill;
 pub mod logs;
 pub mod namesrv;
 pub mod nodes;
+pub(crate) mod outage;
 pub(crate) mod proxy;
 pub mod ps;
 pub mod ready;

@@ -30,8 +30,8 @@ pub struct Proxy {
 
 impl Command for Proxy {
     const EXAMPLES: &'static [&'static str] = &[
-        "rmq proxy -n localhost:9876",
-        "rmq proxy -n localhost:9876 --set remotingListenPort=18080 --set remotingAccessAddr=mq.example.com",
+        "rmq proxy --set grpcServerPort=9081 --set remotingListenPort=9080 -n localhost:9876",
+        "rmq proxy -n ns:9876 --set remotingAccessAddr=mq.example.com",
     ];
     const EXITS: &'static [Kind] = &[Kind::Failed, Kind::NotFound];
     const IS_NODE: bool = true;

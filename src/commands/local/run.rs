@@ -12,15 +12,18 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::nodes::Which;
-use super::nodes::selection::{THROWAWAY_VARIABLE, throwaway_clusters};
-use super::up::{LayoutArgs, refuse_open, set_up};
+use super::nodes::selection::throwaway_clusters;
+use super::up::layout::LayoutArgs;
+use super::up::{refuse_open, set_up};
 use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::stopping::Stopping;
 use crate::commands::toolkit::apply::SetupArgs;
-use crate::engine::cluster::{ClusterError, Place, UpRequest, UpView};
+use crate::engine::cluster::state::UpOptions;
+use crate::engine::cluster::{ClusterError, Place, UpView};
 use crate::engine::node::Role;
+use crate::engine::node::state_dir::THROWAWAY_VARIABLE;
 
 /// Ports for clusters: below those that systems give to outgoing connections.
 const PORTS: std::ops::Range<u16> = 12_000..20_000;
@@ -68,10 +71,10 @@ impl Command for Run {
             return cli.run_to_end(remove(dir));
         }
         let setup = self.setup.read()?;
-        let request = UpRequest { place: Which::of(NAME).place(), ..self.layout.request()? };
+        let options = self.layout.at(Which::of(NAME).place())?;
         let dir = std::env::temp_dir().join(format!("{PREFIX}{:016x}", rand::random::<u64>()));
         let dir = std::path::absolute(&dir).unwrap_or(dir);
-        refuse_open(&cli.global, &throwaway_clusters(&dir).plan_for(&request)?)?;
+        refuse_open(&cli.global, &throwaway_clusters(&dir).plan_for(&options)?)?;
         let failed = |error| {
             CommandError::failed(format!("creating {} failed", dir.display())).because(error)
         };
@@ -80,7 +83,7 @@ impl Command for Run {
         let code = cli.run_to_end(async {
             let mut stopping = Stopping::listen()?;
             let starting = async {
-                let (view, claim) = start(&dir, request).await?;
+                let (view, claim) = start(&dir, options).await?;
                 set_up(cli, &view, setup.as_ref()).await?;
                 Ok((view, claim))
             };
@@ -152,14 +155,15 @@ fn start_watcher(dir: &Path) -> io::Result<Child> {
 }
 
 /// Starts the cluster on free ports. Other runs avoid them while the listener exists.
-async fn start(dir: &Path, mut request: UpRequest) -> CommandResult<(UpView, TcpListener)> {
-    request.settings.insert(0, ("consolePort".to_owned(), "0".to_owned()));
+async fn start(dir: &Path, mut options: UpOptions) -> CommandResult<(UpView, TcpListener)> {
+    options.request.settings.insert(0, ("consolePort".to_owned(), "0".to_owned()));
     let mut problem = CommandError::failed("no ports are free");
     for _ in 0..ATTEMPTS {
         let first = rand::random_range(PORTS) / BLOCK * BLOCK;
         let Ok(claim) = TcpListener::bind((Ipv4Addr::LOCALHOST, first)) else { continue };
-        (request.namesrv_port, request.base_port) = (Some(first + 1), Some(first + 12));
-        match throwaway_clusters(dir).up(&request).await {
+        options.request.namesrv_port = Some(first + 1);
+        options.request.base_port = Some(first + 12);
+        match throwaway_clusters(dir).up_with(&options).await {
             Ok(view) => return Ok((view, claim)),
             // A file of --conf can fix a port.
             Err(error @ ClusterError::PortTaken { port, .. }) if port / BLOCK == first / BLOCK => {

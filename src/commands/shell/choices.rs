@@ -17,6 +17,7 @@ pub(super) fn of(path: &str, id: &str) -> Option<Choices> {
     Some(match (path, id) {
         ("up" | "run", "topology") => |_| owned(Topology::NAMES),
         ("up" | "run", "nodes") => |_| owned(&["1", "3", "5", "7"]),
+        ("up" | "run", "replication") => |_| owned(&["sync", "async"]),
         ("kill", "signal") => |_| owned(&["KILL", "TERM", "INT", "STOP", "CONT"]),
         (_, "perm") => |_| owned(&["rw", "r", "w"]),
         ("topic create", "kind") => {

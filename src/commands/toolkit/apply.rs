@@ -221,6 +221,12 @@ impl SetupArgs {
 }
 
 impl Setup {
+    /// Lets `--topic` extend an existing topic to these masters.
+    pub(crate) fn with_new_masters(mut self, names: &[String]) -> Self {
+        self.0.new_masters = names.to_vec();
+        self
+    }
+
     /// Applies the files to each cluster of `namesrv`, whose nodes this process has started and
     /// therefore trusts. Deletes nothing.
     pub(crate) async fn apply(&self, cli: &Cli, namesrv: &str, needs_tls: bool) -> CommandResult {

@@ -89,6 +89,7 @@ impl Clusters {
             .arg("-c")
             .arg(&node.config)
             .env(state_dir::RUN_DIR_VARIABLE, self.run_dir.path())
+            .env_remove(state_dir::THROWAWAY_VARIABLE)
             .env(PROCESS_FILE_VARIABLE, &process_file)
             .current_dir(&plan.dir)
             .stdin(Stdio::piped())

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::launch::Launched;
 use super::plan::{Plan, PlannedNode};
 use super::spec::Spec;
-use super::state::UpRequest;
+use super::state::{UpOptions, UpRequest, mark_foreign_directories};
 use super::{ClusterError, ClusterView, Clusters, DownView, NodeState, NodeView, Place, UpView};
 use crate::engine::node::Role;
 use crate::engine::node::host::ports;
@@ -31,20 +31,25 @@ struct Stopped {
 
 impl Clusters {
     /// Returns the nodes that [`Clusters::up`] would run. Changes nothing.
-    pub(crate) fn plan_for(&self, request: &UpRequest) -> Result<Plan, ClusterError> {
-        let (known, _) = self.find_or_new(&request.place)?;
-        Ok(Plan::new(&request.applied_to(known))?)
+    pub(crate) fn plan_for(&self, options: &UpOptions) -> Result<Plan, ClusterError> {
+        let (known, _) = self.find_or_new(&options.request.place)?;
+        Ok(Plan::new(&options.applied_to(&known)?)?)
     }
 
     /// Starts all missing nodes, and waits until every broker is registered and writable.
     pub async fn up(&self, request: &UpRequest) -> Result<UpView, ClusterError> {
+        self.up_with(&UpOptions { request: request.clone(), ..UpOptions::default() }).await
+    }
+
+    pub(crate) async fn up_with(&self, options: &UpOptions) -> Result<UpView, ClusterError> {
         let began = Instant::now();
-        let _lock = self.lock_cluster(|| Ok(self.find_or_new(&request.place)?.0.dir)).await?;
-        let (known, exists) = self.find_or_new(&request.place)?;
-        let spec = request.applied_to(known.clone());
+        let place = &options.request.place;
+        let _lock = self.lock_cluster(|| Ok(self.find_or_new(place)?.0.dir)).await?;
+        let (known, exists) = self.find_or_new(place)?;
+        let spec = options.applied_to(&known)?;
         let plan = Plan::new(&spec)?;
         if spec != known || !exists {
-            self.refuse_other(&known, &spec)?;
+            self.refuse_other(&known, &spec, &plan)?;
         }
         let running = self.running()?;
         let absent: Vec<&PlannedNode> = plan
@@ -56,12 +61,16 @@ impl Clusters {
         for node in &absent {
             self.refuse_taken(node)?;
         }
+        if !exists && spec.dir != self.home.join(&spec.name) {
+            mark_foreign_directories(&spec.dir)?;
+        }
         if spec != known {
-            for node in &plan.nodes {
+            for node in &absent {
                 self.rewrite_config(node)?;
             }
         }
         self.save(&spec)?;
+        spec.issue_certificates(&plan)?;
         let mut launched = Vec::new();
         if let Err(error) = self.start_all(&plan, &absent, &mut launched).await {
             // The nodes that were started would otherwise block the next attempt.
@@ -76,7 +85,7 @@ impl Clusters {
         let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let insists_on_tls = plan.insists_on_tls();
         let shows_test_certificate = plan.tls.is_test_mode();
-        let cluster = self.view(&plan)?;
+        let cluster = self.view(&spec)?;
         Ok(UpView { cluster, started, took_ms, insists_on_tls, shows_test_certificate })
     }
 
@@ -111,7 +120,7 @@ impl Clusters {
 
     /// Returns the current state of the selected cluster.
     pub fn ps(&self, place: &Place) -> Result<ClusterView, ClusterError> {
-        self.view(&Plan::new(&self.find(place)?)?)
+        self.view(&self.find(place)?)
     }
 
     /// Returns the current state of all local clusters.
@@ -137,6 +146,9 @@ impl Clusters {
             return Err(ClusterError::NotRunning { node: node.to_owned() });
         };
         send(process, signal)?;
+        if signal == Signal::SIGSTOP {
+            process.frozen(self.patience).await;
+        }
         let ends = matches!(signal, Signal::SIGKILL | Signal::SIGTERM | Signal::SIGINT);
         if ends && !process.ended(self.patience).await {
             return Err(ClusterError::StillRunning {
@@ -163,11 +175,42 @@ impl Clusters {
         Ok(self.view_of(&plan, planned, &self.running()?))
     }
 
-    /// Fails if a node of the cluster is running: the settings of a running cluster cannot change.
-    fn refuse_other(&self, known: &Spec, wanted: &Spec) -> Result<(), ClusterError> {
-        let Ok(plan) = Plan::new(known) else { return Ok(()) };
+    /// Stops a node as [`Clusters::down`] does. Does nothing if the node does not run.
+    pub(crate) async fn stop(&self, place: &Place, node: &str) -> Result<NodeView, ClusterError> {
+        let _lock = self.lock_cluster(|| Ok(self.find(place)?.dir)).await?;
+        let plan = Plan::new(&self.find(place)?)?;
+        let planned = plan.node(node).ok_or_else(|| plan.no_such_node(node))?;
+        let process = self.process_of(&plan, planned, &self.running()?);
+        let nodes = process.map(|(process, _)| (planned, process));
+        self.stop_all(nodes.into_iter(), &mut Stopped::default()).await?;
+        Ok(self.view_of(&plan, planned, &self.running()?))
+    }
+
+    /// Stops and starts a node. A name server has its routes again when this returns.
+    pub(crate) async fn restart(
+        &self,
+        place: &Place,
+        node: &str,
+    ) -> Result<NodeView, ClusterError> {
+        self.stop(place, node).await?;
+        let view = self.start(place, node).await?;
+        if view.role == Role::Namesrv {
+            self.wait_for_routes(&Plan::new(&self.find(place)?)?, &view).await?;
+        }
+        Ok(view)
+    }
+
+    /// Fails if the change to `wanted` affects a running node. Other brokers can come and go.
+    fn refuse_other(&self, known: &Spec, wanted: &Spec, new: &Plan) -> Result<(), ClusterError> {
+        let Ok(old) = Plan::new(known) else { return Ok(()) };
         let running = self.running()?;
-        if plan.nodes.iter().all(|node| self.process_of(&plan, node, &running).is_none()) {
+        let only_brokers_differ = *known == Spec { conf: known.conf.clone(), ..wanted.clone() };
+        let stays = |node| only_brokers_differ && new.nodes.contains(node);
+        if old
+            .nodes
+            .iter()
+            .all(|node| stays(node) || self.process_of(&old, node, &running).is_none())
+        {
             return Ok(());
         }
         Err(ClusterError::OtherPlan {
@@ -251,13 +294,14 @@ impl Clusters {
         Ok(())
     }
 
-    fn view(&self, plan: &Plan) -> Result<ClusterView, ClusterError> {
+    fn view(&self, spec: &Spec) -> Result<ClusterView, ClusterError> {
+        let plan = &Plan::new(spec)?;
         let running = self.running()?;
         let mut records = plan.nodes.iter().filter_map(|node| node.record_in(&running));
         let console = records.find_map(|record| record.console.as_ref());
         Ok(ClusterView {
             name: plan.name.clone(),
-            topology: plan.topology.name().to_owned(),
+            topology: spec.layout_name(),
             dir: plan.dir.clone(),
             namesrv: plan.namesrv.clone(),
             console: console.map(|address| format!("http://{address}")),

@@ -13,6 +13,8 @@ pub mod logs;
 pub mod plan;
 pub mod ready;
 pub mod seats;
+pub(crate) mod secure;
+pub(crate) mod shape;
 pub mod spec;
 pub mod state;
 pub mod view;
@@ -57,7 +59,7 @@ impl Clusters {
     pub fn from_env() -> Self {
         Self {
             home: state_dir::state_dir().join("clusters"),
-            run_dir: RunDir::default(),
+            run_dir: RunDir::at(state_dir::run_dir()),
             binary: None,
             patience: Duration::from_secs(30),
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::ClusterError;
 use super::seats::Seat;
-use super::spec::{PORT_STEP, PlanError, Spec, Topology};
+use super::spec::{DEFAULT_BASE_PORT, PORT_STEP, PlanError, Spec, Topology};
 use crate::engine::node::settings::{is_broker_key, is_namesrv_key};
 use crate::engine::node::{CONSOLE_PORT, NodeRecord, Role, run_dir};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
@@ -22,6 +22,11 @@ use crate::engine::remoting::tls::{ClientTls, Dialling, Mode, ServerTrust, TlsSe
 
 /// Default address on which nodes listen and which they give to clients.
 const LOOPBACK: &str = "127.0.0.1";
+/// The endpoint in Apache's examples for gRPC clients.
+const APACHE_GRPC_PORT: &str = "8081";
+/// `diskSpaceEnoughBytes` of local brokers, whose disk mostly holds other files.
+const ENOUGH_BYTES: u64 = 256 << 20;
+
 /// A port a node listens on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedPort {
@@ -269,7 +274,11 @@ fn broker_lines(spec: &Spec, seat: &Seat, port: Option<u16>, namesrv: &str) -> L
     lines.set("brokerIP1", LOOPBACK);
     lines.set("brokerIP2", LOOPBACK);
     lines.set("listenPort", &port.map_or(String::new(), |port| port.to_string()));
+    if port == Some(DEFAULT_BASE_PORT) && spec.topology != Topology::Folder {
+        lines.set("optionalGrpcPort", APACHE_GRPC_PORT);
+    }
     lines.set_path("storePathRootDir", &spec.dir.join("store").join(&seat.node));
+    lines.set("diskSpaceEnoughBytes", &ENOUGH_BYTES.to_string());
     for (key, value) in seat.keys.iter().filter(|(key, _)| key != "namesrvAddr") {
         lines.set(key, value);
     }

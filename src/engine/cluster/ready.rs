@@ -1,6 +1,7 @@
 //! Waits until nodes are ready. A name server is ready when it listens, and a broker when it is
 //! registered and writable.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -8,11 +9,12 @@ use tokio::time::Instant;
 use super::launch::Launched;
 use super::logs::last_lines;
 use super::plan::{Plan, PlannedNode};
-use super::{ClusterError, Clusters, NodeState};
+use super::{ClusterError, Clusters, NodeState, NodeView};
 use crate::engine::node::Role;
 use crate::engine::node::health::{self, Seat};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::remoting::client::Client;
+use crate::engine::remoting::connection::NoRequests;
 use crate::engine::util::properties;
 
 /// Limits of the pause between two checks of a node. The pause is a tenth of the time waited so far,
@@ -50,6 +52,34 @@ impl Clusters {
             }
             tokio::time::sleep((began.elapsed() / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
         }
+    }
+
+    /// Waits until `namesrv` knows each broker that is up and not frozen.
+    pub(super) async fn wait_for_routes(
+        &self,
+        plan: &Plan,
+        namesrv: &NodeView,
+    ) -> Result<(), ClusterError> {
+        let began = Instant::now();
+        let client = plan.client(Arc::new(NoRequests))?;
+        let running = self.running()?;
+        for node in &plan.nodes {
+            let Some(broker) = &node.broker_name else { continue };
+            if node.record_in(&running).is_none_or(|record| record.process.is_frozen()) {
+                continue;
+            }
+            let seat = Seat { broker, id: node.broker_id, address: &node.address, writable: false };
+            while let Some(missing) =
+                health::registration_gap(&client, &namesrv.address, &seat, PROBE).await
+            {
+                if began.elapsed() >= self.patience {
+                    let node = namesrv.node.clone();
+                    return Err(ClusterError::NotReady { node, after: self.patience, missing });
+                }
+                tokio::time::sleep(LONGEST_PAUSE).await;
+            }
+        }
+        Ok(())
     }
 
     /// Returns why `node` is not ready yet, or `None` if it is.

@@ -23,8 +23,29 @@ pub(super) struct Seat {
 }
 
 impl Spec {
-    /// Returns the brokers: masters before slaves, or those of a folder sorted by file name.
+    /// Returns the brokers, in the order of their ports.
     pub(super) fn seats(&self) -> Result<Vec<Seat>, PlanError> {
+        let mut seats = self.seats_of_topology()?;
+        if self.topology != Topology::Folder && !self.conf.is_empty() {
+            let original = std::mem::replace(&mut seats, seats_of_folder(&self.conf)?);
+            for seat in &mut seats {
+                // A running node is recognised by the path of its file.
+                if let Some(same) = original.iter().find(|other| other.node == seat.node) {
+                    seat.config.clone_from(&same.config);
+                }
+            }
+        }
+        if self.topology == Topology::Group {
+            for at in 0..seats.len() {
+                let peers = self.peers(&seats, &seats[at].broker_name);
+                seats[at].keys.push(("dLegerPeers".to_owned(), peers));
+            }
+        }
+        Ok(seats)
+    }
+
+    /// Returns masters before slaves, or the brokers of a folder sorted by file name.
+    fn seats_of_topology(&self) -> Result<Vec<Seat>, PlanError> {
         let (masters, with_slaves) = match self.topology {
             Topology::Single => {
                 return Ok(vec![seat("broker-a", 0, BrokerRole::AsyncMaster, "broker.conf")]);
@@ -32,7 +53,7 @@ impl Spec {
             Topology::TwoMasters => (BrokerRole::AsyncMaster, false),
             Topology::TwoMastersTwoSlavesAsync => (BrokerRole::AsyncMaster, true),
             Topology::TwoMastersTwoSlavesSync => (BrokerRole::SyncMaster, true),
-            Topology::Group => return Ok(self.members()),
+            Topology::Group => return self.members(),
             Topology::Folder => return seats_of_folder(&self.conf),
         };
         let folder = self.topology.name();
@@ -49,33 +70,60 @@ impl Spec {
         }
         Ok(seats)
     }
+
+    /// Returns the members of the first group.
+    fn members(&self) -> Result<Vec<Seat>, PlanError> {
+        let seat = |number| {
+            let file = member(0, number);
+            Ok(Seat { config: format!("dledger/{}", file.file), ..seat_of_file(&file)? })
+        };
+        (0..self.nodes).map(seat).collect()
+    }
+
+    /// Returns `dLegerPeers` of `group`. Members use the port for slaves, which is free in a group.
+    fn peers(&self, seats: &[Seat], group: &str) -> String {
+        let mut peers = Vec::new();
+        for (index, _) in seats.iter().enumerate().filter(|(_, seat)| seat.broker_name == group) {
+            let port = usize::from(self.base_port) + index * usize::from(PORT_STEP) + 1;
+            peers.push(format!("n{}-127.0.0.1:{port}", peers.len()));
+        }
+        peers.join(";")
+    }
 }
 
-impl Spec {
-    /// Returns the members of a group, with the names of Apache's `conf/dledger`.
-    fn members(&self) -> Vec<Seat> {
-        const NAME: &str = "RaftNode00";
-        // The port for slaves is free in a group.
-        let port = |member: u16| self.base_port.saturating_add(member * PORT_STEP + 1);
-        let members = 0..self.nodes;
-        let peers = members.clone().map(|member| format!("n{member}-127.0.0.1:{}", port(member)));
-        let peers: Vec<String> = peers.collect();
-        let seat = |member: u16| Seat {
-            node: format!("broker-n{member}"),
-            broker_id: None,
-            keys: [
-                ("brokerClusterName", "RaftCluster"),
-                ("enableDLegerCommitLog", "true"),
-                ("dLegerGroup", NAME),
-                ("dLegerPeers", &peers.join(";")),
-                ("dLegerSelfId", &format!("n{member}")),
-            ]
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .to_vec(),
-            ..seat(NAME, 0, BrokerRole::AsyncMaster, &format!("dledger/broker-n{member}.conf"))
-        };
-        members.map(seat).collect()
+impl ConfFile {
+    pub(super) fn of(node: &str, keys: &[(&str, &str)]) -> Self {
+        let keys = keys.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+        Self { file: format!("{node}.conf"), keys: keys.collect() }
     }
+
+    /// Name of the node: that of the file without its extension.
+    pub(super) fn node(&self) -> &str {
+        self.file.rsplit_once('.').map_or(&self.file, |(stem, _)| stem)
+    }
+}
+
+/// A member of a failover group. The first group has the names of Apache's `conf/dledger`.
+pub(super) fn member(group: u16, number: u16) -> ConfFile {
+    let name = format!("RaftNode{group:02}");
+    let id = format!("n{number}");
+    let node = match group {
+        0 => format!("broker-{id}"),
+        _ => format!("broker-{}-{id}", letter(group)),
+    };
+    let keys = [
+        ("brokerClusterName", "RaftCluster"),
+        ("brokerName", &name),
+        ("enableDLegerCommitLog", "true"),
+        ("dLegerGroup", &name),
+        ("dLegerSelfId", &id),
+    ];
+    ConfFile::of(&node, &keys)
+}
+
+/// The letter in the name of the master with this index.
+pub(super) fn letter(index: u16) -> char {
+    char::from(b'a' + index as u8)
 }
 
 fn seat(name: &str, broker_id: i64, role: BrokerRole, config: &str) -> Seat {
@@ -139,7 +187,7 @@ fn seat_of_file(file: &ConfFile) -> Result<Seat, PlanError> {
         let found = file.keys.iter().rev().find(|(known, _)| known == key);
         found.map(|(_, value)| value.as_str())
     };
-    let node = file.file.rsplit_once('.').map_or(file.file.as_str(), |(stem, _)| stem);
+    let node = file.node();
     let broker_name = value("brokerName").unwrap_or(node).to_owned();
     let defaults = BrokerConfig::default();
     let role = match value("brokerRole") {

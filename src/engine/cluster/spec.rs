@@ -18,7 +18,7 @@ pub const DEFAULT_BASE_PORT: u16 = 10911;
 /// Default port of the first name server (`config.md` 6.3).
 pub const DEFAULT_NAMESRV_PORT: u16 = 9876;
 /// Default number of brokers in a group.
-const DEFAULT_NODES: u16 = 3;
+pub(super) const DEFAULT_NODES: u16 = 3;
 /// Keys that users cannot set, because they differ from node to node, and the options for them.
 const OWN_KEYS: &[(&str, &str)] = &[
     ("listenPort", "--base-port or --namesrv-port"),
@@ -208,7 +208,7 @@ pub struct Spec {
     /// `--set key=value`; later ones override earlier ones. Name servers and brokers each get the
     /// keys that they know.
     pub settings: Vec<(String, String)>,
-    /// The files of [`Topology::Folder`].
+    /// The files of [`Topology::Folder`]. With another topology, the brokers that replace its own.
     #[serde(default)]
     pub conf: Vec<ConfFile>,
 }
@@ -235,6 +235,17 @@ fn default_nodes() -> u16 {
 }
 
 impl Spec {
+    pub(super) fn setting(&self, key: &str) -> Option<&str> {
+        self.settings.iter().rfind(|(known, _)| known == key).map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn set(&mut self, key: &str, value: &str) {
+        match self.settings.iter_mut().find(|(known, _)| known == key) {
+            Some((_, known)) => value.clone_into(known),
+            None => self.settings.push((key.to_owned(), value.to_owned())),
+        }
+    }
+
     /// Checks the name and the settings.
     pub(super) fn check(&self) -> Result<(), PlanError> {
         check_name(&self.name)?;
@@ -252,8 +263,10 @@ impl Spec {
         let changed = |what: &str, from: &dyn Display, to: &dyn Display| {
             format!("{what} is {from}, but {to} was requested")
         };
-        if self.topology != other.topology {
-            changed("topology", &self.topology.name(), &other.topology.name())
+        if self.layout_name() != other.layout_name() {
+            changed("topology", &self.layout_name(), &other.layout_name())
+        } else if self.topology != other.topology {
+            changed("layout", &self.layout_options(), &other.layout_options())
         } else if self.base_port != other.base_port {
             changed("base port", &self.base_port, &other.base_port)
         } else if self.namesrv_port != other.namesrv_port {

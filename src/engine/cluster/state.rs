@@ -3,6 +3,7 @@
 //! `DIR/cluster.json` contains the settings of a cluster, from which its plan is computed. `DIR`
 //! also contains the directories `conf/`, `store/`, `logs/` and `run/`. If the user has chosen
 //! `DIR`, the file `NAME.json` in the default directory for clusters contains the path of `DIR`.
+//! `DIR/cluster.keeps-conf` and its like mark the directories that had files before the cluster.
 
 use std::fs;
 use std::io;
@@ -11,8 +12,8 @@ use std::path::{Path, PathBuf};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::spec::ConfFile;
-use super::spec::{Spec, Topology};
+use super::shape::ShapeChange;
+use super::spec::{ConfFile, DEFAULT_NODES, PlanError, Spec, Topology};
 use super::{ClusterError, Clusters};
 use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::versioned;
@@ -66,12 +67,34 @@ impl UpRequest {
         spec.namesrvs = self.namesrvs.unwrap_or(spec.namesrvs);
         spec.nodes = self.nodes.unwrap_or(spec.nodes);
         for (key, value) in &self.settings {
-            match spec.settings.iter_mut().find(|(known, _)| known == key) {
-                Some(setting) => setting.1.clone_from(value),
-                None => spec.settings.push((key.clone(), value.clone())),
-            }
+            spec.set(key, value);
         }
         spec
+    }
+}
+
+/// All options of `rmq up`. Programs build an [`UpRequest`] field by field, so it gets no further one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct UpOptions {
+    pub request: UpRequest,
+    pub shape: ShapeChange,
+    pub is_secure: bool,
+}
+
+impl UpOptions {
+    /// Returns `known` with the requested changes.
+    pub(super) fn applied_to(&self, known: &Spec) -> Result<Spec, PlanError> {
+        let mut spec = self.request.applied_to(known.clone());
+        let mut shape = self.shape;
+        match spec.topology {
+            Topology::Group => shape.copies = shape.copies.or(self.request.nodes),
+            _ => spec.nodes = self.request.nodes.unwrap_or(DEFAULT_NODES),
+        }
+        spec.reshape(shape, known)?;
+        if self.is_secure {
+            spec.secure(&self.request.settings)?;
+        }
+        Ok(spec)
     }
 }
 
@@ -180,12 +203,14 @@ impl Clusters {
 
     /// Removes the files of the cluster. Other files in its directory are kept.
     pub(super) fn purge(&self, spec: &Spec) -> Result<(), ClusterError> {
-        for name in DIRECTORIES {
+        let foreign = foreign_directories(&spec.dir);
+        for name in DIRECTORIES.iter().filter(|name| !foreign.contains(name)) {
             let directory = spec.dir.join(name);
             gone(fs::remove_dir_all(&directory))
                 .map_err(|error| system("remove", &directory, error))?;
         }
         let mut files = vec![state_file(&spec.dir)];
+        files.extend(foreign.iter().map(|name| foreign_mark(&spec.dir, name)));
         if self.pointed_to(&spec.name)?.as_deref() == Some(spec.dir.as_path()) {
             files.push(self.pointer_file(&spec.name));
         }
@@ -207,6 +232,31 @@ impl Clusters {
             versioned::load::<Pointer>(&path).map_err(|error| system("read", &path, error))?;
         Ok(pointer.map(|pointer| pointer.dir))
     }
+}
+
+fn foreign_mark(dir: &Path, name: &str) -> PathBuf {
+    dir.join(format!("cluster.keeps-{name}"))
+}
+
+/// Notes the directories in `dir` that have files. Call it before the cluster writes any.
+pub(super) fn mark_foreign_directories(dir: &Path) -> Result<(), ClusterError> {
+    for name in DIRECTORIES {
+        let is_empty = match fs::read_dir(dir.join(name)) {
+            Ok(mut entries) => entries.next().is_none(),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        if !is_empty {
+            let mark = foreign_mark(dir, name);
+            text_file::replace(&mark, "").map_err(|error| system("write", &mark, error))?;
+        }
+    }
+    Ok(())
+}
+
+/// The directories in `dir` that a purge keeps, because they had files before the cluster.
+pub(crate) fn foreign_directories(dir: &Path) -> Vec<&'static str> {
+    let is_marked = |name: &&str| foreign_mark(dir, name).try_exists().unwrap_or(true);
+    DIRECTORIES.iter().copied().filter(is_marked).collect()
 }
 
 fn load(dir: &Path) -> Result<Option<Spec>, ClusterError> {

@@ -122,6 +122,11 @@ impl Figures {
         (ratio >= 0.0).then_some(ratio)
     }
 
+    /// The used share of a disk; `None` while the broker goes by the free bytes instead.
+    pub(super) fn disk_use(&self, key: &str) -> Option<f64> {
+        self.ratio(key).filter(|_| self.number("diskSpaceAmple").is_none())
+    }
+
     /// Returns the time on the broker's clock, accurate to one second. It is the start time plus
     /// the running time, which the broker returns in whole seconds (Apache's `StoreStatsService`).
     pub fn clock(&self) -> Option<TimestampMs> {

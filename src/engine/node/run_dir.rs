@@ -56,9 +56,12 @@ pub struct RunDir {
 }
 
 impl Default for RunDir {
-    /// The run directory that the environment selects.
+    /// The run directory that the environment selects. Inside `rmq run`, it is that of its cluster.
     fn default() -> Self {
-        Self::at(state_dir::run_dir())
+        match std::env::var_os(state_dir::THROWAWAY_VARIABLE) {
+            Some(cluster) => Self::of_throwaway(cluster.as_ref()),
+            None => Self::at(state_dir::run_dir()),
+        }
     }
 }
 
@@ -132,6 +135,11 @@ pub fn reachable(local: SocketAddr) -> SocketAddr {
 }
 
 impl RunDir {
+    /// The run directory for the cluster of `rmq run` in the directory `cluster`.
+    pub(crate) fn of_throwaway(cluster: &Path) -> Self {
+        Self::at(cluster.join(".nodes"))
+    }
+
     /// The run directory at `path`.
     pub fn at(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into() }

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 /// Environment variable that names the run directory.
 pub const RUN_DIR_VARIABLE: &str = "RMQ_RUN_DIR";
+/// Environment variable in which `rmq run` passes the directory of its cluster to its command.
+pub(crate) const THROWAWAY_VARIABLE: &str = "RMQ_RUN_CLUSTER";
 
 /// The state directory: `$XDG_STATE_HOME/rmq`, by default `~/.local/state/rmq`. Without a home
 /// directory, it is in the system's temporary directory.

@@ -92,6 +92,9 @@ pub struct StoreConfig {
     pub max_open_queue_files: usize,
 }
 
+/// Default of [`StoreConfig::disk_warning_ratio`].
+const DISK_WARNING_RATIO: f64 = 0.90;
+
 /// The settings of an open store. Read them at each use, since `Store::reconfigure` replaces them.
 pub type LiveConfig = ArcSwap<StoreConfig>;
 
@@ -118,7 +121,7 @@ impl Default for StoreConfig {
             sync_flush_timeout: Duration::from_secs(5),
             max_message_size: 4 << 20,
             check_crc_on_recover: true,
-            disk_warning_ratio: 0.90,
+            disk_warning_ratio: DISK_WARNING_RATIO,
             disk_check_interval: Duration::from_secs(10),
             cleaning: CleaningRules::default(),
             in_memory_bytes: share_of_memory(40),
@@ -138,6 +141,14 @@ impl StoreConfig {
     pub fn at(root_dir: impl Into<PathBuf>) -> Self {
         let root_dir = root_dir.into();
         Self { commit_log_dirs: vec![root_dir.join("commitlog")], root_dir, ..Self::default() }
+    }
+
+    /// Whether the three limits for the used share of a disk have at least their defaults.
+    pub(super) fn has_no_lowered_ratio(&self) -> bool {
+        let usual = CleaningRules::default();
+        self.disk_warning_ratio >= DISK_WARNING_RATIO
+            && self.cleaning.forcible_ratio >= usual.forcible_ratio
+            && self.cleaning.max_used_ratio >= usual.max_used_ratio
     }
 
     /// A hash of the settings that determine the sizes of files, and of the number of log folders.

@@ -33,6 +33,7 @@ mod recovery;
 mod threads;
 mod upkeep;
 
+use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -149,13 +150,23 @@ impl Store {
         config: StoreConfig,
         arrivals: Arc<dyn ArrivalListener>,
     ) -> Result<Arc<Self>, StoreError> {
+        Self::open_with(disk, config, None, arrivals)
+    }
+
+    /// Like [`Store::open_on`]. `enough_bytes` is `diskSpaceEnoughBytes`.
+    pub(crate) fn open_with(
+        disk: Arc<dyn Disk>,
+        config: StoreConfig,
+        enough_bytes: Option<NonZeroU64>,
+        arrivals: Arc<dyn ArrivalListener>,
+    ) -> Result<Arc<Self>, StoreError> {
         let config = config.checked()?;
-        let store = match Self::open_once(&disk, &config, &arrivals) {
+        let store = match Self::open_once(&disk, &config, enough_bytes, &arrivals) {
             // The first flush of a file also reports write errors from before it was opened. The
             // second attempt no longer sees them, and rewrites what the first one wrote.
             Err(error) if error.is_failed_flush() => {
                 tracing::warn!(%error, "a flush failed while the store was opened; trying again");
-                Self::open_once(&disk, &config, &arrivals)
+                Self::open_once(&disk, &config, enough_bytes, &arrivals)
             }
             opened => opened,
         }?;
@@ -168,14 +179,14 @@ impl Store {
     fn open_once(
         disk: &Arc<dyn Disk>,
         config: &StoreConfig,
+        enough_bytes: Option<NonZeroU64>,
         arrivals: &Arc<dyn ArrivalListener>,
     ) -> Result<Arc<Self>, StoreError> {
         let Recovered { ownership, notes, checkpointer, dispatcher, report } =
             recovery::open(disk, config, arrivals.expects_slave())?;
-        let (log, queues) = (checkpointer.log.clone(), checkpointer.queues.clone());
-        let (index, checkpoint) = (checkpointer.index.clone(), checkpointer.checkpoint.clone());
-        let (refusals, dispatched) =
-            (checkpointer.refusals.clone(), checkpointer.dispatched.clone());
+        let checkpointer = Arc::new(checkpointer);
+        let Checkpointer { log, queues, index, checkpoint, refusals, dispatched, .. } =
+            &*checkpointer;
         let dispatch = Arc::new(WaitingRounds::new(config.max_waiting_dispatch));
         let config = Arc::new(LiveConfig::from_pointee(config.clone()));
         let space = Arc::new(FreeSpace {
@@ -185,8 +196,8 @@ impl Store {
             queue_root: queues.files.root().to_owned(),
             refusals: refusals.clone(),
             cleaning: Arc::default(),
+            enough_bytes,
         });
-
         let cleaning = Arc::new(Cleaning {
             config: config.clone(),
             log: log.clone(),
@@ -196,10 +207,10 @@ impl Store {
             space: space.clone(),
             wakeup: space.cleaning.clone(),
             listener: arrivals.clone(),
-            checkpointer: Arc::new(checkpointer),
+            checkpointer: checkpointer.clone(),
             state: CleaningState::default(),
         });
-        let flusher = Arc::new(Flusher::new(&config, &log, &checkpoint, &refusals, &dispatch));
+        let flusher = Arc::new(Flusher::new(&config, log, checkpoint, refusals, &dispatch));
         let next_file = Arc::new(NextFile::new(log.clone(), space.clone()));
         let dispatch_thread = Arc::new(DispatchThread {
             config: config.clone(),
@@ -220,18 +231,18 @@ impl Store {
             rescued: Rescued::load(disk.clone(), &config.load().root_dir)?,
             disk: disk.clone(),
             config,
-            log,
-            queues,
-            index,
-            refusals,
+            log: log.clone(),
+            queues: queues.clone(),
+            index: index.clone(),
+            refusals: refusals.clone(),
             space,
             dispatch,
-            dispatched,
+            dispatched: dispatched.clone(),
             cleaning,
             report,
             running: Mutex::new(None),
         };
-        store.group = store.new_group_log(checkpoint);
+        store.group = store.new_group_log(checkpoint.clone());
         store.start(ownership, &dispatch_thread)?;
         Ok(Arc::new(store))
     }
@@ -566,6 +577,16 @@ impl Store {
     /// Disk space of the consume queues.
     pub fn consume_queue_space(&self) -> Result<DiskSpace, StoreError> {
         self.space.of_queues()
+    }
+
+    /// Whether the disks have so many free bytes that their used shares do not count.
+    pub(crate) fn has_ample_space(&self) -> bool {
+        self.space.is_ample()
+    }
+
+    /// Bytes that can be written to the log until its disk counts as `ratio` full.
+    pub(crate) fn log_space_below(&self, ratio: f64) -> Result<u64, StoreError> {
+        Ok(self.space.left_below(&self.space.of_log()?, ratio))
     }
 
     /// Runs one round of cleaning. The store does so itself every `cleanResourceInterval`. Blocks.

@@ -1,5 +1,6 @@
 //! Code that the commands for local clusters share: selection of a cluster, table of nodes, errors.
 
+pub(super) mod action;
 pub(crate) mod selection;
 
 use std::path::PathBuf;
@@ -12,9 +13,10 @@ use crate::commands::cli::values::or_dash;
 use crate::commands::output::view::{Column, View};
 use crate::engine::cluster::{ClusterError, ClusterView, Clusters, NodeState, NodeView, Place};
 use crate::engine::node::{NodeRecord, RunDir};
+use crate::engine::util::platform;
 use crate::engine::util::text::escaping::quoted;
 
-/// Returns the servers of this user that run on this machine.
+/// Returns the servers of this user that run on this machine. Inside `rmq run`, returns its nodes.
 pub fn running() -> CommandResult<Vec<NodeRecord>> {
     let run_dir = RunDir::default();
     let failed = |error| CommandError::io(format!("reading {}", run_dir.path().display()), &error);
@@ -74,12 +76,15 @@ pub struct NodeRow {
     cluster: String,
     #[serde(flatten)]
     node: NodeView,
+    /// Whether the process is suspended, as after `rmq freeze`.
+    frozen: bool,
 }
 
 impl NodeRow {
     /// Creates the row for a node of `cluster`.
     pub fn new(cluster: &str, node: NodeView) -> Self {
-        Self { cluster: cluster.to_owned(), node }
+        let frozen = node.pid.is_some_and(platform::is_frozen);
+        Self { cluster: cluster.to_owned(), node, frozen }
     }
 
     /// Returns a row for each node of `cluster`.
@@ -101,6 +106,7 @@ impl View for NodeRow {
             Column::text("ADDRESS", |r| r.node.address.clone()),
             Column::text("STATE", |r| {
                 let state = match r.node.state {
+                    _ if r.frozen => "frozen",
                     NodeState::Up => "up",
                     NodeState::Starting => "starting",
                     NodeState::Down => "down",
@@ -131,7 +137,7 @@ impl From<ClusterError> for CommandError {
             ClusterError::OtherPlan { name, .. } => (
                 Kind::Failed,
                 Some(format!(
-                    "stop it with `rmq down --name {}`, then run `rmq up` again",
+                    "stop it with `rmq down --name {}`, then repeat this command",
                     quoted(name)
                 )),
             ),
@@ -142,8 +148,9 @@ impl From<ClusterError> for CommandError {
                 (Kind::Failed, Some("wait until that command has finished, or stop it".to_owned()))
             }
             ClusterError::PortTaken { .. } => {
-                let other = "rmq up --base-port 11911 --namesrv-port 19876";
-                (Kind::Failed, Some(format!("stop that process, or choose other ports: {other}")))
+                let other =
+                    "stop that process, or choose other ports with --base-port and --namesrv-port";
+                (Kind::Failed, Some(other.to_owned()))
             }
             ClusterError::StoreInUse { .. } => (
                 Kind::Failed,

@@ -14,11 +14,9 @@ use crate::commands::cli::invocation::name_servers_of_environment;
 use crate::engine::client::session::config::share_a_name_server;
 use crate::engine::cluster::{ClusterError, ClusterView, Clusters, NodeState, Place};
 use crate::engine::node::RunDir;
+use crate::engine::node::state_dir::THROWAWAY_VARIABLE;
 use crate::engine::util::text::escaping::quoted;
 use crate::engine::util::text::versioned;
-
-/// Environment variable in which `rmq run` passes the directory of its cluster to its command.
-pub(crate) const THROWAWAY_VARIABLE: &str = "RMQ_RUN_CLUSTER";
 
 /// What a command does to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,7 +33,7 @@ pub(crate) struct Local {
 }
 
 impl Local {
-    fn at(clusters: Clusters, place: &Place) -> Result<Self, ClusterError> {
+    pub fn at(clusters: Clusters, place: &Place) -> Result<Self, ClusterError> {
         Ok(Self { view: clusters.ps(place)?, clusters })
     }
 
@@ -91,11 +89,7 @@ impl Local {
 
 /// Keeps the cluster of `rmq run` in `dir` apart from the other clusters and nodes of the user.
 pub(crate) fn throwaway_clusters(dir: &Path) -> Clusters {
-    Clusters {
-        home: dir.to_owned(),
-        run_dir: RunDir::at(dir.join(".nodes")),
-        ..Clusters::from_env()
-    }
+    Clusters { home: dir.to_owned(), run_dir: RunDir::of_throwaway(dir), ..Clusters::from_env() }
 }
 
 impl Which {

@@ -10,6 +10,7 @@ mod housekeeping;
 
 pub use super::released::start::*;
 
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
@@ -277,7 +278,7 @@ impl Broker {
             pops: pops.clone(),
             copies: config.is_slave().then(|| (new_topics.clone(), stats.clone())),
         };
-        let store = open_store(disk, &config, listener)?;
+        let store = open_store(disk, &live_config, listener)?;
         let broker = Arc::new(Self {
             topics,
             groups,
@@ -520,14 +521,16 @@ fn table_error(
 
 fn open_store(
     disk: Arc<dyn Disk>,
-    config: &BrokerConfig,
+    live_config: &LiveConfig,
     listener: Listener,
 ) -> Result<Arc<Store>, StartError> {
+    let config = live_config.current();
+    let enough_bytes = NonZeroU64::new(live_config.added().disk_space_enough_bytes);
     let store_config = config.store_config();
     if let Some(log) = unconverted_log(&store_config) {
         return Err(StartError::Dledger { log });
     }
-    Store::open_on(disk, store_config, Arc::new(listener))
+    Store::open_with(disk, store_config, enough_bytes, Arc::new(listener))
         .map_err(|source| StartError::Store { path: config.root().to_owned(), source })
 }
 
@@ -546,9 +549,16 @@ fn open_http_ports(
         servers
             .push(bound.map_err(|source| not_bound("metricsPromExporterPort", address, source))?);
     }
+    let router = Arc::new(OnlyHttp(http));
+    let open = |key, port: u16| listen(config, key, port.into(), router.clone(), admission);
     if config.grpc_server_port != 0 {
-        let (port, router) = (config.grpc_server_port.into(), Arc::new(OnlyHttp(http)));
-        servers.push(listen(config, "grpcServerPort", port, router, admission)?);
+        servers.push(open("grpcServerPort", config.grpc_server_port)?);
+    }
+    if let port @ 1.. = broker.live_config.added().optional_grpc_port {
+        match open("optionalGrpcPort", port) {
+            Ok(server) => servers.push(server),
+            Err(error) => tracing::info!(%error, "gRPC clients have to use another port"),
+        }
     }
     Ok(())
 }

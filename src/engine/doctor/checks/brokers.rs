@@ -182,7 +182,7 @@ pub(in crate::engine::doctor) fn disk(facts: &Facts) -> Vec<Hit> {
         for (key, what) in
             [("commitLogDiskRatio", "commit log"), ("consumeQueueDiskRatio", "consume queues")]
         {
-            let Some(used) = told.figures.ratio(key) else { continue };
+            let Some(used) = told.figures.disk_use(key) else { continue };
             let percent = used * 100.0;
             let reaches = |mark: i64| percent >= mark as f64;
             let (severity, so) = match () {

@@ -89,7 +89,8 @@ pub(in crate::engine::doctor) fn expiring(facts: &Facts, further: &Further) -> V
             let kept_ms = hours
                 .saturating_mul(MS_AN_HOUR)
                 .min(retention.map_or(i64::MAX, |time| time.as_millis() as i64));
-            let percent = (told.figures.ratio("commitLogDiskRatio").unwrap_or(0.0) * 100.0) as i64;
+            let percent =
+                (told.figures.disk_use("commitLogDiskRatio").unwrap_or(0.0) * 100.0) as i64;
             let (topic, broker) = (&own.topic, &at.name);
             let found = match kept_ms.saturating_sub(age_ms) {
                 ..=0 => {

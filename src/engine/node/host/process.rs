@@ -39,6 +39,19 @@ impl ProcessId {
         Self::of(self.pid) == Some(self)
     }
 
+    /// Whether a signal has suspended the process.
+    pub(crate) fn is_frozen(self) -> bool {
+        platform::is_frozen(self.pid)
+    }
+
+    /// Waits at most `patience` until SIGSTOP has taken effect.
+    pub(crate) async fn frozen(self, patience: Duration) {
+        let deadline = Instant::now() + patience;
+        while !self.is_frozen() && self.is_alive() && Instant::now() < deadline {
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+
     /// Sends `signal`. Returns false if the process has ended.
     pub fn signal(self, signal: Signal) -> std::io::Result<bool> {
         if !self.is_alive() {

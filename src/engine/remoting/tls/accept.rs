@@ -19,7 +19,7 @@ use tokio_rustls::server::TlsStream;
 use super::renewal::Renewed;
 use super::settings::{ClientAuth, Files, Mode, TlsSettings};
 use super::trust::Anyone;
-use super::{HANDSHAKE, TlsError, pem, provider, test_certificate};
+use super::{HANDSHAKE, TlsError, authority, pem, provider};
 use crate::engine::util::clock::TimestampMs;
 
 /// Time limit for a handshake (Netty's `SslHandler`).
@@ -154,7 +154,7 @@ impl ServerTls {
         let (provider, mut expires) = (provider(), None);
         let (pair, clients) = if settings.is_test_mode() {
             let clients: Arc<dyn ClientCertVerifier> = Arc::new(NoClientAuth);
-            (test_certificate::make(&provider)?, clients)
+            (authority::test_certificate(&provider)?, clients)
         } else {
             let files = settings.server_files();
             let (Some(key), Some(certificates)) = (&files.key, &files.certificates) else {

@@ -6,12 +6,12 @@
 //! ring, which runs on any processor.
 
 mod accept;
+pub(crate) mod authority;
 mod dial;
 mod expiry;
 mod pem;
 mod renewal;
 mod settings;
-mod test_certificate;
 mod trust;
 
 use std::io;

@@ -1,5 +1,6 @@
 //! Checks the free disk space of the store, and refuses messages when it runs out.
 
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -40,6 +41,8 @@ pub struct FreeSpace {
     pub refusals: Arc<Refusals>,
     /// Wakes the cleaning thread when a disk is full.
     pub cleaning: Arc<Wakeup>,
+    /// `diskSpaceEnoughBytes`.
+    pub enough_bytes: Option<NonZeroU64>,
 }
 
 impl FreeSpace {
@@ -63,8 +66,31 @@ impl FreeSpace {
         self.disk.space(dir).or_io("look at the space of", dir)
     }
 
-    /// Used share of the fuller disk, rounded up to hundredths; `None` if it is unknown.
+    /// Free bytes with which a disk is not full. Whoever has lowered a ratio wants it to apply.
+    fn enough(&self) -> Option<u64> {
+        let bytes = self.enough_bytes?.get();
+        self.config.load().has_no_lowered_ratio().then_some(bytes)
+    }
+
+    /// Bytes that can be written until a disk is above `ratio` and also lacks enough free bytes.
+    pub fn left_below(&self, space: &DiskSpace, ratio: f64) -> u64 {
+        let above_enough = self.enough().map_or(0, |bytes| space.available.saturating_sub(bytes));
+        space.left_below(ratio).max(above_enough)
+    }
+
+    /// Whether both disks have enough free bytes, and the margin that ends a refusal.
+    pub fn is_ample(&self) -> bool {
+        let Some(enough) = self.enough() else { return false };
+        let is_ample = |space: &DiskSpace| space.available.saturating_sub(enough) > margin(space);
+        self.of_both().is_ok_and(|spaces| spaces.iter().all(is_ample))
+    }
+
+    /// Used share of the fuller disk, rounded up to hundredths; `None` if it is unknown. It is 0
+    /// while the space [is ample](Self::is_ample).
     pub fn most_used(&self) -> Option<f64> {
+        if self.is_ample() {
+            return Some(0.0);
+        }
         let spaces = self.of_both().ok()?;
         spaces.iter().filter_map(DiskSpace::used_ratio).reduce(f64::max)
     }
@@ -83,7 +109,7 @@ impl FreeSpace {
         let limit = self.config.load().disk_warning_ratio;
         let was_full = self.is_full();
         let is_full = |(_, space): &(&Path, DiskSpace)| {
-            let left = space.left_below(limit);
+            let left = self.left_below(space, limit);
             left == 0 || (was_full && left < margin(space))
         };
         let folders = [(self.log.segments.dir(), log), (&*self.queue_root, queues)];
@@ -109,11 +135,11 @@ impl FreeSpace {
         // If the disk does not report its free space, the write itself shows whether it fits.
         let Ok(space) = self.disk.space(dir) else { return u64::MAX };
         let limit = self.config.load().disk_warning_ratio;
-        let left = space.left_below(limit);
+        let left = self.left_below(&space, limit);
         if left > 0 {
             return left;
         }
-        if self.of_log().is_ok_and(|space| space.left_below(limit) > 0) {
+        if self.of_log().is_ok_and(|space| self.left_below(&space, limit) > 0) {
             // The current file is completed here. The next one is created on another disk.
             return space.available;
         }

@@ -5,6 +5,7 @@
 //! needed therefore depends on the number of queues, not on the number of messages.
 
 mod checks;
+mod count;
 mod dledger;
 mod dump;
 mod finding;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 
 use crate::engine::store::recovery::ownership::check_format;
 
+pub(crate) use count::MessageCount;
 pub use dledger::{ConvertReport, convert, dledger_log, unconverted_log};
 pub use dump::{DumpFilter, DumpedEntry, DumpedMessage, DumpedRecord, DumpedTime, DumpedUnit};
 pub use finding::{Finding, MessagePlace, Severity};

@@ -82,6 +82,24 @@ impl QueueUnits {
         }
     }
 
+    /// Finds by bisection where the run of units ends with which the queue begins.
+    pub fn end_of_run(
+        &mut self,
+        disk: &dyn Disk,
+        is_in_run: &dyn Fn(Unit) -> bool,
+    ) -> Result<i64, StoreError> {
+        let mut range = self.first()..self.end();
+        while !range.is_empty() {
+            let middle = range.start.midpoint(range.end);
+            self.fill(disk, middle)?;
+            match self.held(middle).is_some_and(is_in_run) {
+                true => range.start = middle + 1,
+                false => range.end = middle,
+            }
+        }
+        Ok(range.start)
+    }
+
     fn held(&self, at: i64) -> Option<Unit> {
         let index = usize::try_from(at.checked_sub(self.window_start)?).ok()?;
         self.window.get(index).copied()

@@ -202,6 +202,11 @@ pub fn process_start(pid: u32) -> Option<u64> {
     (!dead).then_some(stat.starttime)
 }
 
+/// Whether a signal has suspended the process `pid`.
+pub(crate) fn is_frozen(pid: u32) -> bool {
+    process(pid).and_then(|own| own.stat().ok()).is_some_and(|stat| matches!(stat.state, 'T' | 't'))
+}
+
 /// Command line of the process `pid`, or only the name of the program if there is none.
 pub fn command(pid: u32) -> Option<Vec<String>> {
     let process = process(pid)?;

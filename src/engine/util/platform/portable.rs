@@ -156,6 +156,12 @@ pub fn process_start(pid: u32) -> Option<u64> {
     (!state.starts_with('Z')).then(|| u64::from(string_hash(start.trim()).unsigned_abs()))
 }
 
+/// Whether a signal has suspended the process `pid`.
+pub(crate) fn is_frozen(pid: u32) -> bool {
+    let output = Command::new("ps").args(["-o", "stat=", "-p", &pid.to_string()]).output();
+    output.is_ok_and(|output| output.stdout.trim_ascii_start().starts_with(b"T"))
+}
+
 /// Returns `None`: other processes are unknown.
 pub fn command(_: u32) -> Option<Vec<String>> {
     None

@@ -37,6 +37,8 @@ pub(crate) struct Wanted {
     pub(super) summed_groups: Vec<String>,
     /// Topics that are created if they are missing, and otherwise left as they are.
     pub(super) required_topics: Vec<String>,
+    /// Masters that have just joined. They get the required topics with the settings of another master.
+    pub(crate) new_masters: Vec<String>,
     /// Subfolders with files that were not given.
     pub(crate) unread: Vec<PathBuf>,
 }

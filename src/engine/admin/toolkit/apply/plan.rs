@@ -215,7 +215,14 @@ impl Plan {
         for (name, topic) in topics {
             let olds: Vec<Option<&TopicConfig>> =
                 tables.iter().map(|own| own.get(name.as_str())).collect();
-            if wanted.required_topics.contains(name) && olds.iter().any(Option::is_some) {
+            if wanted.required_topics.contains(name)
+                && let Some(model) = olds.iter().flatten().next()
+            {
+                for (master, old) in masters.iter().zip(&olds) {
+                    if old.is_none() && wanted.new_masters.contains(&master.name.to_string()) {
+                        self.put_topic(master, name, None, Some(Topic::of(model)));
+                    }
+                }
                 continue;
             }
             let mut named = topic.brokers.iter().flatten().chain(topic.queues_on.keys());

@@ -175,6 +175,9 @@ fn store(broker: &Broker, table: &mut Table) {
     table.put("commitLogDiskRatio", java_double(log_ratio));
     let queue_ratio = used_share(store.consume_queue_space());
     table.put("consumeQueueDiskRatio", java_double(queue_ratio));
+    if store.has_ample_space() {
+        table.put("diskSpaceAmple", 1);
+    }
     if let Some((total, free)) = disk_bytes(config.root()) {
         let (total, free) = (readable_bytes(total), readable_bytes(free));
         table.put("commitLogDirCapacity", format!("Total : {total}, Free : {free}."));

@@ -106,5 +106,5 @@ fn room_after(store: &Store, from: PhysicalOffset, deletes: bool) -> Option<u64>
         config.disk_warning_ratio
     };
     let older = from.since(store.min_physical_offset()).max(0).unsigned_abs();
-    Some(store.commit_log_space().ok()?.left_below(ratio) + older - older % store.log_file_size())
+    Some(store.log_space_below(ratio).ok()? + older - older % store.log_file_size())
 }

@@ -1,27 +1,31 @@
 //! `rmq up`: start a local cluster.
 
-use std::path::PathBuf;
+pub(super) mod layout;
+mod report;
 
+use std::path::{Path, PathBuf};
+
+use self::layout::LayoutArgs;
 use super::nodes::NodeRow;
-use super::nodes::selection::{at_address, check_place, disagreement, not_local, of_context};
+use super::nodes::selection::{
+    Local, at_address, check_place, disagreement, not_local, of_context,
+};
 use crate::commands::administration::context::{Context, Contexts};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::{Cli, interrupted, name_servers_of_environment};
-use crate::commands::cli::values::pair;
+use crate::commands::cli::invocation::{Cli, interrupted};
 use crate::commands::output::progress;
 use crate::commands::output::view::{Column, View};
 use crate::commands::scope::{ENFORCE_TLS, Purpose, REQUIRE_ACCOUNTS};
 use crate::commands::toolkit::apply::{Setup, SetupArgs};
 use crate::engine::client::session::config::{has_loopback, share_a_name_server};
-use crate::engine::cluster::conf_dir;
+use crate::engine::cluster::secure::Access;
 use crate::engine::cluster::spec::{DEFAULT_BASE_PORT, DEFAULT_NAMESRV_PORT};
-use crate::engine::cluster::state::{DEFAULT_NAME, UpRequest};
+use crate::engine::cluster::state::{DEFAULT_NAME, UpOptions, UpRequest};
 use crate::engine::cluster::{
     ClusterError, ClusterView, Clusters, Place, Plan, TailFrom, Topology, UpView,
 };
-use crate::engine::node::Role;
 
 /// Name of the local cluster of `dledger/fast-try.sh`.
 pub const FAST_TRY: &str = "RaftCluster";
@@ -31,14 +35,6 @@ const SHOWN_AT_FIRST: usize = 5;
 const PORT_STEP: u16 = 100;
 /// Number of such steps that are tried. The name servers stay below the ports of the brokers.
 const PORT_STEPS: u16 = 9;
-/// The commands that are suggested after the start.
-const NEXT: [&str; 5] = [
-    "rmq produce TopicTest 'hello %i' --count 3",
-    "rmq consume TopicTest --from first --exit-at-end",
-    "rmq cluster list",
-    "rmq logs -f",
-    "rmq down",
-];
 
 /// Start a local cluster of name servers and brokers
 ///
@@ -48,6 +44,9 @@ const NEXT: [&str; 5] = [
 /// values with which the cluster was created. If another command is starting or stopping the same
 /// cluster, this command waits for up to 30 s. A new cluster with a --name takes other ports if the
 /// usual ones are in use.
+///
+/// A higher --masters or --copies adds brokers to a running cluster, up to 9. For other changes,
+/// stop the cluster first. A broker that a new shape lacks keeps its store.
 #[derive(Debug, clap::Args)]
 pub struct Up {
     /// Name of the local cluster [default: default]
@@ -58,6 +57,9 @@ pub struct Up {
     dir: Option<PathBuf>,
     #[command(flatten)]
     layout: LayoutArgs,
+    /// Require TLS and accounts; creates certificates and an administrator
+    #[arg(long)]
+    secure: bool,
     #[command(flatten)]
     setup: SetupArgs,
     /// Port of the first broker, which also uses port + 1 and port - 2 [default: 10911]
@@ -69,41 +71,6 @@ pub struct Up {
     /// Stay in the foreground, show the logs of the nodes, and stop them on Ctrl-C
     #[arg(long)]
     foreground: bool,
-}
-
-/// Options for the nodes of a local cluster.
-#[derive(Debug, Default, clap::Args)]
-pub(super) struct LayoutArgs {
-    /// Layout, named after Apache's conf/ folders: single, 2m-noslave, 2m-2s-async, 2m-2s-sync
-    /// or dledger (a group of brokers with automatic failover)
-    #[arg(long, value_name = "NAME")]
-    topology: Option<Topology>,
-    /// Number of brokers with --topology dledger: 1, 3, 5 or 7 [default: 3]
-    #[arg(long, value_name = "N")]
-    nodes: Option<u16>,
-    /// Folder with a .properties file for each broker, such as Apache's conf/2m-2s-sync
-    #[arg(long, value_name = "DIR", conflicts_with = "topology")]
-    conf: Option<PathBuf>,
-    /// Number of name servers [default: 1]
-    #[arg(long, value_name = "N")]
-    namesrvs: Option<usize>,
-    /// Setting of all nodes, as in Apache's .properties files; can be repeated
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = pair)]
-    settings: Vec<(String, String)>,
-}
-
-impl LayoutArgs {
-    /// Returns the request for the default cluster with these options.
-    pub(super) fn request(&self) -> CommandResult<UpRequest> {
-        Ok(UpRequest {
-            topology: self.topology,
-            conf: self.conf.as_deref().map(conf_dir::read).transpose()?,
-            namesrvs: self.namesrvs,
-            nodes: self.nodes,
-            settings: self.settings.clone(),
-            ..UpRequest::default()
-        })
-    }
 }
 
 /// Applies `setup` to a cluster that has just started.
@@ -157,16 +124,16 @@ fn may_choose_ports(global: &GlobalArgs, clusters: &Clusters, request: &UpReques
 /// Starts a new cluster on the usual ports, or else on the next free ones.
 async fn up_on_free_ports(
     clusters: &Clusters,
-    mut request: UpRequest,
+    mut options: UpOptions,
 ) -> Result<UpView, ClusterError> {
     let mut step = 0;
     loop {
-        match clusters.up(&request).await {
+        match clusters.up_with(&options).await {
             Err(ClusterError::PortTaken { .. }) if step < PORT_STEPS => step += 1,
             outcome => return outcome,
         }
-        request.base_port = Some(DEFAULT_BASE_PORT + step * PORT_STEP);
-        request.namesrv_port = Some(DEFAULT_NAMESRV_PORT + step * PORT_STEP);
+        options.request.base_port = Some(DEFAULT_BASE_PORT + step * PORT_STEP);
+        options.request.namesrv_port = Some(DEFAULT_NAMESRV_PORT + step * PORT_STEP);
     }
 }
 
@@ -194,7 +161,8 @@ impl Up {
         Self {
             name: Some(FAST_TRY.to_owned()),
             dir: None,
-            layout: LayoutArgs { topology: Some(Topology::Group), ..LayoutArgs::default() },
+            layout: LayoutArgs::of(Topology::Group),
+            secure: false,
             setup: SetupArgs::default(),
             base_port: Some(30911),
             namesrv_port: None,
@@ -219,22 +187,21 @@ impl Command for Up {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq up --topic Orders",
         "rmq up --name pair --topology 2m-2s-sync --namesrvs 2",
-        "rmq up --foreground --set flushDiskType=SYNC_FLUSH",
+        "rmq up --name safe --secure --masters 3 --set flushDiskType=SYNC_FLUSH",
     ];
     const EXITS: &'static [Kind] = &[Kind::Failed, Kind::Unreachable, Kind::Interrupted];
     const JSON: &'static [JsonForm] = &[JsonForm::one::<UpView>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
         let setup = self.setup.read()?;
-        let request = UpRequest {
-            place: self.place(&cli.global)?,
-            base_port: self.base_port,
-            namesrv_port: self.namesrv_port,
-            ..self.layout.request()?
-        };
+        let place = self.place(&cli.global)?;
+        let mut options = self.layout.at(place.clone())?;
+        options.request.base_port = self.base_port;
+        options.request.namesrv_port = self.namesrv_port;
+        options.is_secure = self.secure;
         let clusters = Clusters::from_env();
-        let plan = clusters.plan_for(&request)?;
-        check_place(&request.place, &plan.name, &plan.dir)?;
+        let plan = clusters.plan_for(&options)?;
+        check_place(&place, &plan.name, &plan.dir)?;
         refuse_other_cluster(&cli.global, &plan)?;
         refuse_open(&cli.global, &plan)?;
         // Before the name server starts, which would print the passwords to its log.
@@ -243,45 +210,86 @@ impl Command for Up {
             cli.out
                 .warn(&format!("the web console uses your account and needs a login\n{passwords}"));
         }
-        let view = cli.block_on(async {
-            let _spinner = progress::spinner(&cli.out, "starting the nodes");
-            match may_choose_ports(&cli.global, &clusters, &request) {
-                true => Ok(up_on_free_ports(&clusters, request).await?),
-                false => Ok(clusters.up(&request).await?),
-            }
-        })?;
-        Contexts::change(|contexts| {
-            let namesrv = view.cluster.namesrv.clone();
-            let known = contexts.contexts.get(&view.cluster.name).cloned().unwrap_or_default();
-            let mut context = Context { namesrv, ..known };
-            if view.insists_on_tls {
-                context.tls = true;
-                context.insecure = context.ca.is_none() && view.shows_test_certificate;
-            }
-            contexts.set_current(&view.cluster.name, context);
-            Ok(())
-        })?;
-        cli.block_on(set_up(cli, &view, setup.as_ref()))?;
+        let place = Place { name: None, dir: Some(plan.dir.clone()) };
+        let earlier = match clusters.find(&place) {
+            Err(ClusterError::NoCluster { .. }) => None,
+            found => Some(found?),
+        };
+        let new_masters = new_masters(&plan);
+        let setup = setup.map(|setup| setup.with_new_masters(&new_masters));
+        let started = start(cli, &clusters, options);
+        // A start that fails can have saved the new shape too.
+        if let Some(earlier) = &earlier {
+            report::warn_of_hidden_messages(cli, earlier, &Local::at(clusters.clone(), &place)?);
+        }
+        let view = started?;
+        let access = clusters.find(&place)?.access();
+        let was_secure = earlier.as_ref().is_some_and(|spec| spec.access().is_some());
+        let context = save_context(&view, access.as_ref(), was_secure)?;
+        let signing = access.as_ref().map(|_| cli.in_context(&plan.name)).transpose()?;
+        cli.block_on(set_up(signing.as_ref().unwrap_or(cli), &view, setup.as_ref()))?;
         match cli.out.is_table() {
             true => cli.out.list(&NodeRow::all_of(&view.cluster))?,
             false => cli.out.item(&view, String::new)?,
         }
-        let elsewhere = name_servers_of_environment()
-            .filter(|exported| !share_a_name_server(exported, &view.cluster.namesrv));
-        cli.out.note(&summary(&view));
-        let option = match elsewhere {
-            Some(exported) => {
-                cli.out.warn(&format!(
-                    "NAMESRV_ADDR is {exported}, so commands without --context use that cluster"
-                ));
-                format!(" --context {}", view.cluster.name)
-            }
-            None => String::new(),
-        };
-        let next = NEXT.map(|command| format!("\n  {command}{option}"));
-        cli.out.note(&format!("\nNext:{}", next.concat()));
+        cli.out.note(&report::summary(&view));
+        if !new_masters.is_empty() && setup.is_none() {
+            let command = format!("rmq topic create TOPIC --context {}", plan.name);
+            cli.out.note(&format!("To extend an existing topic to the new master: `{command}`"));
+        }
+        if let Some(access) = access.filter(|_| self.secure) {
+            cli.out.note(&report::java_lines(&access));
+        }
+        report::suggest_commands(cli, &plan.name, &context);
         if self.foreground { stay(cli, &clusters, &view.cluster) } else { Ok(()) }
     }
+}
+
+/// Names of the brokers without a store that `plan` adds to brokers which have one.
+fn new_masters(plan: &Plan) -> Vec<String> {
+    let started = plan.nodes.iter().filter(|node| node.store.as_deref().is_some_and(Path::exists));
+    let known = Vec::from_iter(started.filter_map(|node| node.broker_name.as_ref()));
+    if known.is_empty() {
+        return Vec::new();
+    }
+    let all = plan.nodes.iter().filter_map(|node| node.broker_name.as_ref());
+    all.filter(|name| !known.contains(name)).cloned().collect()
+}
+
+fn start(cli: &Cli, clusters: &Clusters, options: UpOptions) -> CommandResult<UpView> {
+    cli.block_on(async {
+        let _spinner = progress::spinner(&cli.out, "starting the nodes");
+        match may_choose_ports(&cli.global, clusters, &options.request) {
+            true => Ok(up_on_free_ports(clusters, options).await?),
+            false => Ok(clusters.up_with(&options).await?),
+        }
+    })
+}
+
+/// Makes the cluster the current context. Keeps what the user has added to that context.
+fn save_context(
+    view: &UpView,
+    access: Option<&Access>,
+    was_secure: bool,
+) -> CommandResult<Context> {
+    let ClusterView { name, namesrv, .. } = &view.cluster;
+    Contexts::change(|contexts| {
+        let known = contexts.contexts.get(name).cloned().unwrap_or_default();
+        let mut context = Context { namesrv: namesrv.clone(), ..known };
+        // The user can have changed the password since the cluster became secure.
+        let has_own_account = was_secure && context.ca.is_some() && context.access_key.is_some();
+        if let Some(access) = access.filter(|_| !has_own_account) {
+            context.ca = Some(access.authority.clone());
+            context.access_key = Some(access.username.clone());
+            context.secret_key = Some(access.password.clone());
+        }
+        if view.insists_on_tls {
+            context.tls = true;
+            context.insecure = context.ca.is_none() && view.shows_test_certificate;
+        }
+        contexts.set_current(name, context.clone());
+        Ok(context)
+    })
 }
 
 impl View for UpView {
@@ -295,24 +303,6 @@ impl View for UpView {
     fn name(&self) -> String {
         self.cluster.name.clone()
     }
-}
-
-fn summary(view: &UpView) -> String {
-    let state = match view.started.as_slice() {
-        [] => "All nodes were already running".to_owned(),
-        started => format!("Started {} in {} ms", started.join(", "), view.took_ms),
-    };
-    let name = &view.cluster.name;
-    let console = view.cluster.console.as_ref();
-    let console = console.map(|address| format!("\nWeb console: {address}")).unwrap_or_default();
-    let namesrv = &view.cluster.namesrv;
-    let broker = view.cluster.nodes.iter().find(|node| node.role == Role::Broker);
-    let endpoint = broker.map_or("-", |broker| &broker.address);
-    format!(
-        "\n{state}. Current context: {name} ({namesrv})\n\
-         Name server for remoting clients: {namesrv}\n\
-         Endpoint for gRPC clients: {endpoint}{console}"
-    )
 }
 
 /// Shows the logs of the nodes until Ctrl-C, then stops the nodes.

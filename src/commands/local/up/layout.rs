@@ -1,0 +1,68 @@
+//! The options that choose the nodes of a local cluster.
+
+use std::path::PathBuf;
+
+use crate::commands::cli::error::CommandResult;
+use crate::commands::cli::values::pair;
+use crate::engine::cluster::shape::{Replication, ShapeChange};
+use crate::engine::cluster::state::UpOptions;
+use crate::engine::cluster::{Place, Topology, UpRequest, conf_dir};
+
+/// Options for the nodes of a local cluster.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct LayoutArgs {
+    /// Layout: single, 2m-noslave, 2m-2s-async, 2m-2s-sync, or dledger for automatic failover
+    #[arg(long, value_name = "NAME")]
+    topology: Option<Topology>,
+    /// Number of masters, or of groups with dledger
+    #[arg(long, value_name = "N", conflicts_with = "conf")]
+    masters: Option<u16>,
+    /// Copies of each message: 2 adds slaves
+    #[arg(long, value_name = "N", conflicts_with_all = ["conf", "nodes"])]
+    copies: Option<u16>,
+    /// Whether sends wait for a slave: sync or async
+    #[arg(long, value_name = "MODE", value_parser = replication, conflicts_with = "conf")]
+    replication: Option<Replication>,
+    /// Members with dledger: 1, 3, 5 or 7 [default: 3]
+    #[arg(long, value_name = "N")]
+    nodes: Option<u16>,
+    /// Folder with a .properties file for each broker
+    #[arg(long, value_name = "DIR", conflicts_with = "topology")]
+    conf: Option<PathBuf>,
+    /// Number of name servers [default: 1]
+    #[arg(long, value_name = "N")]
+    namesrvs: Option<usize>,
+    /// Setting of all nodes, as in Apache's .properties files; can be repeated
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = pair)]
+    settings: Vec<(String, String)>,
+}
+
+fn replication(text: &str) -> Result<Replication, &'static str> {
+    match text {
+        "sync" => Ok(Replication::Sync),
+        "async" => Ok(Replication::Async),
+        _ => Err("expected sync or async; --topology dledger has automatic failover"),
+    }
+}
+
+impl LayoutArgs {
+    pub(super) fn of(topology: Topology) -> Self {
+        Self { topology: Some(topology), ..Self::default() }
+    }
+
+    /// Returns the options for the cluster at `place`.
+    pub(crate) fn at(&self, place: Place) -> CommandResult<UpOptions> {
+        let request = UpRequest {
+            place,
+            topology: self.topology,
+            conf: self.conf.as_deref().map(conf_dir::read).transpose()?,
+            namesrvs: self.namesrvs,
+            nodes: self.nodes,
+            settings: self.settings.clone(),
+            ..UpRequest::default()
+        };
+        let Self { masters, copies, replication, .. } = *self;
+        let shape = ShapeChange { masters, copies, replication };
+        Ok(UpOptions { request, shape, is_secure: false })
+    }
+}
