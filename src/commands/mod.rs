@@ -106,7 +106,8 @@ fn begin(cli: &Cli, is_node: bool) -> CommandResult {
 fn conclude(cli: &Cli, outcome: CommandResult) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
+        Err(mut error) => {
+            error.hint = error.hint.map(|hint| cli.suggestion(&hint));
             cli.out.error(&error);
             ExitCode::from(error.kind.exit_code())
         }

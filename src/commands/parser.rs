@@ -30,7 +30,7 @@ const FIRST_STEPS: &str = "Start here:
 const LAST_LINES: &str = "Commands take -n ADDRS for the name servers, and -o FORMAT, such as json.
 More: rmq help COMMAND, rmq help connections, rmq help output";
 /// Commands that the main help text names without their descriptions.
-const RARE: &str = "kill start namesrv-config ready shutdown client kv export compare bench store shims man help version";
+const RARE: &str = "kill start stop restart freeze thaw namesrv-config ready shutdown client kv export compare bench store shims man help version";
 
 /// A table of commands.
 pub struct Table {
@@ -172,9 +172,10 @@ impl Row {
         let mut parser = (self.augment)(clap::Command::new(name));
         let about = parser.get_about().cloned().unwrap_or_default();
         let tail = match help {
-            Help::Short => {
-                self.examples.first().map_or_else(String::new, |e| format!("Example: {e}"))
-            }
+            Help::Short => self
+                .examples
+                .first()
+                .map_or_else(String::new, |e| continued(&format!("Example: {e}"))),
             Help::Full => self.full_text(),
         };
         if self.is_view {
@@ -195,7 +196,8 @@ impl Row {
     }
 
     fn examples_text(&self) -> String {
-        format!("Examples:\n  {}", self.examples.join("\n  "))
+        let lines = self.examples.iter().map(|example| continued(&format!("  {example}")));
+        format!("Examples:\n{}", Vec::from_iter(lines).join("\n"))
     }
 
     /// Returns the paragraphs that describe the command, without its headline.
@@ -400,6 +402,21 @@ fn first_words(rows: &[Row]) -> Vec<&'static str> {
     words
 }
 
+/// Breaks a long command line before an option, with a backslash. After a plain line break, a pasted
+/// command would run without its last options, such as `--dry-run`.
+fn continued(command: &str) -> String {
+    /// Leaves room for the backslash on a terminal of 80 columns.
+    const WIDTH: usize = 77;
+    let is_unquoted = |at: &usize| command[..*at].matches('\'').count().is_multiple_of(2);
+    let options = command.match_indices(" -").map(|(at, _)| at).filter(is_unquoted);
+    match options.take_while(|at| *at <= WIDTH).last() {
+        Some(at) if command.len() > WIDTH + 2 => {
+            format!("{} \\\n     {}", &command[..at], &command[at..])
+        }
+        _ => command.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::Help;
@@ -418,6 +435,13 @@ mod tests {
         "compare",
         "bench produce",
     ];
+
+    #[test]
+    fn no_example_is_wrapped_on_a_terminal_of_80_columns() {
+        for text in COMMANDS.rows().map(|row| row.examples_text()) {
+            assert!(text.lines().all(|line| line.len() < 80), "{text}");
+        }
+    }
 
     #[test]
     fn the_short_help_fits_on_a_screen() {

@@ -238,6 +238,11 @@ fn messages_are_sent_as_typed_and_edited_copies_keep_the_rest() {
         |tag| world.ok(&format!("consume Edit --exit-at-end --tag {tag} -f %v{{hex}}|%k|%h"));
     assert_eq!(with_tag("new"), "ff00||{\"a\":\"b\"}\n");
     assert_eq!(with_tag("typed"), "35302569202525|%i|{}\n");
+    let form = "change=0&tag=more&body=x&properties=a%3D%25i%0D%0A%0D%0Ab%3Dc+d&message-group=g";
+    console.post("/topics/Edit", &origin, form);
+    let sent = with_tag("more");
+    let properties = [r#""a":"%i""#, r#""b":"c d""#, r#""__SHARDINGKEY":"g""#];
+    assert!(properties.iter().all(|property| sent.contains(property)), "{sent}");
 }
 
 #[test]

@@ -32,6 +32,8 @@ const WITHOUT: &[(&str, Ending, &str)] = &[
     ("up", Unreachable, "its nodes would have to live and not answer"),
     ("start", Empty, "it starts a node of a cluster of its own"),
     ("start", Unreachable, "its node would have to live and not answer"),
+    ("restart", Empty, "it starts a node of a cluster of its own"),
+    ("restart", Unreachable, "its node would have to live and not answer"),
     ("doctor", Refused, "what a broker refuses is a finding: exit code 1"),
     ("doctor route", Refused, "what a broker refuses is a finding: exit code 1"),
     ("console", Success, "it runs until it is stopped: console.rs"),

@@ -117,7 +117,7 @@ fn bash_completes_names_of_the_cluster() {
         ("rmq consume ", &["Orders", "OrdersOld", "Other"]),
         ("rmq consume %", &["%RETRY%shoppers"]),
         ("rmq consume Orders --gr", &["--group"]),
-        ("rmq topic list ", &[]),
+        ("rmq group list ", &[]),
         ("rmq help topic cr", &["create"]),
         ("rmq group progress sh", &["shoppers"]),
         ("rmq topic create New --cluster ", &["DefaultCluster"]),

@@ -99,6 +99,11 @@ fn suggested_commands_use_the_cluster_for_which_they_were_printed() {
     let refusal = String::from_utf8(two.shell("rmq kill broker-a --name two").stderr).unwrap();
     assert!(two.ok(refusal.split_once("hint: ").unwrap().1).contains("/clusters/two/"));
 
+    let refusal = String::from_utf8(two.shell("rmq topic route New --context two").stderr).unwrap();
+    two.ok(refusal.rsplit('`').nth(1).unwrap());
+    assert_eq!(two.world.ok("topic list New -o name --context two"), "New\n");
+    assert_eq!(two.world.ok("topic list New -o name"), "");
+
     let stopped = two.ok("rmq down --name two");
     let started = two.ok(stopped.split_once("again: ").unwrap().1);
     assert!(started.contains("NAMESRV_ADDR is"), "{started}");
@@ -113,7 +118,7 @@ fn inside_a_run_commands_mean_its_cluster() {
     let world = World::without_cluster();
     world.ok("up");
     let before = world.ok("ps");
-    let script = r#""$0" kill broker-a && "$0" start broker-a && "$0" down --purge --yes"#;
+    let script = r#""$0" kill broker-a && "$0" start broker-a && "$0" shutdown broker && "$0" down --purge --yes"#;
     assert_ends(&world.rmq(&["run", "--", "sh", "-c", script, RMQ]), 0, "Stopping cluster `run`");
     assert_eq!(world.ok("ps"), before);
     assert_eq!(world.ok("context list -o name"), "default\n");

@@ -5,6 +5,7 @@ use std::io::Read;
 
 use nix::pty::{Winsize, openpty};
 
+use crate::support::waiting::until_ok;
 use crate::world::World;
 
 /// Runs `line` on a terminal, and returns the lines that it shows.
@@ -48,6 +49,12 @@ fn everyday_commands_fit() {
     }
     let broker = &shown(&world, "cluster-list")[1];
     assert!(broker.ends_with("%  master"), "{broker}");
+    let id = until_ok(|| world.tried("find order-1 -o name"));
+    for line in ["find order-1", "message list Orders", "message timeline order-1"] {
+        let lines = shown(&world, line);
+        let has_all = [id.trim(), "paid"].iter().all(|part| lines.concat().contains(part));
+        assert!(has_all && lines.iter().all(|own| own.len() <= 80), "{line}: {lines:#?}");
+    }
     let message = &shown(&world, "message list Orders")[1];
     assert!(message.contains("paid  order-") && message.contains("  \\x1bbodybody"), "{message}");
     assert!(shown(&world, "consume Orders --count 1")[0].starts_with("\\x1bbody"));

@@ -206,9 +206,14 @@ impl World {
         self.command(arguments).output().expect("rmq can be started")
     }
 
+    /// Runs the words of `line`.
+    pub fn run(&self, line: &str) -> Output {
+        self.rmq(&line.split(' ').collect::<Vec<_>>())
+    }
+
     /// Runs the words of `line`. Returns standard output, or standard error after a failure.
     pub fn tried(&self, line: &str) -> Result<String, String> {
-        let output = self.rmq(&line.split(' ').collect::<Vec<_>>());
+        let output = self.run(line);
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }

@@ -10,7 +10,7 @@ use crate::engine::util::text::escaping::quoted;
 pub const WHO_SIGNS: &str =
     "--access-key and --secret-key, or RMQ_ACCESS_KEY and RMQ_SECRET_KEY, say who signs";
 /// Hint for a broker that did not answer.
-pub const WHO_ANSWERS: &str = "rmq cluster list shows which brokers answer";
+pub const WHO_ANSWERS: &str = "`rmq cluster list` shows which brokers answer";
 
 impl From<ClientError> for CommandError {
     fn from(error: ClientError) -> Self {
@@ -89,9 +89,9 @@ fn hint(error: &ClientError) -> Option<String> {
         }
         ClientError::NoRoute { topic, .. } => Some(match topic.strip_prefix(RETRY_TOPIC_PREFIX) {
             Some(group) => format!(
-                "no consumer of group {group} has been there; rmq mqadmin consumerProgress lists groups"
+                "no consumer of group {group} has been there; `rmq group list` shows the groups"
             ),
-            None => format!("rmq topic list, or rmq topic create {}", quoted(topic)),
+            None => format!("`rmq topic list`, or `rmq topic create {}`", quoted(topic)),
         }),
         ClientError::NoCluster { .. } => Some("rmq cluster list".to_owned()),
         ClientError::NoQueue { topic, .. } => Some(format!("rmq topic route {}", quoted(topic))),

@@ -12,6 +12,7 @@ use super::signals::ctrl_c::CtrlC;
 use crate::commands::administration::context::{Context, Contexts};
 use crate::commands::output::Printer;
 use crate::commands::output::selection::ViewArgs;
+use crate::commands::output::suggestions::for_same_cluster;
 use crate::engine::admin::Admin;
 use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs, share_a_name_server};
 use crate::engine::node::host::open_files;
@@ -126,13 +127,31 @@ impl Cli {
         Ok(NamesrvAddrs::parse(&text)?)
     }
 
-    /// Asks the user to confirm an action that cannot be undone. `--yes` answers the question.
+    /// Returns a hint whose commands use the cluster of this command.
+    pub(crate) fn suggestion(&self, hint: &str) -> String {
+        if self.out.is_for_browser() {
+            hint.to_owned()
+        } else {
+            for_same_cluster(hint, &self.global)
+        }
+    }
+
+    /// Names the cluster, and asks the user to confirm an action on it that cannot be undone. `--yes`
+    /// answers the question.
     ///
     /// # Errors
     /// The user does not confirm, there is no terminal to ask on, or the options name two clusters.
     pub fn confirm(&self, question: &str) -> CommandResult {
         self.refuse_two_clusters()?;
         let context = self.context()?;
+        if !self.out.is_for_browser() {
+            let name = context.as_ref().map(|(name, _)| format!(" (context {name})"));
+            self.out.note(&format!(
+                "Cluster: {}{}",
+                self.name_servers()?,
+                name.unwrap_or_default()
+            ));
+        }
         self.confirm_in(context.as_ref().map(|(name, context)| (name.as_str(), context)), question)
     }
 

@@ -108,5 +108,5 @@ impl TargetArgs {
 
 fn no_broker() -> CommandError {
     CommandError::not_found("no broker is registered with the name server")
-        .hint("rmq up, or rmq broker -n ADDRS")
+        .hint("`rmq up`, or `rmq broker -n ADDRS`")
 }

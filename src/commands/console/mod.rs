@@ -112,7 +112,7 @@ impl Console {
             let listener = listen(address, BACKLOG).map_err(|error| {
                 CommandError::new(Kind::Failed, format!("cannot listen on {address}"))
                     .because(error)
-                    .hint("choose another port with --port")
+                    .hint("choose another port with --port; a local cluster has a console already")
             })?;
             let address = listener.local_addr().unwrap_or(address);
             cli.out.text(&format!("Console of {}: http://{address}", config.namesrv))?;

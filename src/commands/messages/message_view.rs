@@ -101,17 +101,21 @@ impl MessageView {
         or_dash(Some(self.keys.join(" ")).filter(|keys| !keys.is_empty()))
     }
 
-    /// The start of the body, on one line.
     pub(super) fn body_start(&self) -> String {
-        let Some(body) = &self.body else { return format!("{} bytes", self.body_size) };
-        // Each word has a character, so more words are not needed.
-        let words: Vec<&str> = body.split_whitespace().take(BODY_START).collect();
-        let mut start = words.join(" ");
-        if let Some((end, _)) = start.char_indices().nth(BODY_START) {
-            start.replace_range(end.., "...");
-        }
-        start
+        body_start(self.body.as_deref(), self.body_size)
     }
+}
+
+/// The start of a body on one line, or its size if it is no text.
+pub(crate) fn body_start(text: Option<&str>, size: usize) -> String {
+    let Some(body) = text else { return format!("{size} bytes") };
+    // Each word has a character, so more words are not needed.
+    let words: Vec<&str> = body.split_whitespace().take(BODY_START).collect();
+    let mut start = words.join(" ");
+    if let Some((end, _)) = start.char_indices().nth(BODY_START) {
+        start.replace_range(end.., "...");
+    }
+    start
 }
 
 /// Calls `with` with the values of `message` for a format string. `number` is the position of the
@@ -139,7 +143,7 @@ pub fn with_fields<R>(
 }
 
 impl View for MessageView {
-    const SPARE: &'static [&'static str] = &["TOPIC", "ID", "BROKER", "QUEUE", "OFFSET"];
+    const SPARE: &'static [&'static str] = &["TOPIC", "BROKER", "QUEUE", "OFFSET"];
 
     fn columns() -> Vec<Column<Self>> {
         vec![

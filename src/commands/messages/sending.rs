@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::input::{Input, Source};
 use super::message_view::MessageView;
-use super::payload::Payload;
+use super::payload::{Payload, numbered};
 use super::send_view::SendView;
 use super::template::Template;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
@@ -20,8 +20,9 @@ use crate::engine::client::produce::pipeline::Pipeline;
 use crate::engine::client::produce::producer::{Producer, QueueChoice, SendResult, choose};
 use crate::engine::client::produce::transaction::{LocalState, TransactionProducer};
 use crate::engine::client::session::route::TopicRoute;
+use crate::engine::protocol::message::properties::{PLACED_BY_TOOL, property};
 use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId};
+use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
 
 /// On a terminal, results of more messages than this are summarized.
 const SHOWN_ON_TERMINAL: u64 = 20;
@@ -30,6 +31,8 @@ const SHOWN_ON_TERMINAL: u64 = 20;
 pub struct Sending<'c> {
     cli: &'c Cli,
     template: Template,
+    /// `--message-group`, which only [`Sending::pipelined`] supports.
+    pub(super) message_group: Option<String>,
     input: Input,
     stopping: Stopping,
     /// Whether the user has stopped the command.
@@ -67,6 +70,19 @@ struct Ended {
     failure: Option<CommandError>,
 }
 
+/// The queue that Apache's proxy gives a message group.
+fn queue_of_group(route: &TopicRoute, topic: &TopicName, group: &str) -> QueueChoice {
+    // Without a writable queue, any choice fails.
+    route.data.queue_for(group).map_or(QueueChoice::Any, |(broker, id)| {
+        let broker_name = broker.clone();
+        QueueChoice::Queue(MessageQueue {
+            topic: topic.clone(),
+            broker_name,
+            queue_id: QueueId(id),
+        })
+    })
+}
+
 impl<'c> Sending<'c> {
     /// Starts to read `payload`. Must be called within the Tokio runtime.
     pub fn start(cli: &'c Cli, template: Template, payload: Payload) -> CommandResult<Self> {
@@ -80,6 +96,7 @@ impl<'c> Sending<'c> {
         Ok(Self {
             cli,
             template,
+            message_group: None,
             input: Input::of(source),
             stopping: Stopping::listen()?,
             stopped: false,
@@ -189,9 +206,16 @@ impl<'c> Sending<'c> {
         first.message.check()?;
         let route = producer.route_for_sending(&self.template.topic).await?;
         let mut next = Some(first);
-        while let Some(Numbered { message, number, origin }) = next {
+        while let Some(Numbered { mut message, number, origin }) = next {
+            let mut choice = self.template.choice(number);
+            if let Some(group) = &self.message_group {
+                let group = numbered(group, number);
+                choice = queue_of_group(&route, &self.template.topic, &group);
+                message = message
+                    .with_property(property::SHARDING_KEY, &group)?
+                    .with_system(property::PRODUCER_GROUP, PLACED_BY_TOOL);
+            }
             message.check()?;
-            let choice = self.template.choice(number);
             let in_turn = || route.writable.get(number as usize % route.writable.len().max(1));
             let (queue, may_move) = match (&choice, &origin) {
                 (QueueChoice::Any, Some(origin)) => (like(&route, origin), false),

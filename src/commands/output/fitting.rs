@@ -1,7 +1,8 @@
 //! Fits tables and sentences into the width of a terminal.
 //!
 //! A table that is too wide first loses its spare columns, and shortens the start of a body. Then
-//! its widest columns of text move below their rows, where they are wrapped.
+//! its widest columns of text move below their rows, where they are wrapped. Empty columns move first,
+//! because they take no lines there.
 
 use std::fmt::Write;
 
@@ -44,19 +45,28 @@ pub(super) fn fit(
         columns.iter().map(|at| widths[*at] + GAP).sum::<usize>().saturating_sub(GAP)
     };
     let spare = spare.iter().chain(&SPARE).filter_map(|name| position(name));
+    let is_empty = |at: &usize| !rows.is_empty() && rows.iter().all(|row| row[*at] == "-");
     let mut layout = Layout { beside: (0..headings.len()).collect(), ..Layout::default() };
     while needed(&layout.beside) > width && layout.beside.len() > 1 {
         // The first column names the row. Numbers move last.
         let movable = layout.beside.iter().skip(1).copied();
         let widest = movable.max_by_key(|at| (!headings[*at].is_number, widths[*at])).unwrap_or(0);
         let dropped = spare.clone().find(|at| layout.beside.contains(at));
+        let empty = layout.beside.iter().skip(1).copied().find(is_empty);
         let (at, list) = match dropped.filter(|at| *at == widest || widths[widest] <= WIDE) {
             Some(at) => (at, &mut layout.dropped),
-            None => (widest, &mut layout.below),
+            None => (empty.unwrap_or(widest), &mut layout.below),
         };
         list.push(at);
         layout.beside.retain(|other| *other != at);
     }
+    // A column that has moved below can leave room for the most useful of the dropped ones.
+    while let Some(at) =
+        layout.dropped.pop_if(|at| needed(&layout.beside) + GAP + widths[*at] <= width)
+    {
+        layout.beside.push(at);
+    }
+    layout.beside.sort_unstable();
     layout.below.sort_unstable();
     layout.dropped.sort_unstable();
     if let Some(at) = cut {

@@ -14,6 +14,7 @@ pub(crate) mod report;
 pub mod selection;
 pub(crate) mod spreadsheet;
 pub mod stream;
+pub(crate) mod suggestions;
 pub mod view;
 pub mod watch;
 
@@ -124,6 +125,10 @@ impl Printer {
         let printer = Self { asked: Some(asked), ..Self::new(format, Colour::Never, false) };
         printer.begin_frame();
         printer
+    }
+
+    pub(crate) fn is_for_browser(&self) -> bool {
+        self.asked.is_some()
     }
 
     /// Returns the collected results.

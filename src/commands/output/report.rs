@@ -56,7 +56,9 @@ impl Printer {
                 .hint("rmq doctor")),
             Err(error) if error.kind == Kind::NotFound => {
                 gaps.splice(..0, error.cause.clone());
-                Err(error.because(abridged(gaps)).hint("not all servers were searched; rmq doctor"))
+                Err(error
+                    .because(abridged(gaps))
+                    .hint("not all servers were searched; `rmq doctor` says why"))
             }
             failure => failure,
         }

@@ -42,7 +42,7 @@ pub fn script(shell: Shell) -> std::io::Result<Vec<u8>> {
 
 impl Command for Completions {
     const EXAMPLES: &'static [&'static str] = &[
-        "rmq completions bash > ~/.local/share/bash-completion/completions/rmq",
+        "rmq completions bash >> ~/.bash_completion",
         "rmq completions fish > ~/.config/fish/completions/rmq.fish",
     ];
     const EXITS: &'static [Kind] = &[Kind::Failed];

@@ -104,8 +104,8 @@ pub fn completed(path: &str, argument: clap::Arg) -> clap::Arg {
 }
 
 fn kind(path: &str, id: &str) -> Option<Kind> {
-    let is_local =
-        ["up", "down", "ps", "logs", "kill", "start", "broker", "shutdown"].contains(&path);
+    const LOCAL: &str = "up down ps logs kill start stop restart freeze thaw broker shutdown";
+    let is_local = LOCAL.split(' ').any(|local| local == path);
     match id {
         "from" | "to" if path == "mirror" => Some(Kind::Context),
         "context" => Some(Kind::Context),
@@ -115,7 +115,7 @@ fn kind(path: &str, id: &str) -> Option<Kind> {
         _ if is_local => None,
         // A failover group has the name of its brokers.
         "group" if path.starts_with("cluster ") => Some(Kind::Broker),
-        "topic" if path == "topic delete" => Some(Kind::UserTopic),
+        "topics" if path == "topic delete" => Some(Kind::UserTopic),
         "topic" | "topics" if path != "topic create" => Some(Kind::Topic),
         "named" if path == "doctor route" => Some(Kind::Topic),
         "to" if path == "message resend" => Some(Kind::Topic),
@@ -256,8 +256,8 @@ mod tests {
     #[test]
     fn names_that_do_not_exist_yet_are_not_completed() {
         assert_eq!(kind("topic route", "topic"), Some(Kind::Topic));
-        assert_eq!(kind("topic delete", "topic"), Some(Kind::UserTopic));
-        assert_eq!(kind("topic create", "topic"), None);
+        assert_eq!(kind("topic delete", "topics"), Some(Kind::UserTopic));
+        assert_eq!(kind("topic create", "topics"), None);
         assert_eq!(kind("topic create", "cluster"), Some(Kind::Cluster));
         assert_eq!(kind("context add", "name"), None);
         assert_eq!(kind("context use", "name"), Some(Kind::Context));

@@ -13,6 +13,7 @@ use crate::engine::admin::view::GroupPlace;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::route::{MASTER_ID, TopicRouteData};
+use crate::engine::protocol::bodies::survey::{AbsentBroker, NamesrvSurvey};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
 use crate::engine::util::properties;
@@ -25,6 +26,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 const DISK_LIMIT: &str = "diskSpaceWarningLevelRatio";
 /// The limit of Apache 4.9, which does not have this setting, and the highest limit of Apache 5.
 const USUAL_DISK_LIMIT: f64 = 90.0;
+/// The problem of a master that is gone without unregistering.
+pub(crate) const VANISHED: &str = "it has vanished, and no copy is registered";
 
 /// Health of a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
@@ -87,6 +90,23 @@ impl Admin {
             }
         }
         Ok(checked.into_iter().map(|(row, _)| row).collect())
+    }
+
+    /// A row for each vanished master of which no other node is left. Apache remembers none.
+    pub(crate) async fn vanished_masters(&self) -> Result<Vec<BrokerHealth>> {
+        let NamesrvSurvey { mut vanished, registered, .. } =
+            self.survey_name_server().await?.unwrap_or_default();
+        vanished.retain(|absent| absent.id == MASTER_ID && !registered.contains(&absent.name));
+        let row = |absent: AbsentBroker| BrokerHealth {
+            cluster: absent.cluster,
+            broker_name: absent.name,
+            broker_id: absent.id,
+            address: absent.address,
+            behind_bytes: None,
+            group: None,
+            problem: Some(VANISHED.to_owned()),
+        };
+        Ok(vanished.into_iter().map(row).collect())
     }
 
     /// Checks one broker. `master` is the end of its master's commit log. It is `None` if there is
@@ -175,6 +195,9 @@ impl Admin {
 
     /// Compares the used share of the disk with the limit of `master`.
     async fn why_full(&self, master: &BrokerAt, figures: &Figures) -> Option<String> {
+        if figures.contains_key("diskSpaceAmple") {
+            return None;
+        }
         let percent = figures.get("commitLogDiskRatio")?.parse::<f64>().ok()? * 100.0;
         let full = format!("its disk is {percent:.0} % full");
         if percent >= USUAL_DISK_LIMIT && are_of_apache_5(figures) {

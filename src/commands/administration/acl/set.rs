@@ -76,9 +76,9 @@ pub struct AclSet {
 
 impl Command for AclSet {
     const EXAMPLES: &'static [&'static str] = &[
-        "rmq acl set my-account --secret my-secret --default-group SUB --topic TopicTest=PUB|SUB --dry-run",
+        "rmq acl set my-account --secret my-secret --default-group SUB --topic 'TopicTest=PUB|SUB' --dry-run",
         "echo my-secret | rmq acl set my-account --secret - --topic TopicTest=SUB",
-        "rmq acl set shop --secret my-secret --allow Topic:shop-*=Pub,Sub --allow Group:shop=Sub",
+        "rmq acl set shop --secret my-secret --allow 'Topic:shop-*=Pub,Sub' --allow Group:shop=Sub",
     ];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];

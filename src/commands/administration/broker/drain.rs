@@ -67,7 +67,7 @@ impl Command for BrokerDrain {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let name = BrokerName::from(self.broker.as_str());
-        let again = format!("to wait again: rmq broker drain {} --wait", quoted(&name));
+        let again = format!("to wait again: `rmq broker drain {} --wait`", quoted(&name));
         let drained = cli.with_admin(async |admin| {
             let (own, others): (Vec<_>, Vec<_>) =
                 admin.all_brokers().await?.into_iter().partition(|broker| broker.name == name);

@@ -12,7 +12,7 @@ use crate::commands::cli::values::{duration, or_dash};
 use crate::commands::output::progress::spinner;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
-use crate::engine::admin::health::BrokerHealth;
+use crate::engine::admin::health::{BrokerHealth, VANISHED};
 use crate::engine::admin::servers::Target;
 
 /// Pause between two checks with `--wait`.
@@ -67,7 +67,7 @@ impl Command for ClusterHealth {
         match self.problem(&rows) {
             None => Ok(()),
             Some(problem) => {
-                Err(CommandError::failed(problem).hint("rmq cluster list, rmq ps, rmq logs"))
+                Err(CommandError::failed(problem).hint("`rmq doctor` says what to do"))
             }
         }
     }
@@ -78,14 +78,20 @@ async fn look(admin: &Admin, target: Option<&Target>) -> CommandResult<Vec<Healt
         Some(target) => admin.brokers_of(target).await?,
         None => admin.all_brokers().await?,
     };
-    Ok(admin.health_of(brokers).await?.into_iter().map(HealthRow).collect())
+    let mut rows = admin.health_of(brokers).await?;
+    let is_selected =
+        |row: &BrokerHealth| target.is_none_or(|own| *own == Target::Cluster(row.cluster.clone()));
+    rows.extend(admin.vanished_masters().await?.into_iter().filter(is_selected));
+    Ok(rows.into_iter().map(HealthRow).collect())
 }
 
 impl ClusterHealth {
     /// Returns why the cluster is not healthy, or `None` if it is.
     fn problem(&self, rows: &[HealthRow]) -> Option<String> {
-        if rows.len() < self.brokers {
-            return Some(format!("{} of {} brokers are registered", rows.len(), self.brokers));
+        let registered =
+            rows.iter().filter(|row| row.0.problem.as_deref() != Some(VANISHED)).count();
+        if registered < self.brokers {
+            return Some(format!("{registered} of {} brokers are registered", self.brokers));
         }
         let ill = rows.iter().filter(|row| row.0.problem.is_some()).count();
         (ill > 0).then(|| format!("{ill} of {} brokers are unhealthy", rows.len()))

@@ -167,7 +167,7 @@ fn missing_members(group: &BrokerName, brokers: &[BrokerRow]) -> CommandResult<V
     )?;
     if brokers.iter().any(|row| row.broker_id == MASTER_ID && row.error.is_none()) {
         return Err(CommandError::failed(format!("{group} has a master and needs no recovery"))
-            .hint("rmq cluster node remove removes a member without a loss"));
+            .hint("`rmq cluster node remove GROUP MEMBER` removes a member without a loss"));
     }
     let running: Vec<_> = brokers.iter().filter_map(|row| row.group.as_ref()).collect();
     let all: BTreeSet<&String> = running.iter().flat_map(|place| &place.members).collect_sorted();

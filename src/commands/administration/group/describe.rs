@@ -136,7 +136,7 @@ fn tell_state(cli: &Cli, group: &str, rows: &[GroupOnOne]) {
         ));
     }
     if losses().any(|loss| !loss.acknowledged) {
-        cli.out.note("hint: `rmq doctor` says what to do about the losses");
+        cli.out.note(&cli.suggestion("hint: `rmq doctor` says what to do about the losses"));
     }
     for own in blockers() {
         let holder = own
@@ -153,7 +153,8 @@ fn tell_state(cli: &Cli, group: &str, rows: &[GroupOnOne]) {
         ));
     }
     if blockers().next().is_some() {
-        cli.out.note(&format!("hint: rmq group unblock {}", quoted(group)));
+        let command = cli.suggestion(&format!("rmq group unblock {}", quoted(group)));
+        cli.out.note(&format!("hint: {command}"));
     }
 }
 
@@ -175,7 +176,7 @@ fn tell_policies(cli: &Cli, GroupOnOne { settings, limits, .. }: &GroupOnOne) {
 /// Creates the error for a group that does not exist on any broker.
 pub fn unknown(group: &GroupName) -> CommandError {
     CommandError::not_found(format!("consumer group `{group}` does not exist on any broker"))
-        .hint(format!("rmq group list, or rmq group create {}", quoted(group)))
+        .hint(format!("`rmq group list`, or `rmq group create {}`", quoted(group)))
 }
 
 fn setting(row: &GroupConfigRow, get: impl Fn(&SubscriptionGroupConfig) -> String) -> String {

@@ -71,7 +71,7 @@ impl Command for LimitSet {
             .zip(given)
             .filter_map(|(rate, text)| Some((rate.attribute(), unless_none(&text?))));
         let way = Way { dry_run: self.dry_run, question: None };
-        let on_apache = "there, a topic can only be closed: rmq topic update --perm";
+        let on_apache = "there, a topic can only be closed: `rmq topic update TOPIC --perm r`";
         change(cli, (self.kind.named(&self.name), changes.collect()), &self.target, way, on_apache)
     }
 }

@@ -57,7 +57,7 @@ pub(super) async fn masters(
         }
         None if masters.is_empty() => {
             return Err(CommandError::not_found("none of the selected brokers has the topic")
-                .hint("rmq topic route shows its brokers"));
+                .hint("`rmq topic route TOPIC` shows its brokers"));
         }
         _ => {
             slaves.iter().for_each(|slave| admin.note_gap(&format!("{} has no master", slave.name)))

@@ -2,30 +2,36 @@
 
 use std::collections::BTreeMap;
 
+use super::retention::ON_APACHE;
+use super::several::{self, TopicChange, WITH_SEVERAL};
 use super::{confirm_stranding, parse_perm, state, state_of, with_type};
+use crate::commands::administration::policies::only_on_rmq;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, UNCHANGED, conclude_outcomes, with_outcomes};
 use crate::engine::admin::Admin;
-use crate::engine::admin::servers::{Target, brokers_in};
+use crate::engine::admin::servers::{BrokerAt, Target, brokers_in};
 use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::client::error::ClientError;
+use crate::engine::protocol::bodies::policy::{OwnerKind, RETENTION, parse_retention};
 use crate::engine::protocol::bodies::route::{BrokerData, ClusterInfo, MASTER_ID, QueueData};
 use crate::engine::protocol::bodies::topic_config::{MESSAGE_TYPE, PERM_WRITE, TopicType};
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::{BrokerName, TopicName};
 
-/// Create a topic on all masters of a cluster
+/// Create topics on all masters of a cluster
 ///
 /// Waits until clients can get the topic from the name server. Add --update to change the number of
-/// queues, the permission or the type of an existing topic.
+/// queues, the permission, the type or the retention of an existing topic. With --update, a pattern
+/// such as 'Order*' names the existing topics that match it.
 #[derive(Debug, clap::Args)]
 pub struct TopicCreate {
-    /// Name of the topic: letters, digits, `-`, `_`, `%` and `|`
-    topic: String,
+    /// Names of the topics: letters, digits, `-`, `_`, `%` and `|`
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
     #[command(flatten)]
     target: TargetArgs,
     /// Number of queues on each broker
@@ -38,12 +44,15 @@ pub struct TopicCreate {
     /// Number of queues for writing, if it differs from --queues
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     write_queues: Option<i32>,
-    /// Permission: rw, r, w, or Apache's numbers 6, 4, 2
+    /// Permission: rw, r, w, or 6, 4, 2
     #[arg(short, long, default_value = "rw", value_parser = parse_perm)]
     perm: i32,
     /// Only type of message for RocketMQ 5: normal, fifo, delay, transaction, priority
     #[arg(long = "type", value_name = "TYPE", value_parser = parse_type)]
     kind: Option<TopicType>,
+    /// Age at which messages expire, such as 6h
+    #[arg(long, value_name = "TIME", value_parser = retention)]
+    retention: Option<String>,
     /// Change the topic if it exists
     #[arg(long)]
     update: bool,
@@ -56,57 +65,160 @@ impl Command for TopicCreate {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq topic create Orders",
         "rmq topic create Orders --queues 16 --update --dry-run",
-        "rmq topic create Payments --type fifo",
+        "rmq topic create Payments Refunds --type fifo --retention 6h",
     ];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
-    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
+    const JSON: &'static [JsonForm] =
+        &[JsonForm::rows::<ChangeRow>(""), JsonForm::rows::<TopicChange>(WITH_SEVERAL)];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let admin = Admin::with_config(cli.client_config()?);
-        let spec = TopicSpec {
-            read_queues: self.read_queues.unwrap_or(self.queues),
-            write_queues: self.write_queues.unwrap_or(self.queues),
-            perm: self.perm,
-            attributes: self.kind.map(|kind| format!("+{MESSAGE_TYPE}={}", kind.name())),
-            ..TopicSpec::new(self.topic.as_str())
-        };
         if self.perm & PERM_WRITE == 0 {
             cli.out.warn("producers cannot send to this topic: -p is the permission, --queues the number of queues");
         }
-        cli.block_on(async {
-            if self.dry_run {
-                check_topic(&spec.topic).map_err(ClientError::from)?;
-            }
+        if !self.update {
+            self.topics.iter().try_for_each(|name| check_topic(name)).map_err(ClientError::from)?;
+        }
+        cli.with_admin(async |admin| {
             let info = admin.cluster_info().await?;
             let target = self.target.one(&info)?;
             refuse_slave(&info, &target)?;
-            let before = before(&admin, &spec.topic).await?;
-            let rows = planned(&spec, self.kind, &masters(&info, &target), &before);
-            let other = rows.iter().find(|r| r.before.is_some() && r.before != r.after);
-            if let (Some(row), false) = (other, self.update) {
-                return Err(exists(&self.topic, row));
-            }
+            let masters = masters(&info, &target);
             let mut stranding = Stranding::default();
-            for master in brokers_in(&info)
-                .iter()
-                .filter(|own| rows.iter().any(|row| row.address == own.address))
-            {
-                let old = before.get(&master.name).map(|(old, _)| (old.read_queue_nums, old.perm));
-                stranding.add(&admin, master, old, &spec).await;
+            let mut plans = Vec::new();
+            for topic in several::expand(&admin, &self.topics).await? {
+                plans.push(self.plan(&admin, topic, &masters, &mut stranding).await?);
             }
             confirm_stranding(cli, &stranding, self.dry_run)?;
-            if self.dry_run || rows.iter().all(|row| row.result == UNCHANGED) && !rows.is_empty() {
-                return cli.out.list(&rows);
+            if !self.dry_run && plans.iter().any(|plan| plan.expires_sooner) {
+                cli.confirm("Let the messages of existing topics expire sooner?")?;
             }
-            let created = admin.topic_change(&spec, &target).await?;
-            cli.out.list(&with_outcomes(&rows, &created.brokers))?;
-            conclude_outcomes(&created.brokers)?;
-            if !created.in_route {
-                cli.out.warn("clients cannot get the topic from the name server yet");
-            }
-            Ok(())
+            self.carry_out(cli, &admin, &target, plans).await
         })
+    }
+}
+
+/// The change of one topic.
+struct TopicPlan {
+    spec: TopicSpec,
+    rows: Vec<ChangeRow>,
+    /// Whether an existing topic gets a shorter retention.
+    expires_sooner: bool,
+}
+
+impl TopicCreate {
+    fn spec(&self, topic: TopicName) -> TopicSpec {
+        let kind = self.kind.map(|kind| format!("+{MESSAGE_TYPE}={}", kind.name()));
+        let retention = self.retention.as_ref().map(|time| format!("+{RETENTION}={time}"));
+        let attributes = Vec::from_iter(kind.into_iter().chain(retention));
+        TopicSpec {
+            read_queues: self.read_queues.unwrap_or(self.queues),
+            write_queues: self.write_queues.unwrap_or(self.queues),
+            perm: self.perm,
+            attributes: (!attributes.is_empty()).then(|| attributes.join(",")),
+            ..TopicSpec::new(topic)
+        }
+    }
+
+    /// Compares `topic` with the options. Changes nothing.
+    async fn plan(
+        &self,
+        admin: &Admin,
+        topic: TopicName,
+        masters: &[BrokerAt],
+        stranding: &mut Stranding,
+    ) -> CommandResult<TopicPlan> {
+        check_topic(&topic).map_err(ClientError::from)?;
+        let existing = before(admin, &topic).await?;
+        let spec = self.spec(topic);
+        let mut rows = Vec::new();
+        let mut expires_sooner = false;
+        for master in masters {
+            let known = existing.get(&master.name);
+            let kind = self.kind.or(known.and_then(|(_, kind)| *kind));
+            let mut before = known.map(|(queues, kind)| with_type(state_of(queues), *kind));
+            let mut after = with_type(state(spec.read_queues, spec.write_queues, spec.perm), kind);
+            if let Some(new) = &self.retention {
+                let old = retention_on(admin, master, &spec.topic).await?;
+                expires_sooner |= known.is_some() && is_shorter(new, old.as_deref());
+                before = before.map(|state| with_retention(state, old.as_deref()));
+                after = with_retention(after, Some(new));
+            }
+            let row = ChangeRow::planned(&master.name, &master.address, before, Some(after));
+            if known.is_some() && row.result != UNCHANGED && !self.update {
+                return Err(exists(&spec.topic, &row));
+            }
+            let old = known.map(|(old, _)| (old.read_queue_nums, old.perm));
+            stranding.add(admin, master, old, &spec).await;
+            rows.push(row);
+        }
+        Ok(TopicPlan { spec, rows, expires_sooner })
+    }
+
+    async fn carry_out(
+        &self,
+        cli: &Cli,
+        admin: &Admin,
+        target: &Target,
+        plans: Vec<TopicPlan>,
+    ) -> CommandResult {
+        let mut done = Vec::new();
+        let mut outcomes = Vec::new();
+        let mut are_in_routes = true;
+        for TopicPlan { spec, mut rows, .. } in plans {
+            // A broker that no name server knows has no row.
+            let is_unchanged = !rows.is_empty() && rows.iter().all(|row| row.result == UNCHANGED);
+            if !self.dry_run && !is_unchanged {
+                let created = match admin.topic_change(&spec, target).await {
+                    Ok(created) => created,
+                    Err(error) => return several::give_up(cli, &done, error.into()),
+                };
+                rows = with_outcomes(&rows, &created.brokers);
+                are_in_routes &= created.in_route;
+                outcomes.extend(created.brokers);
+            }
+            done.extend(TopicChange::all_of(&spec.topic, rows));
+        }
+        several::print(cli, &self.topics, done)?;
+        conclude_outcomes(&outcomes)?;
+        if !are_in_routes {
+            cli.out.warn("clients cannot get the topic from the name server yet");
+        }
+        Ok(())
+    }
+}
+
+/// Checks a retention, and keeps its text.
+fn retention(text: &str) -> Result<String, String> {
+    parse_retention(text).map(|_| text.to_owned())
+}
+
+/// Fails for a broker of Apache, which would ignore a retention.
+async fn retention_on(
+    admin: &Admin,
+    master: &BrokerAt,
+    topic: &str,
+) -> CommandResult<Option<String>> {
+    let all =
+        admin.policies_on(master).await?.ok_or_else(|| only_on_rmq(master).hint(ON_APACHE))?;
+    let owner = OwnerKind::Topic.named(topic);
+    Ok(all
+        .iter()
+        .find(|own| own.owner == owner)
+        .and_then(|own| own.policies.get(RETENTION).cloned()))
+}
+
+fn is_shorter(new: &str, old: Option<&str>) -> bool {
+    match (parse_retention(new), old.map(parse_retention)) {
+        (Ok(new), Some(Ok(old))) => new < old,
+        _ => true,
+    }
+}
+
+fn with_retention(state: String, retention: Option<&str>) -> String {
+    match retention {
+        Some(time) => format!("{state} for {time}"),
+        None => state,
     }
 }
 
@@ -137,13 +249,14 @@ fn parse_type(text: &str) -> Result<TopicType, String> {
     known.ok_or_else(|| "expected normal, fifo, delay, transaction or priority".to_owned())
 }
 
-/// Returns name and address of the selected masters.
-fn masters(info: &ClusterInfo, target: &Target) -> Vec<(BrokerName, String)> {
-    let masters = info.broker_addr_table.values().filter(|broker| match target {
-        Target::Cluster(cluster) => broker.cluster == *cluster,
-        Target::Broker(address) => broker.master_addr() == Some(address),
+/// Returns the selected masters.
+fn masters(info: &ClusterInfo, target: &Target) -> Vec<BrokerAt> {
+    let masters = brokers_in(info).into_iter().filter(BrokerAt::is_master);
+    let selected = masters.filter(|master| match target {
+        Target::Cluster(cluster) => master.cluster == *cluster,
+        Target::Broker(address) => master.address == *address,
     });
-    masters.filter_map(|b| Some((b.broker_name.clone(), b.master_addr()?.to_owned()))).collect()
+    selected.collect()
 }
 
 /// Fails if `target` is a slave. Slaves copy the topics of their master.
@@ -159,22 +272,6 @@ fn refuse_slave(info: &ClusterInfo, target: &Target) -> CommandResult {
         Some(master) => error.hint(format!("use the address of its master: --broker {master}")),
         None => error.hint(format!("start the master of {} first", broker.broker_name)),
     })
-}
-
-fn planned(
-    spec: &TopicSpec,
-    kind: Option<TopicType>,
-    masters: &[(BrokerName, String)],
-    before: &Before,
-) -> Vec<ChangeRow> {
-    let after = state(spec.read_queues, spec.write_queues, spec.perm);
-    let row = |(name, address): &(BrokerName, String)| {
-        let known = before.get(name);
-        let kept = known.and_then(|(_, kind)| *kind);
-        let before = known.map(|(queues, kind)| with_type(state_of(queues), *kind));
-        ChangeRow::planned(name, address, before, Some(with_type(after.clone(), kind.or(kept))))
-    };
-    masters.iter().map(row).collect()
 }
 
 fn exists(topic: &str, row: &ChangeRow) -> CommandError {

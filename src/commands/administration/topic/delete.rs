@@ -1,25 +1,27 @@
 //! `rmq topic delete`: delete a topic.
 
+use super::several::{self, TopicChange, WITH_SEVERAL};
 use super::state_of;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::{ChangeRow, conclude, results};
-use crate::engine::admin::Admin;
+use crate::commands::output::changes::{ChangeRow, conclude_outcomes};
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::name_rules::is_system_topic;
 use crate::engine::protocol::names::{ClusterName, TopicName};
+use crate::engine::util::generics::SortIndirect;
 
-/// Delete a topic with all its messages
+/// Delete topics with all their messages
 ///
 /// The messages can no longer be consumed. Their disk space is freed when the log files that
 /// contain them expire. A producer that still sends to the topic may create it again.
 #[derive(Debug, clap::Args)]
 pub struct TopicDelete {
-    /// Name of the topic
-    topic: String,
+    /// Names of the topics, or patterns such as 'test-*', which match no internal topic
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
     /// Delete the topic only from this cluster
     #[arg(short, long, value_name = "NAME")]
     cluster: Option<String>,
@@ -30,40 +32,62 @@ pub struct TopicDelete {
 
 impl Command for TopicDelete {
     const EXAMPLES: &'static [&'static str] =
-        &["rmq topic delete Orders --dry-run", "rmq topic delete Orders --yes"];
+        &["rmq topic delete 'Order*' TopicTest --dry-run", "rmq topic delete Orders --yes"];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
-    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
+    const JSON: &'static [JsonForm] =
+        &[JsonForm::rows::<ChangeRow>(""), JsonForm::rows::<TopicChange>(WITH_SEVERAL)];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        if is_system_topic(&self.topic) {
-            return Err(CommandError::usage(format!(
-                "system topic `{}` cannot be deleted",
-                self.topic
-            ))
-            .because("brokers need it"));
+        if let Some(topic) = self.topics.iter().find(|topic| is_system_topic(topic)) {
+            return Err(CommandError::usage(format!("system topic `{topic}` cannot be deleted"))
+                .because("brokers need it"));
         }
-        let admin = Admin::with_config(cli.client_config()?);
-        let topic = TopicName::from(self.topic.as_str());
         let cluster = self.cluster.as_deref().map(ClusterName::from);
-        cli.block_on(async {
-            let rows = planned(&admin.topic_route(&topic).await?, cluster.as_ref())?;
-            if self.dry_run {
-                return cli.out.list(&rows);
+        cli.with_admin(async |admin| {
+            let topics = several::expand(&admin, &self.topics).await?;
+            let mut plan = Vec::new();
+            for topic in &topics {
+                let rows = planned(&admin.topic_route(topic).await?, cluster.as_ref())?;
+                plan.extend(TopicChange::all_of(topic, rows));
             }
-            let brokers: Vec<&str> = rows.iter().map(|row| row.server.as_str()).collect();
-            let brokers = brokers.join(", ");
-            cli.confirm(&format!("Delete topic {topic} with all its messages on {brokers}?"))?;
-            let deleted = admin.topic_delete(&topic, cluster.as_ref()).await?;
-            let done = deleted.brokers.iter().map(|outcome| {
-                let before = rows.iter().find(|row| row.address == outcome.address);
-                row(outcome, before.and_then(|row| row.before.clone()))
-            });
-            let told = deleted.name_servers.iter().map(|outcome| row(outcome, None));
-            cli.out.list(&done.chain(told).collect::<Vec<_>>())?;
-            let all = results(&deleted.brokers).chain(results(&deleted.name_servers));
-            conclude("servers failed", all)
+            if self.dry_run {
+                return several::print(cli, &self.topics, plan);
+            }
+            cli.confirm(&question(&topics, &plan))?;
+            let mut done = Vec::new();
+            let mut outcomes = Vec::new();
+            for topic in &topics {
+                let deleted = match admin.topic_delete(topic, cluster.as_ref()).await {
+                    Ok(deleted) => deleted,
+                    Err(error) => return several::give_up(cli, &done, error.into()),
+                };
+                let before = |address: &str| {
+                    let is_it =
+                        |own: &&TopicChange| own.topic == *topic && own.change.address == address;
+                    plan.iter().find(is_it)?.change.before.clone()
+                };
+                let brokers = deleted.brokers.iter().map(|own| row(own, before(&own.address)));
+                let name_servers = deleted.name_servers.iter().map(|own| row(own, None));
+                done.extend(TopicChange::all_of(topic, brokers.chain(name_servers).collect()));
+                outcomes.extend(deleted.brokers);
+                outcomes.extend(deleted.name_servers);
+            }
+            several::print(cli, &self.topics, done)?;
+            conclude_outcomes(&outcomes)
         })
+    }
+}
+
+fn question(topics: &[TopicName], plan: &[TopicChange]) -> String {
+    let mut brokers = Vec::from_iter(plan.iter().map(|row| row.change.server.as_str()));
+    brokers.order();
+    brokers.dedup();
+    let brokers = brokers.join(", ");
+    let names = topics.join(", ");
+    match topics.len() {
+        1 => format!("Delete topic {names} with all its messages on {brokers}?"),
+        count => format!("Delete {count} topics ({names}) with all their messages on {brokers}?"),
     }
 }
 

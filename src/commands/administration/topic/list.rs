@@ -7,6 +7,7 @@ use crate::commands::cli::values::or_dash;
 use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::toolkit::copy::catalog::matches;
 use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::topics::usage::TopicUsage;
 use crate::engine::admin::view::TopicRow;
@@ -19,6 +20,9 @@ use crate::engine::admin::view::TopicRow;
 /// topic accepts from clients of RocketMQ 5.
 #[derive(Debug, clap::Args)]
 pub struct TopicList {
+    /// Names of topics, or patterns such as 'Order*' [default: all topics]
+    #[arg(value_name = "TOPIC")]
+    topics: Vec<String>,
     /// Also show type, clusters and consumer groups of each topic; hide retry and dlq topics
     #[arg(short = 'c', long)]
     groups: bool,
@@ -32,7 +36,7 @@ pub struct TopicList {
 
 impl Command for TopicList {
     const EXAMPLES: &'static [&'static str] =
-        &["rmq topic list", "rmq topic list --groups", "rmq topic list -o name"];
+        &["rmq topic list", "rmq topic list --groups", "rmq topic list 'Order*' -o name"];
     const EXITS: &'static [Kind] = &[Kind::Failed, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[
         JsonForm::rows::<NameRow>(""),
@@ -41,12 +45,18 @@ impl Command for TopicList {
     ];
 
     fn run(self, cli: &Cli) -> CommandResult {
+        let is_wanted = |topic: &str| {
+            self.topics.is_empty() || self.topics.iter().any(|pattern| matches(pattern, topic))
+        };
         if self.usage {
-            return cli.out.report(usage(cli, self.internal)?);
+            let mut report = usage(cli, self.internal)?;
+            report.found.retain(|row| is_wanted(&row.topic));
+            return cli.out.report(report);
         }
 
         if self.groups {
-            let rows = cli.inquire(async |admin| Ok(admin.topic_list_with_groups().await?))?;
+            let mut rows = cli.inquire(async |admin| Ok(admin.topic_list_with_groups().await?))?;
+            rows.retain(|row| is_wanted(&row.topic));
             cli.out.list(&rows)?;
             return conclude(
                 "topics could not be looked up",
@@ -57,6 +67,7 @@ impl Command for TopicList {
             .inquire(async |admin| Ok((admin.topic_names().await?, admin.all_brokers().await?)))?;
         let rows: Vec<NameRow> = names
             .iter()
+            .filter(|topic| is_wanted(topic))
             .map(|topic| NameRow {
                 topic: topic.to_string(),
                 kind: word(TopicKind::of(topic, &brokers)),

@@ -10,6 +10,7 @@ pub mod perm;
 pub(crate) mod purge;
 pub(crate) mod retention;
 pub mod route;
+mod several;
 pub(crate) mod sizes;
 pub mod status;
 pub mod update;

@@ -108,8 +108,9 @@ impl TopicPurge {
         }
         cli.out.list(&rows)?;
         conclude_outcomes(&outcomes)?;
-        cli.out
-            .note("Disk space is freed when no topic needs the oldest log file: rmq topic sizes");
+        cli.out.note(&cli.suggestion(
+            "Disk space is freed when no topic needs the oldest log file: `rmq topic sizes`",
+        ));
         Ok(())
     }
 

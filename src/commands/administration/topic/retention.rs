@@ -8,6 +8,10 @@ use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way};
 use crate::engine::protocol::bodies::policy::{OwnerKind, RETENTION};
 
+/// The hint for a broker that has no retention for single topics.
+pub(super) const ON_APACHE: &str =
+    "`rmq broker config set fileReservedTime=HOURS` sets the retention of all its topics";
+
 /// Let the messages of a topic expire earlier than others
 ///
 /// Brokers purge older messages every 5 s, whether or not they were read. They spare what a group has not read
@@ -39,14 +43,12 @@ impl Command for TopicRetention {
             format!("Purge the messages of {topic} that are older than {time}, from now on?")
         });
         let way = Way { dry_run: self.dry_run, question: question.as_deref() };
-        let on_apache =
-            "fileReservedTime is the retention of all its topics: rmq broker config set";
         change(
             cli,
             (OwnerKind::Topic.named(topic), vec![(RETENTION, time)]),
             &self.target,
             way,
-            on_apache,
+            ON_APACHE,
         )
     }
 }

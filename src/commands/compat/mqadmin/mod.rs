@@ -82,7 +82,7 @@ pub fn run(words: &[String], cli: &Cli) -> CommandResult {
 fn unknown(cli: &Cli, name: &str) -> CommandResult {
     cli.out.text(&format!("The sub command {name} not exist."))?;
     Err(CommandError::usage(format!("mqadmin has no command `{name}`"))
-        .hint("rmq mqadmin lists them")
+        .hint("`rmq mqadmin` lists them")
         .did_you_mean(name, table::all().map(|command| command.name)))
 }
 

@@ -124,7 +124,9 @@ pub fn update_permission(call: &Call<'_>) -> CommandResult {
                 "updateTopicPerm error broker not exit or broker is not master!."
             ));
             let headline = format!("topic {topic} has no master there");
-            return Err(CommandError::not_found(headline).hint("rmq topic route shows where it is"));
+            return Err(
+                CommandError::not_found(headline).hint("`rmq topic route TOPIC` shows where it is")
+            );
         };
         if old.perm == perm && matches!(target, Target::Broker(_)) {
             call.line(format_args!("new perm equals to the old one!"));

@@ -26,7 +26,7 @@ use crate::commands::output::report::{Report, Rows};
 use crate::engine::admin::groups::outlook::GroupOutlook;
 use crate::engine::admin::messages::timeline::Step;
 use crate::engine::admin::topics::usage::TopicUsage;
-use crate::engine::admin::view::{BrokerRow, ClientRow, Found, ProgressRow, QueueRow};
+use crate::engine::admin::view::{BrokerRow, ClientRow, ProgressRow, QueueRow};
 use crate::engine::doctor::finding::Finding;
 use crate::engine::protocol::name_rules::TRACE_TOPIC;
 use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
@@ -134,7 +134,7 @@ sources! {
         |cli, given| journal::visible_to(&given.user, &given.name_servers, cli);
     EXPLANATIONS: Vec<explain::Explanation>, ON_DEMAND, "explain -- {text?}",
         |_, given| explain::fetch(given.optional("text").unwrap_or_default()).map(Report::whole);
-    FOUND: Vec<Found>, ON_DEMAND, "find -- {text}",
+    FOUND: Vec<find::FoundRow>, ON_DEMAND, "find -- {text}",
         |cli, given| find::fetch(cli, given.text("text")?);
 }
 

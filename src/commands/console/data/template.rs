@@ -65,7 +65,12 @@ impl Gap {
 
     /// Whether its text can have several lines.
     pub fn is_long(self) -> bool {
-        self.name == "body"
+        self.name == "body" || self.has_lines()
+    }
+
+    /// Whether each line of its text repeats the option.
+    pub fn has_lines(self) -> bool {
+        self.name == "properties"
     }
 
     /// The gap in `word`, and the text before it.
@@ -116,16 +121,20 @@ pub fn filled(command: &'static str, values: &BTreeMap<String, String>) -> Optio
             value = value.replace("\r\n", "\n");
         }
         // `rmq produce` replaces `%i` and `%%` in these values.
-        if command.starts_with("produce ") && matches!(gap.name, "body" | "keys") {
+        if command.starts_with("produce ")
+            && matches!(gap.name, "body" | "keys" | "properties" | "message-group")
+        {
             value = value.replace('%', "%%");
         }
         if let Some(zone) = values.get(ZONE).filter(|zone| gap.is_time() && !zone.is_empty()) {
             value = in_zone(&value, zone);
         }
-        match gap.is_list {
-            true => words.extend(value.split(' ').map(|item| format!("{before}{item}"))),
-            false => words.push(format!("{before}{value}")),
-        }
+        let items = match gap {
+            Gap { is_list: true, .. } => value.split(' ').collect(),
+            _ if gap.has_lines() => value.lines().filter(|line| !line.trim().is_empty()).collect(),
+            _ => vec![value.as_str()],
+        };
+        words.extend(items.iter().map(|item| format!("{before}{item}")));
     }
     Some(words)
 }

@@ -26,7 +26,7 @@ pub const PAGES: &[(Content, Page)] = &[
         change("Create a topic",         "topic create --queues={queues=8} -- {topic}"),
     ])),
     (topic::page, page("/topics/{topic}", "Topic", &[
-        change("Send a message",         "produce --tag={tag?} --key={keys?} -- {topic} {body}").at_once()
+        change("Send a message",         "produce --tag={tag?} --key={keys?} --property={properties?} --delay={delay?} --message-group={message-group?} -- {topic} {body}").at_once()
             .filled_by(sources::ROUTE.any),
         change("Change the queues",      "topic update --queues={queues} -- {topic}"),
         change("Delete the topic",       "topic delete -- {topic}").named().leading_to("/topics"),
@@ -92,8 +92,8 @@ mod tests {
     /// Parses `command` with its necessary gaps, and once with each of the others too.
     fn check(command: &'static str, preview: &str, is_view: bool) {
         let value = |name| match name {
-            "setting" | "permission" => "a=PUB",
-            "from" | "until" | "time" => "10m",
+            "setting" | "permission" | "properties" => "a=PUB",
+            "from" | "until" | "time" | "delay" => "10m",
             "before" | "after" => "1:broker-a:0:7",
             // Valid as a name and as a number.
             _ => "7",

@@ -107,7 +107,7 @@ async function showDialog(address, request) {
     else if (done) location.reload();
   };
   if (!dialog.open) dialog.showModal();
-  (one('textarea', dialog) ?? one('input:not([type=hidden]), select, .primary', dialog))?.focus({ preventScroll: true });
+  (one('textarea[name=body]', dialog) ?? one('input:not([type=hidden]), select, .primary', dialog))?.focus({ preventScroll: true });
   dialog.scrollTop = 0;
 }
 

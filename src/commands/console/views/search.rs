@@ -12,6 +12,7 @@ use crate::commands::console::ui::parts::{
 use crate::commands::console::ui::table::Table;
 use crate::commands::diagnosis::explain::Explanation;
 use crate::engine::admin::view::{Found, FoundKind};
+use crate::engine::util::text::escaping::one_line;
 
 /// Most explanations that are shown in full.
 const MOST_EXPLAINED: usize = 10;
@@ -45,12 +46,15 @@ pub fn found(s: &Scene) -> Markup {
     };
     let nothing = || empty(s.say("Nothing found"), hint);
     let list = || {
-        let table = Table::new(s, found.rows()).column("Name", name);
-        table
-            .column("Kind", |row| badge(Tone::Plain, s.say(kind(row))))
-            .by("kind", |row| row.kind as i64)
-            .column("Topic or group", place)
-            .by("topic", |row| row.topic.as_deref())
+        Table::new(s, found.rows())
+            .column("Name", |row| name(&row.found))
+            .column("Kind", |row| badge(Tone::Plain, s.say(kind(&row.found))))
+            .by("kind", |row| row.found.kind as i64)
+            .column("Topic or group", |row| place(&row.found))
+            .by("topic", |row| row.found.topic.as_deref())
+            .time("Stored", "storeTimestamp", |row| row.store_timestamp)
+            .column("Tag", |row| html! { @if let Some(tag) = &row.tag { (badge(Tone::Plain, one_line(tag))) } })
+            .column("Body", |row| html! { @if let Some(start) = &row.body_start { code { (one_line(start)) } } })
             .list("", nothing())
     };
     html! {

@@ -56,6 +56,7 @@ impl Command for Doctor {
         let gap =
             found.findings.iter().find(|own| own.code == NOT_CHECKED).map(|own| own.found.clone());
         found.findings.retain(|own| is_chosen(own.code));
+        found.findings.iter_mut().for_each(|own| own.fix = cli.suggestion(&own.fix));
         cli.out.list(&found.findings)?;
         if !self.rules.is_empty() && cli.out.is_table() {
             chosen.iter().for_each(|rule| cli.out.note(&explanation(rule)));

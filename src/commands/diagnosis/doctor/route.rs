@@ -36,13 +36,16 @@ impl Command for DoctorRoute {
     fn run(self, cli: &Cli) -> CommandResult {
         let topic = TopicName::from(self.topic.or(self.named).unwrap_or_default());
         let walked = cli.with_admin(async |admin| Ok(walk(&admin, &topic).await))?;
-        let (steps, kind) = match walked {
+        let (mut steps, kind) = match walked {
             Ok(steps) => (steps, Kind::Failed),
             Err(error @ ClientError::NoNameServer { .. }) => {
                 (without_name_server(&error), Kind::Unreachable)
             }
             Err(error) => return Err(error.into()),
         };
+        for fix in steps.iter_mut().filter_map(|step| step.fix.as_mut()) {
+            *fix = cli.suggestion(fix);
+        }
         cli.out.list(&steps)?;
         match steps.iter().find(|step| step.verdict == Verdict::Cause) {
             None => {

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use self::probe::Probe;
+use self::probe::{Probe, check_enabled};
 use super::answering::Answering;
 use super::message_format::{FORMAT_HELP, MessageFormat};
 use super::message_view::{MessageView, with_fields};
@@ -180,14 +180,7 @@ impl Consume {
         let mut probe =
             Probe::new(self.pull_consumer(cli)?, self.topics().collect(), self.group.is_some());
         let member = self.joins().map(|group| self.push_config(cli, group, &filter)).transpose()?;
-        let first_look = async {
-            match (&member, self.idle.or(self.within)) {
-                (Some(_), _) => probe.check_before_joining(cli).await,
-                (None, Some(_)) => Ok(probe.find_brokers().await?),
-                (None, None) => Ok(()),
-            }
-        };
-        match stopping.or(first_look).await {
+        match stopping.or(self.first_look(cli, &mut probe)).await {
             Err(error) if error.kind == Kind::Interrupted => return Ok(Ended::Interrupted),
             outcome => outcome?,
         }
@@ -197,8 +190,35 @@ impl Consume {
         };
         if ended == Ended::TimedOut {
             stopping.or(async { Ok(probe.check().await?) }).await?;
+            if let Some(group) = self.joins() {
+                stopping.or(check_enabled(self.client_config(cli)?, group)).await?;
+            }
         }
         Ok(ended)
+    }
+
+    /// Looks at the topics and the group before the first message is requested.
+    async fn first_look(&self, cli: &Cli, probe: &mut Probe) -> CommandResult {
+        match (self.joins(), self.idle.or(self.within)) {
+            (Some(group), _) => {
+                probe.check_before_joining(cli).await?;
+                // Operators disable a group to pause it, so a member waits.
+                if let Err(error) = check_enabled(self.client_config(cli)?, group).await {
+                    cli.out.warn(&format!("{}; waiting", error.headline));
+                }
+            }
+            (None, Some(_)) => probe.find_brokers().await?,
+            (None, None) => {}
+        }
+        // An error is reported when the same offsets are read for consuming.
+        if let Some(group) = self.group.as_ref().filter(|_| self.from.is_some() && !self.broadcast)
+            && matches!(probe.has_offsets().await, Ok(true))
+        {
+            cli.out.note(&format!(
+                "Group {group} continues at its stored offsets, which outrank --from; see `rmq help offset reset`"
+            ));
+        }
+        Ok(())
     }
 
     /// With `--within`, fails if fewer messages than `--count` have arrived.

@@ -4,11 +4,16 @@
 //! broker for offsets. It does not pull, because a broker reports a reset of the group only to the
 //! first pull, which must be that of a member.
 
-use crate::commands::cli::error::CommandResult;
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::engine::admin::Admin;
+use crate::engine::admin::view::GroupConfigRow;
 use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::names::{MessageQueue, TopicName};
+use crate::engine::client::session::config::ClientConfig;
+use crate::engine::client::session::namespace::with_namespace;
+use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
+use crate::engine::util::text::escaping::quoted;
 
 pub(super) struct Probe {
     consumer: PullConsumer,
@@ -52,6 +57,19 @@ impl Probe {
         Ok(())
     }
 
+    /// Whether the group has an offset in any queue of the topics.
+    pub async fn has_offsets(&self) -> Result<bool> {
+        for topic in &self.topics {
+            for queue in self.consumer.queues(topic).await? {
+                // Brokers also answer 0 for a young queue without an offset.
+                if self.consumer.committed(&queue).await?.is_some_and(|offset| offset.0 > 0) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     /// Fails if waiting cannot help a member of a group, and warns of other obstacles.
     pub async fn check_before_joining(&mut self, cli: &Cli) -> CommandResult {
         match self.check().await {
@@ -62,4 +80,16 @@ impl Probe {
         }
         Ok(())
     }
+}
+
+/// Fails if a broker has switched `group` off. Settings that cannot be read are no objection, because
+/// a consumer needs no right to them.
+pub(super) async fn check_enabled(config: ClientConfig, group: &str) -> CommandResult {
+    let group = GroupName::from(with_namespace(config.namespace.as_deref(), group));
+    let Ok(rows) = Admin::with_config(config).group_configs(&group).await else { return Ok(()) };
+    let is_off = |row: &&GroupConfigRow| row.config.as_ref().is_some_and(|own| !own.consume_enable);
+    let Some(GroupConfigRow { broker_name, .. }) = rows.iter().find(is_off) else { return Ok(()) };
+    let headline = format!("consumer group `{group}` is disabled on {broker_name}");
+    Err(CommandError::new(Kind::Refused, headline)
+        .hint(format!("rmq group describe {}", quoted(&group))))
 }

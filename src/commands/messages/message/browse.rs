@@ -375,7 +375,7 @@ pub(crate) struct Browsed {
 }
 
 impl View for Browsed {
-    const SPARE: &'static [&'static str] = &["ID", "BROKER", "KEYS", "TAG"];
+    const SPARE: &'static [&'static str] = &["BROKER", "KEYS", "TAG"];
 
     fn columns() -> Vec<Column<Self>> {
         vec![

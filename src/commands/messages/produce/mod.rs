@@ -111,6 +111,11 @@ pub struct Produce {
     /// replaced as in BODY
     #[arg(long, value_name = "KEY")]
     hash_key: Option<String>,
+    /// Message group of RocketMQ 5, whose messages are consumed in order; %i is replaced as in BODY
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["queue", "hash_key", "delay", "at", "delay_level"])]
+    #[arg(conflicts_with_all = ["batch", "oneway", "transaction", "request"])]
+    message_group: Option<String>,
     /// Delay before the delivery, such as 90s or 3d. Apache's brokers before version 5 support only
     /// their delay levels, by default 1s, 5s, 10s, 30s, 1m to 10m, 20m, 30m, 1h and 2h
     #[arg(long, value_name = "TIME", value_parser = duration)]
@@ -180,6 +185,7 @@ impl Command for Produce {
             let topic = with_namespace(self.namespace.as_deref(), &self.topic).into();
             let delivery = delay::supported(cli, &topic, self.delivery()).await?;
             let mut sending = Sending::of(cli, self.template(delivery), source)?;
+            sending.message_group.clone_from(&self.message_group);
             if let Some(end) = self.transaction {
                 let state = LocalState::from(end);
                 let producer = TransactionProducer::start(config, move |_| async move { state });

@@ -14,10 +14,22 @@ use crate::engine::util::generics::SortIndirect;
 /// Most messages with the same key from each topic.
 const MAX_PER_TOPIC: i32 = 32;
 
+/// A result of a search, with the message if it is one.
+pub(crate) struct Match {
+    pub found: Found,
+    pub message: Option<ReceivedMessage>,
+}
+
 impl Admin {
     /// Returns the topics, groups and clients whose names contain `text`, and the messages that have it
     /// as their key or id. Also returns why something may be missing.
     pub async fn find(&self, text: &str) -> Result<(Vec<Found>, Option<ClientError>)> {
+        let (matches, problem) = self.matches_of(text).await?;
+        Ok((matches.into_iter().map(|own| own.found).collect(), problem))
+    }
+
+    /// Like [`Admin::find`], but keeps the messages.
+    pub(crate) async fn matches_of(&self, text: &str) -> Result<(Vec<Match>, Option<ClientError>)> {
         let lower = text.to_lowercase();
         let is_named = |name: &str| name.to_lowercase().contains(&lower);
         let (mut found, mut topics) = (Vec::new(), Vec::new());
@@ -46,13 +58,32 @@ impl Admin {
             ..Found::new(FoundKind::Client)
         }));
         let (messages, other_problem) = self.messages_with(text, topics).await?;
-        found.extend(messages.into_iter().map(|message| Found {
-            id: Some(message.message_id()),
-            topic: Some(message.topic),
-            ..Found::new(FoundKind::Message)
-        }));
         found.order_by_key(|found| found.kind);
-        Ok((found, problem.or(other_problem)))
+        let mut matches =
+            Vec::from_iter(found.into_iter().map(|found| Match { found, message: None }));
+        for message in messages {
+            let id = Some(message.message_id());
+            let topic = Some(message.topic.clone());
+            let found = Found { id, topic, ..Found::new(FoundKind::Message) };
+            matches.push(Match { found, message: Some(message) });
+        }
+        Ok((matches, problem.or(other_problem)))
+    }
+
+    /// Returns the messages with `key` in `topic`, or in all topics of users, the oldest first.
+    pub(crate) async fn messages_with_key(
+        &self,
+        key: &str,
+        topic: Option<&str>,
+    ) -> Result<Vec<ReceivedMessage>> {
+        let is_of_users = |topic: &TopicName| !is_group_topic(topic) && !is_system_topic(topic);
+        let topics = match topic {
+            Some(topic) => vec![topic.into()],
+            None => self.topic_names().await?.into_iter().filter(is_of_users).collect(),
+        };
+        let (messages, problem) = self.messages_with(key, topics).await?;
+        problem.iter().for_each(|problem| self.note_gap(problem));
+        Ok(messages)
     }
 
     /// Returns the messages with this key, this id or this offset id.

@@ -71,6 +71,20 @@ pub(crate) struct Step {
     pub(crate) attempts: Option<i32>,
     /// Address of the producer or the broker.
     pub(crate) host: Option<String>,
+    /// In the step `sent`: the message to which this step and the following ones belong.
+    pub(crate) message: Option<SentMessage>,
+}
+
+/// Tells the messages with the same key apart.
+#[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct SentMessage {
+    /// Message id that the producer assigned.
+    pub(crate) msg_id: String,
+    /// The topic.
+    pub(crate) topic: TopicName,
+    /// The tag.
+    pub(crate) tag: Option<String>,
 }
 
 impl Step {
@@ -97,7 +111,7 @@ impl Step {
         let group = retry.or(dead).map(GroupName::from);
         let attempts = group.as_ref().map(|_| copy.reconsume_times);
         let (time, host) = (Some(copy.store_timestamp), Some(copy.store_host.to_string()));
-        Self { step, time, group, attempts, host }
+        Self { step, time, group, attempts, host, message: None }
     }
 
     /// The deliveries that the broker has repeated without storing a copy.
@@ -108,6 +122,7 @@ impl Step {
             group: Some(state.track.group.clone()),
             attempts: Some(*attempts),
             host: None,
+            message: None,
         })
     }
 
@@ -122,7 +137,7 @@ impl Step {
             TrackType::NotConsumedYet => StepKind::Pending,
             TrackType::Pull | TrackType::NotOnline | TrackType::Unknown => StepKind::Unknown,
         };
-        Self { step, time: None, group: Some(group), attempts: None, host: None }
+        Self { step, time: None, group: Some(group), attempts: None, host: None, message: None }
     }
 }
 
@@ -158,8 +173,16 @@ impl Admin {
         }
         let first = original.as_ref().unwrap_or(message);
         let (time, host) = (Some(first.born_timestamp), Some(first.born_host.to_string()));
-        let mut steps =
-            vec![Step { step: StepKind::Sent, time, group: None, attempts: None, host }];
+        let tag = first.tags().map(str::to_owned);
+        let sent = Some(SentMessage { msg_id: id, topic: topic.clone(), tag });
+        let mut steps = vec![Step {
+            step: StepKind::Sent,
+            time,
+            group: None,
+            attempts: None,
+            host,
+            message: sent,
+        }];
         copies.extend(original.into_iter().chain([message.clone()]));
         copies.order_by_key(|copy| (copy.store_timestamp, copy.store_host, copy.physical_offset));
         copies.dedup_by_key(|copy| (copy.store_host, copy.physical_offset));

@@ -40,12 +40,10 @@ impl Admin {
 
     /// Notes a gap for each vanished broker that no other node stands in for, or that `is_missed` anyway.
     pub(crate) async fn note_vanished(&self, is_missed: &(dyn Fn(&AbsentBroker) -> bool + Sync)) {
-        let answer =
-            self.body_of_namesrv::<NamesrvSurvey>(&Request::bare(RequestCode::SurveyNamesrv)).await;
-        // Apache remembers no brokers, and without a name server the inquiry itself fails.
-        let answer = match answer {
+        let answer = match self.survey_name_server().await {
+            // The inquiry itself fails.
             Err(ClientError::NoNameServer { .. }) => return,
-            answer => none_on(ResponseCode::RequestCodeNotSupported, answer),
+            answer => answer,
         };
         let Some(NamesrvSurvey { vanished, registered, .. }) = self.or_gap(answer).flatten() else {
             return;
@@ -55,6 +53,14 @@ impl Admin {
         {
             self.note_gap(&format!("{} at {} has vanished", absent.label(), absent.address));
         }
+    }
+
+    /// What the name server in use remembers; `None` if it remembers no brokers, like Apache's.
+    pub(in crate::engine::admin) async fn survey_name_server(
+        &self,
+    ) -> Result<Option<NamesrvSurvey>> {
+        let answer = self.body_of_namesrv(&Request::bare(RequestCode::SurveyNamesrv)).await;
+        none_on(ResponseCode::RequestCodeNotSupported, answer)
     }
 
     /// What each name server remembers; `None` for one that remembers no brokers.

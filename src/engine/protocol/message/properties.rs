@@ -8,6 +8,10 @@ pub const NAME_VALUE_SEPARATOR: char = '\u{1}';
 /// Separates two properties.
 pub const PROPERTY_SEPARATOR: char = '\u{2}';
 
+/// Producer group of a message whose message group `rmq produce` has placed. Such a message does not
+/// show by which rule the brokers place message groups.
+pub(crate) const PLACED_BY_TOOL: &str = "rmq:produce";
+
 /// Well-known property names.
 pub mod property {
     /// The properties with which a producer delays a message.

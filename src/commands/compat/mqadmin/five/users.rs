@@ -60,7 +60,7 @@ pub fn show(call: &Call<'_>) -> CommandResult {
 
 fn no_user(name: &str) -> CommandError {
     CommandError::not_found(format!("user `{name}` does not exist"))
-        .hint("rmq mqadmin listUser lists the users")
+        .hint("`rmq mqadmin listUser` lists the users")
 }
 
 /// `listUser`: lists the users of the first master that has any.

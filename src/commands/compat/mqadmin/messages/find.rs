@@ -71,7 +71,7 @@ async fn message_with_offset_id(admin: &Admin, id: &str) -> CommandResult<Receiv
     let (host, offset) = parse_offset_message_id(id).ok_or_else(|| {
         CommandError::usage(format!("`{id}` is no offset id"))
             .because("an offset id is 32 or 56 hex digits: a broker's address and a place in its log")
-            .hint("rmq mqadmin queryMsgByUniqueKey -t TOPIC -i ID finds a message by the id of its producer")
+            .hint("`rmq mqadmin queryMsgByUniqueKey -t TOPIC -i ID` finds a message by the id of its producer")
     })?;
     let found = admin.message_at(host, offset).await?;
     found.ok_or_else(|| CommandError::not_found(format!("{host} has no message at {offset}")))

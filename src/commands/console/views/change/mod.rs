@@ -87,6 +87,9 @@ fn label(s: &Scene, gap: Gap) -> (&'static str, &'static str) {
         "retries" => ("Retries", ""),
         "tag" => ("Tag", ""),
         "keys" => ("Keys", ""),
+        "properties" => ("Properties", "One name=value on each line"),
+        "delay" => ("Delay", "90s, 10m, 2h"),
+        "message-group" => ("Message group", "For ordered messages"),
         "body" => ("Body", if gap.is_optional { "Empty: keep the body" } else { "" }),
         "to" if gap.is_optional => ("To topic", "The same topic"),
         "to" => ("To group", ""),
@@ -145,7 +148,7 @@ fn field(s: &Scene, gap: Gap, value: &str) -> Markup {
                 (label)
                 @if gap.is_long() {
                     // Browsers drop the first line feed of this element.
-                    textarea name=(gap.name) rows="8" placeholder=(example) required[is_required] { "\n" (value) }
+                    textarea name=(gap.name) rows=(if gap.has_lines() { 2 } else { 8 }) placeholder=(example) required[is_required] { "\n" (value) }
                 } @else if choices.is_empty() {
                     input name=(gap.name) value=(value) placeholder=(example) required[is_required] autocomplete="off";
                 } @else {

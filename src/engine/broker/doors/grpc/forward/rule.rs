@@ -16,7 +16,7 @@ use crate::engine::broker::parts::appends::hidden_messages::INDEXING;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::message::properties::{property, property_values};
+use crate::engine::protocol::message::properties::{PLACED_BY_TOOL, property, property_values};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 use crate::engine::remoting::passing::last_known::NoAnswer;
@@ -85,6 +85,7 @@ fn of_messages(store: &Store, topic: &TopicConfig) -> Result<Option<Rule>, Store
                 record.properties,
                 [property::SHARDING_KEY, MARK, property::TRANSACTION_PREPARED],
             ) {
+                [_, Some(PLACED_BY_TOOL), _] => {}
                 [Some(_), mark, None] => {
                     newest = newest.max(Some((unit.physical_offset, mark.is_some())));
                     break;

@@ -1,0 +1,105 @@
+//! Lets a command take several topics, by their names or by patterns.
+
+use serde::Serialize;
+
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::or_dash;
+use crate::commands::output::changes::ChangeRow;
+use crate::commands::output::view::{AnyRow, Column, View};
+use crate::engine::admin::Admin;
+use crate::engine::admin::toolkit::copy::catalog::matches;
+use crate::engine::admin::topics::kind::TopicKind;
+use crate::engine::protocol::names::TopicName;
+use crate::engine::util::generics::SortIndirect;
+
+/// The condition under which a command prints [`TopicChange`].
+pub(super) const WITH_SEVERAL: &str = "with several topics or a pattern";
+
+fn is_pattern(word: &str) -> bool {
+    word.contains('*')
+}
+
+/// Returns the topics that `words` name, sorted and each once. A pattern matches only topics of users.
+pub(super) async fn expand(admin: &Admin, words: &[String]) -> CommandResult<Vec<TopicName>> {
+    let mut existing = Vec::new();
+    if words.iter().any(|word| is_pattern(word)) {
+        let brokers = admin.all_brokers().await?;
+        existing.extend(admin.topic_names().await?);
+        existing.retain(|topic| TopicKind::of(topic, &brokers) == TopicKind::User);
+    }
+    let mut topics = Vec::new();
+    for word in words {
+        if !is_pattern(word) {
+            topics.push(TopicName::from(word.as_str()));
+            continue;
+        }
+        let before = topics.len();
+        topics.extend(existing.iter().filter(|topic| matches(word, topic)).cloned());
+        if topics.len() == before {
+            let headline = format!("no topic of users matches `{word}`");
+            return Err(CommandError::not_found(headline).hint("rmq topic list"));
+        }
+    }
+    topics.order();
+    topics.dedup();
+    Ok(topics)
+}
+
+/// A change of one topic on one server.
+#[derive(Serialize, schemars::JsonSchema)]
+pub(super) struct TopicChange {
+    /// Name of the topic.
+    pub topic: TopicName,
+    #[serde(flatten)]
+    pub change: ChangeRow,
+}
+
+impl TopicChange {
+    pub fn all_of(topic: &TopicName, rows: Vec<ChangeRow>) -> impl Iterator<Item = Self> {
+        rows.into_iter().map(|change| Self { topic: topic.clone(), change })
+    }
+}
+
+/// Prints the changes of the topics in `words`. The rows for a single name do not repeat it.
+pub(super) fn print(cli: &Cli, words: &[String], rows: Vec<TopicChange>) -> CommandResult {
+    match words {
+        [name] if !is_pattern(name) => {
+            cli.out.list(&Vec::from_iter(rows.into_iter().map(|row| row.change)))
+        }
+        _ => cli.out.list(&rows),
+    }
+}
+
+/// Ends a command with `error`, and shows the changes that it has made before.
+pub(super) fn give_up(cli: &Cli, done: &[TopicChange], mut error: CommandError) -> CommandResult {
+    if !done.is_empty() {
+        cli.out.list(done)?;
+        error.kind = Kind::Partial;
+    }
+    Err(error)
+}
+
+impl View for TopicChange {
+    const SPARE: &'static [&'static str] = &["ADDRESS"];
+
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("TOPIC", Self::name),
+            Column::text("SERVER", |r| r.change.server.clone()),
+            Column::text("ADDRESS", |r| r.change.address.clone()),
+            Column::text("BEFORE", |r| or_dash(r.change.before.as_ref())),
+            Column::text("AFTER", |r| or_dash(r.change.after.as_ref())),
+            Column::text("RESULT", |r| r.change.result.to_owned()),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.topic.to_string()
+    }
+
+    fn for_console(&self) -> Option<AnyRow> {
+        let server = format!("{} ({})", self.change.server, self.topic);
+        Some(Box::new(ChangeRow { server, ..self.change.clone() }))
+    }
+}

@@ -1,0 +1,54 @@
+//! Makes the commands in a hint use the cluster for which the hint is printed.
+//!
+//! A hint is either one command, or a sentence with commands in backticks.
+
+use crate::commands::cli::common_args::GlobalArgs;
+use crate::engine::util::text::escaping::quoted;
+
+/// First words of the suggested commands that connect to one cluster.
+const CONNECTING: &str = "acl apply bench broker client cluster consume dlq doctor export find \
+    group kv limit message namesrv-config offset produce stats topic";
+
+/// Adds the options of `global` that choose the cluster to each command in `text`.
+pub(crate) fn for_same_cluster(text: &str, global: &GlobalArgs) -> String {
+    let mut options = String::new();
+    for (name, value) in [("-n", &global.namesrv), ("--context", &global.context)] {
+        options.extend(value.iter().map(|value| format!(" {name} {}", quoted(value))));
+    }
+    let parts = text.split('`').map(|part| match needs_cluster(part) {
+        true => format!("{part}{options}"),
+        false => part.to_owned(),
+    });
+    Vec::from_iter(parts).join("`")
+}
+
+fn needs_cluster(command: &str) -> bool {
+    match Vec::from_iter(command.split(' ')).as_slice() {
+        // These start a server.
+        ["rmq", "broker"] => false,
+        ["rmq", "broker", option, ..] if option.starts_with('-') => false,
+        ["rmq", first, rest @ ..] => {
+            let names_one = rest.iter().any(|word| matches!(*word, "-n" | "--context"));
+            !names_one && CONNECTING.split(' ').any(|word| word == *first)
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GlobalArgs, for_same_cluster};
+
+    #[test]
+    fn only_commands_that_connect_get_the_cluster() {
+        let global = GlobalArgs { namesrv: Some("a:1;b:1".into()), ..GlobalArgs::default() };
+        for (hint, expected) in [
+            ("rmq topic list", "rmq topic list -n 'a:1;b:1'"),
+            ("`rmq up`, or `rmq doctor`", "`rmq up`, or `rmq doctor -n 'a:1;b:1'`"),
+            ("rmq broker --set a=b", "rmq broker --set a=b"),
+            ("rmq doctor --context own", "rmq doctor --context own"),
+        ] {
+            assert_eq!(for_same_cluster(hint, &global), expected);
+        }
+    }
+}
