@@ -114,3 +114,14 @@ fn topics_never_share_a_folder_on_a_disk_that_ignores_letter_case() {
     world.ok("topic delete Orders --yes");
     world.ok("produce orders x");
 }
+
+#[test]
+fn the_context_of_a_cluster_has_the_account_with_which_it_was_started() {
+    let world = World::without_cluster();
+    let user = r#"initAuthenticationUser={"username":"me","password":"mine"}"#;
+    world.ok(&format!(
+        "up --set authenticationEnabled=true --set {user} --access-key me --secret-key mine"
+    ));
+    assert_ends(&world.run("topic create Orders"), 6, "");
+    world.ok("topic create Orders --context default");
+}

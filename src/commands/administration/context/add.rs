@@ -60,22 +60,18 @@ impl Command for ContextAdd {
             return Err(CommandError::usage("an account needs both --access-key and --secret-key"));
         }
         let (access_key, secret_key) = account;
-        let GlobalArgs { tls, ca, insecure, cert, cert_key, .. } = cli.global.clone();
+        let GlobalArgs { tls, insecure, .. } = cli.global;
         let protected = self.protected;
-        // The context is used from other directories too, so its paths must be absolute.
-        let [ca, cert, cert_key] = [ca, cert, cert_key]
-            .map(|path| path.map(|path| std::path::absolute(&path).unwrap_or(path)));
-        let context = Context {
+        let mut context = Context {
             namesrv,
             access_key,
             secret_key,
             tls,
-            ca,
             insecure,
-            cert,
-            cert_key,
             protected,
+            ..Context::default()
         };
+        context.take_options(&cli.global);
         let rows = Contexts::change(|contexts| {
             if contexts.contexts.contains_key(&self.name) && !self.replace {
                 let headline = format!("context `{}` already exists", self.name);

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use self::file::ContextFile;
+use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::engine::util::text_file::Replacement;
 
@@ -50,6 +51,27 @@ pub struct Context {
     /// Whether commands that cannot be undone ask for the name of the context.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub protected: bool,
+}
+
+impl Context {
+    /// Takes the account and the TLS files that are on the command line.
+    pub(crate) fn take_options(&mut self, given: &GlobalArgs) {
+        if given.access_key.is_some() && given.secret_key.is_some() {
+            self.access_key.clone_from(&given.access_key);
+            self.secret_key.clone_from(&given.secret_key);
+        }
+        let files = [
+            (&mut self.ca, &given.ca),
+            (&mut self.cert, &given.cert),
+            (&mut self.cert_key, &given.cert_key),
+        ];
+        for (saved, path) in files {
+            // The context is used from other directories too, so its paths must be absolute.
+            if let Some(path) = path {
+                *saved = Some(std::path::absolute(path).unwrap_or_else(|_| path.clone()));
+            }
+        }
+    }
 }
 
 /// All contexts of a user.

@@ -29,7 +29,7 @@ impl Command for Explain {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq explain 14",
         "rmq explain No route info of this topic",
-        "rmq explain 'CODE: 2  DESC: [TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while'",
+        "rmq explain 'CODE: 2  DESC: [TIMEOUT_CLEAN_QUEUE]broker busy'",
     ];
     const EXITS: &'static [Kind] = &[Kind::NotFound];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<Explanation>("")];

@@ -225,7 +225,7 @@ impl Command for Up {
         let view = started?;
         let access = clusters.find(&place)?.access();
         let was_secure = earlier.as_ref().is_some_and(|spec| spec.access().is_some());
-        let context = save_context(&view, access.as_ref(), was_secure)?;
+        let context = save_context(&cli.global, &view, access.as_ref(), was_secure)?;
         let signing = access.as_ref().map(|_| cli.in_context(&plan.name)).transpose()?;
         cli.block_on(set_up(signing.as_ref().unwrap_or(cli), &view, setup.as_ref()))?;
         match cli.out.is_table() {
@@ -268,6 +268,7 @@ fn start(cli: &Cli, clusters: &Clusters, options: UpOptions) -> CommandResult<Up
 
 /// Makes the cluster the current context. Keeps what the user has added to that context.
 fn save_context(
+    global: &GlobalArgs,
     view: &UpView,
     access: Option<&Access>,
     was_secure: bool,
@@ -283,9 +284,11 @@ fn save_context(
             context.access_key = Some(access.username.clone());
             context.secret_key = Some(access.password.clone());
         }
+        context.take_options(global);
         if view.insists_on_tls {
             context.tls = true;
-            context.insecure = context.ca.is_none() && view.shows_test_certificate;
+            context.insecure =
+                global.insecure || (context.ca.is_none() && view.shows_test_certificate);
         }
         contexts.set_current(name, context.clone());
         Ok(context)
