@@ -233,10 +233,13 @@ fn a_crash_between_log_and_queues_is_made_good() {
         let config = config(dir.path());
         let store = open(config.clone());
         let placed = fill(&store, &config, 8);
-        if clean_stop {
-            store.close().unwrap();
-        }
+        // Cleaning saves a checkpoint before it deletes a file. Files behind the checkpoint count as damage.
+        store.close().unwrap();
         drop(store);
+        if !clean_stop {
+            drop(open(config.clone()));
+            assert!(dir.path().join("abort").exists());
+        }
         let queue_files = files(dir.path(), "consumequeue/T/0").len();
         for number in 0..4 {
             let path = dir.path().join(format!("commitlog/{:020}", number * FILE));
