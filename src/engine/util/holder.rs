@@ -98,7 +98,8 @@ pub fn lock_on(path: &Path) -> Option<LockedFile> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
+    use std::net::{Shutdown, TcpListener, TcpStream};
+    use std::os::fd::OwnedFd;
 
     use super::super::file_lock::FileLock;
     use super::{Holder, LockedFile, listener, lock_on, port_holder, without_secrets};
@@ -114,7 +115,8 @@ mod tests {
         let own = Holder::of(std::process::id()).expect("this process");
         assert_eq!(listener(address).as_ref(), Some(&own));
         assert_eq!(port_holder(address.port()), Some(own.to_string()));
-        drop(socket);
+        // Closing is not enough while a process that another test is starting has a copy.
+        TcpStream::from(OwnedFd::from(socket)).shutdown(Shutdown::Both)?;
         assert_eq!(listener(address), None);
         Ok(())
     }
