@@ -27,10 +27,10 @@ rmq up --set aclEnable=true --set rocketmqHome=$HOME
 """
 MEMBER = UP + "rmq consume TopicTest --group my-group > /dev/null & until rmq group clients my-group; do sleep 0.1; done"
 FILES = """
-mkdir -p conf/2m-2s-sync
+mkdir -p conf
 cp -a .local/state/rmq/clusters/default/store/broker-a store
 grep -v storePath .local/state/rmq/clusters/default/conf/broker.conf | tee broker.conf conf/broker.conf
-for name in a b; do echo "brokerName=broker-$name" > conf/2m-2s-sync/broker-$name.properties; done
+for name in a b; do echo "brokerName=broker-$name" > conf/broker-$name.properties; done
 """
 # Programs of others to which examples hand over.
 MAVEN = "printf '#!/bin/sh\\nrmq topic route Orders' > .bin/mvn; chmod +x .bin/mvn\n"

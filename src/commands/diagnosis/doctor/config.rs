@@ -34,7 +34,7 @@ pub struct DoctorConfig {
 impl Command for DoctorConfig {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq doctor config broker.conf",
-        "rmq doctor config conf/broker.conf conf/2m-2s-sync/broker-a.properties",
+        "rmq doctor config conf/broker-a.properties conf/broker-b.properties",
         "rmq doctor config broker.conf --fix --dry-run",
     ];
     const EXITS: &'static [Kind] = &[Kind::Failed, Kind::NotFound, Kind::Partial];
