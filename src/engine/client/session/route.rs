@@ -226,7 +226,11 @@ impl RouteTable {
         if let Some(old) = routes.get(topic).filter(|old| old.data == data) {
             return old.clone();
         }
-        let route = Arc::new(TopicRoute::new(topic, data));
+        let mut route = TopicRoute::new(topic, data);
+        if let Some(old) = routes.get(topic) {
+            route.next = AtomicUsize::new(old.next.load(Ordering::Relaxed));
+        }
+        let route = Arc::new(route);
         routes.insert(topic.clone(), route.clone());
         route
     }
@@ -277,5 +281,29 @@ impl RouteTable {
             .filter(|(id, _)| with_slaves || **id == MASTER_ID)
             .map(|(_, address)| address.clone())
             .collect_sorted()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn four_queues(address: &str) -> TopicRouteData {
+        let route = serde_json::json!({
+            "brokerDatas": [{"brokerName": "a", "cluster": "c", "brokerAddrs": {"0": address}}],
+            "queueDatas": [{"brokerName": "a", "perm": 6, "readQueueNums": 4, "writeQueueNums": 4}],
+        });
+        TopicRouteData::decode(route.to_string().as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn queues_keep_their_turn_when_the_route_changes() {
+        let table = RouteTable::default();
+        let mut sent = [0; 4];
+        for port in 1..=100 {
+            let route = table.put(&"t".into(), four_queues(&format!("127.0.0.1:{port}")));
+            sent[route.next_queue(None).unwrap().queue_id.0 as usize] += 1;
+        }
+        assert_eq!(sent, [25; 4]);
     }
 }
