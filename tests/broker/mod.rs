@@ -54,6 +54,7 @@ mod send_backs;
 mod sends;
 mod slave_admission;
 mod stalled_http;
+mod stalls;
 mod support;
 mod sync_sends;
 mod sync_sends_together;

@@ -204,6 +204,17 @@ async fn the_exporter_of_rocketmq_5_shows_what_clients_have_done() {
     assert_eq!(client.call(request(25, "").with_body("metricsLabel=zone:south")).await.code, 0);
     let (_, text) = get(&format!("127.0.0.1:{port}"), "/metrics", "*/*").await;
     assert_eq!(sum(&text, "timing_messages", "topic=T zone=south"), 1.0);
+    let labels = text
+        .lines()
+        .filter_map(|line| line.split_once('{'))
+        .flat_map(|(_, labels)| labels.split(','));
+    let names: std::collections::BTreeSet<_> =
+        labels.filter_map(|label| Some(label.split_once('=')?.0)).collect();
+    assert!(names.contains("version"));
+    for name in names {
+        let twice = request(25, "").with_body(format!("metricsLabel=zone:south,{name}:x"));
+        assert_ne!(client.call(twice).await.code, 0, "{name} would be on a sample twice");
+    }
     broker.broker.stop().await;
 }
 

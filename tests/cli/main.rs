@@ -34,6 +34,7 @@ mod json;
 mod json_schema;
 mod launcher;
 mod live;
+mod looking;
 mod many_brokers;
 mod members;
 mod messages;

@@ -8,6 +8,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
+use crate::support::waiting::until;
 use crate::world::World;
 
 /// A running server. Dropping it kills the process.
@@ -71,6 +72,7 @@ fn one_port_serves_everything_and_keeps_the_messages() {
     assert!(page(&world, "/readyz").ends_with("ok\n"));
     assert!(page(&world, "/metrics").contains("rocketmq_topic_number"));
     assert!(page(&world, "/").contains("<html"));
+    until("the findings are served", || page(&world, "/metrics").contains("rmq_doctor_up{"));
     printed(&world, &["kv", "put", "CONFIG", "key", "value", "--yes"]);
     server.stop();
 

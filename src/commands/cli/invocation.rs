@@ -136,6 +136,12 @@ impl Cli {
         }
     }
 
+    /// Whether a request may go to applications where the brokers leave a question open. The console
+    /// repeats its commands by itself, so it sends none.
+    pub(crate) fn may_ask_members(&self) -> bool {
+        !self.out.is_for_browser()
+    }
+
     /// Names the cluster, and asks the user to confirm an action on it that cannot be undone. `--yes`
     /// answers the question.
     ///

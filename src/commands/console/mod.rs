@@ -51,6 +51,7 @@ use crate::engine::util::addresses::Ends;
 use crate::engine::util::addresses::listening::{bindable, listen};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{join_all, spawn_blocking};
+use crate::engine::util::monitor::Metrics;
 
 /// Seconds before each of the first samples, so that a new cluster has charts at once.
 const FIRST_PAUSES: [u64; 7] = [2, 2, 2, 4, 5, 5, 10];
@@ -210,7 +211,7 @@ impl SharedConsole {
 
     /// Answers requests of browsers.
     pub fn service(&self) -> Arc<dyn HttpService> {
-        Arc::new(Pages(self.pages.clone()))
+        Arc::new(Pages { router: self.pages.clone(), site: self.site.clone() })
     }
 
     /// Records figures for the charts until `stopped` ends.
@@ -222,7 +223,10 @@ impl SharedConsole {
     }
 }
 
-struct Pages(Router);
+struct Pages {
+    router: Router,
+    site: Arc<Site>,
+}
 
 impl HttpService for Pages {
     fn answer(&self, request: Request<Incoming>, connection: Ends) -> Answering {
@@ -239,7 +243,7 @@ impl HttpService for Pages {
             }))
         });
         request.extensions_mut().insert(ConnectInfo(connection.peer));
-        let answer = self.0.clone().oneshot(request);
+        let answer = self.router.clone().oneshot(request);
         Box::pin(async {
             match answer.await {
                 Ok(answer) => boxed(answer),
@@ -247,12 +251,16 @@ impl HttpService for Pages {
             }
         })
     }
+
+    fn collect(&self, metrics: &mut Metrics) {
+        self.site.clusters.own.lookout.collect(metrics);
+    }
 }
 
 /// Serves `site`, and records figures for its charts.
 async fn run(site: Site, listener: TcpListener, stopped: impl Future<Output = ()>) {
     let site = Arc::new(site);
-    let pages = Arc::new(Pages(server::router(site.clone())));
+    let pages = Arc::new(Pages { router: server::router(site.clone()), site: site.clone() });
     tokio::select! {
         () = serve_port(listener, pages) => {}
         () = record(&site) => {}

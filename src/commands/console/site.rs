@@ -70,8 +70,9 @@ impl Site {
         values: BTreeMap<String, String>,
         viewer: &Viewer,
     ) -> JoinHandle<Answer> {
-        let (user, name_servers) = (viewer.user.clone(), viewer.cluster.name_servers.clone());
-        spawn_blocking(move || source.answer(user, name_servers, values))
+        let user = viewer.user.clone();
+        let cluster = viewer.cluster.clone();
+        spawn_blocking(move || source.answer(user, cluster, values))
     }
 }
 

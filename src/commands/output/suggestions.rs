@@ -16,10 +16,22 @@ pub(crate) fn for_same_cluster(text: &str, global: &GlobalArgs) -> String {
         options.extend(value.iter().map(|value| format!(" {name} {}", quoted(value))));
     }
     let parts = text.split('`').map(|part| match needs_cluster(part) {
-        true => format!("{part}{options}"),
+        true => {
+            let (command, arguments) = part.split_at(end_of_options(part));
+            format!("{command}{options}{arguments}")
+        }
         false => part.to_owned(),
     });
     Vec::from_iter(parts).join("`")
+}
+
+/// The position of the word `--` in a command, or its end.
+fn end_of_options(command: &str) -> usize {
+    let is_unquoted = |at: &usize| {
+        let before = &command[..*at];
+        (before.matches('\'').count() - before.matches(r"\'").count()).is_multiple_of(2)
+    };
+    command.match_indices(" -- ").map(|(at, _)| at).find(is_unquoted).unwrap_or(command.len())
 }
 
 fn needs_cluster(command: &str) -> bool {
@@ -45,6 +57,8 @@ mod tests {
         for (hint, expected) in [
             ("rmq topic list", "rmq topic list -n 'a:1;b:1'"),
             ("`rmq up`, or `rmq doctor`", "`rmq up`, or `rmq doctor -n 'a:1;b:1'`"),
+            ("rmq group delete -- -g", "rmq group delete -n 'a:1;b:1' -- -g"),
+            ("rmq find 'a -- b'", "rmq find 'a -- b' -n 'a:1;b:1'"),
             ("rmq broker --set a=b", "rmq broker --set a=b"),
             ("rmq doctor --context own", "rmq doctor --context own"),
         ] {

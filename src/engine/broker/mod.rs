@@ -56,6 +56,7 @@ use crate::engine::broker::stats::paces::Paces;
 use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::protocol::names::QueueId;
+use crate::engine::remoting::http::HttpService;
 use crate::engine::remoting::limits::room::Room;
 use crate::engine::remoting::tls::ServerTls;
 use crate::engine::replication::acknowledged::Acknowledged;
@@ -101,6 +102,8 @@ pub struct Broker {
     pub stats: Arc<Stats>,
     /// How fast the consumer groups finish messages.
     paces: Paces,
+    /// A web console on the port of this broker, whose figures are served with those of the broker.
+    pub(crate) console: OnceLock<Arc<dyn HttpService>>,
     /// How much of each rate limit is used.
     limiters: Limiters,
     /// Who has changed what, and who was refused.

@@ -104,7 +104,7 @@ pub struct Group {
     pub group: GroupName,
     /// The members that a broker knows (request code 203), or `None` if no member is online.
     pub online: Option<ConsumerConnection>,
-    /// Running information of the members (request code 307). Empty if no check needs it.
+    /// Running information of the members (request code 307). Empty unless the brokers leave a question open.
     pub members: BTreeMap<ClientId, Result<ConsumerRunningInfo, Failure>>,
     /// Offsets in each queue, over all brokers.
     pub queues: BTreeMap<MessageQueue, OffsetWrapper>,
@@ -134,7 +134,8 @@ impl Figures {
         let started = self.number("bootTimestamp")?;
         let text = self.0.get("runtime")?;
         let number = |part: &str| -> Option<i64> {
-            let digits: String = part.chars().filter(char::is_ascii_digit).collect();
+            // After a step of its clock, the running time of Apache can be negative.
+            let digits: String = part.chars().filter(|c| c.is_ascii_digit() || *c == '-').collect();
             digits.parse().ok()
         };
         let parts: Vec<i64> = text.split(", ").filter_map(number).collect();

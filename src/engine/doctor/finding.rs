@@ -1,8 +1,10 @@
 //! Defines how a problem in a cluster is reported to users.
 
+use std::borrow::Cow;
+
 use serde::Serialize;
 
-use super::rule::{Hit, Rule, Severity};
+use super::rule::{Hit, OTHER_FIX, Rule, Severity};
 use crate::engine::util::text::escaping::quoted;
 
 /// A problem that a rule found.
@@ -29,21 +31,75 @@ pub struct Finding {
 impl Finding {
     /// Creates the finding for `hit` and fills the names into the fix of `rule`.
     pub fn new(rule: &Rule, hit: Hit) -> Self {
-        let (mut fix, mut is_command) = (String::new(), false);
-        // Each piece is filled once, because a name can contain a placeholder too.
-        for piece in rule.fix.split_inclusive(['`', '>']) {
-            let named = hit.names.iter().find_map(|(word, name)| {
-                Some((piece.strip_suffix(&format!("<{word}>"))?, name.as_str()))
-            });
-            match named {
-                Some((before, name)) if is_command => fix.extend([before, &quoted(name)]),
-                Some((before, name)) => fix.extend([before, name]),
-                None => fix.push_str(piece),
-            }
-            is_command ^= piece.ends_with('`');
-        }
+        let names = Names(&hit.names);
+        let template = names.values(OTHER_FIX).next().unwrap_or(rule.fix);
+        let parts = template.split('`').enumerate().map(|(at, part)| match at % 2 {
+            0 => names.fill(part, |name| name.into()),
+            _ => names.command(part),
+        });
+        let fix = Vec::from_iter(parts).join("`");
         let Hit { severity, place, found, .. } = hit;
         let Rule { code, title, cause, .. } = rule;
         Self { severity, code, place, found, fix, title, cause }
     }
+}
+
+/// The values of the placeholders in a fix.
+struct Names<'h>(&'h [(&'static str, String)]);
+
+impl<'h> Names<'h> {
+    fn values(&self, placeholder: &str) -> impl Iterator<Item = &'h str> {
+        self.0.iter().filter(move |(word, _)| *word == placeholder).map(|(_, name)| name.as_str())
+    }
+
+    /// Each piece is filled once, because a name can contain a placeholder too.
+    fn fill(&self, text: &str, show: fn(&str) -> Cow<'_, str>) -> String {
+        let mut filled = String::new();
+        for piece in text.split_inclusive('>') {
+            let placeholder = piece.strip_suffix('>').and_then(|piece| piece.rsplit_once('<'));
+            match placeholder.and_then(|(before, word)| Some((before, self.values(word).next()?))) {
+                Some((before, name)) => filled.extend([before, &show(name)]),
+                None => filled.push_str(piece),
+            }
+        }
+        filled
+    }
+
+    /// Fills a command so that a shell and rmq read each name as a value, also if it begins with `-`.
+    fn command(&self, template: &str) -> String {
+        let mut in_place: Vec<String> = Vec::new();
+        let mut options: Vec<String> = Vec::new();
+        let mut arguments: Vec<String> = Vec::new();
+        let mut words = template.split(' ').peekable();
+        while let Some(word) = words.next() {
+            if let Some(value) =
+                words.next_if(|next| word.starts_with("--") && next.starts_with('<'))
+            {
+                let value = self.fill(value, quoted);
+                let separator = if is_like_option(&value) { "=" } else { " " };
+                options.push(format!("{word}{separator}{value}"));
+                in_place.extend(options.last().cloned());
+            } else if let Some(placeholder) =
+                word.strip_prefix('<').and_then(|own| own.strip_suffix('>'))
+            {
+                let values =
+                    Vec::from_iter(self.values(placeholder).map(|name| quoted(name).into_owned()));
+                let values = if values.is_empty() { vec![word.to_owned()] } else { values };
+                in_place.extend(values.iter().cloned());
+                arguments.extend(values);
+            } else {
+                options.push(self.fill(word, quoted));
+                in_place.extend(options.last().cloned());
+            }
+        }
+        match arguments.iter().any(|argument| is_like_option(argument)) {
+            true => format!("{} -- {}", options.join(" "), arguments.join(" ")),
+            false => in_place.join(" "),
+        }
+    }
+}
+
+/// Whether a quoted word begins with `-` after the shell has read it.
+fn is_like_option(word: &str) -> bool {
+    word.trim_start_matches(['$', '\'']).starts_with('-')
 }

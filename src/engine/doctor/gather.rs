@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::checks;
 use super::facts::{Broker, Facts, Figures, Known, NameServer, Replica, Told};
-use super::gather_groups;
+use super::gather_groups::{self, Examiner};
 use crate::engine::admin::cluster::{group_place, log_end};
 use crate::engine::admin::groups::survey::Survey;
 use crate::engine::admin::servers::BrokerAt;
@@ -22,7 +23,7 @@ use crate::engine::protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, Topic
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
-/// How often a slave that differs from its master is checked again, and the pause before.
+/// How often servers that differ are checked again, and the pause before.
 const LOOKS: u32 = 2;
 const LOOK_AGAIN: Duration = Duration::from_millis(150);
 
@@ -30,7 +31,11 @@ const LOOK_AGAIN: Duration = Duration::from_millis(150);
 ///
 /// # Errors
 /// No name server answers.
-pub(super) async fn gather(admin: &Admin, seen: &[AbsentBroker]) -> Result<(Facts, Further)> {
+pub(super) async fn gather(
+    admin: &Admin,
+    seen: &[AbsentBroker],
+    examiner: Examiner<'_>,
+) -> Result<(Facts, Further)> {
     let mut name_servers = name_servers(admin).await?;
     let known = name_servers.iter().filter_map(|server| server.known.as_ref().ok());
     let brokers: BTreeSet<BrokerAt> =
@@ -44,7 +49,7 @@ pub(super) async fn gather(admin: &Admin, seen: &[AbsentBroker]) -> Result<(Fact
     });
     let masters: Vec<BrokerName> =
         brokers.iter().filter(|at| at.is_master()).map(|at| at.name.clone()).collect();
-    let surveyed = gather_groups::groups(admin, brokers.iter().cloned().collect());
+    let surveyed = gather_groups::groups(admin, brokers.iter().cloned().collect(), examiner);
     let (mut brokers, (groups, survey), ()) =
         tokio::join!(asked, surveyed, permissions(admin, &mut name_servers, &masters));
     let replicas = replicas(admin, &brokers).await;
@@ -53,10 +58,33 @@ pub(super) async fn gather(admin: &Admin, seen: &[AbsentBroker]) -> Result<(Fact
             broker.told.iter_mut().for_each(|told| told.replica = Some(replica));
         }
     }
-    let facts = Facts { name_servers, brokers, groups };
+    let mut facts = Facts { name_servers, brokers, groups };
+    add_new_routes(admin, &mut facts).await;
     // Last, so that it includes a broker that was stopped during the examination.
     let further = further(admin, &facts, survey, seen).await;
     Ok((facts, further))
+}
+
+/// Asks the name servers again for the topics that they lacked. A consumer that starts during the
+/// examination creates its retry topic between the answers of two servers.
+async fn add_new_routes(admin: &Admin, facts: &mut Facts) {
+    for _ in 0..LOOKS {
+        if checks::topics::unrouted(facts).is_empty()
+            && checks::name_servers::topics_differ(facts).is_empty()
+        {
+            return;
+        }
+        tokio::time::sleep(LOOK_AGAIN).await;
+        let of_brokers = facts.masters().flat_map(|(_, told)| told.topics.keys());
+        let of_name_servers = facts.known().flat_map(|(_, known)| &known.topics);
+        let examined: BTreeSet<TopicName> =
+            of_brokers.chain(of_name_servers).cloned().collect_sorted();
+        for NameServer { address, known } in &mut facts.name_servers {
+            let Ok(known) = known else { continue };
+            let topics = admin.or_gap(admin.topics_at(address).await).into_iter().flatten();
+            known.topics.extend(topics.filter(|topic| examined.contains(topic)));
+        }
+    }
 }
 
 async fn further(admin: &Admin, facts: &Facts, survey: Survey, seen: &[AbsentBroker]) -> Further {

@@ -1,46 +1,91 @@
-//! Collects the facts about consumer groups: online members, offsets and running information.
+//! Collects the facts about consumer groups: online members, offsets and, where the brokers leave a
+//! question open, the answers of the members.
 
-use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use super::facts::Group;
 use crate::engine::admin::groups::survey::{GroupState, Survey};
+use crate::engine::admin::groups::trouble::standstills::Standstills;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::admin::{Admin, for_all};
-use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
 use crate::engine::protocol::bodies::stats::OffsetWrapper;
+use crate::engine::protocol::bodies::survey::StallCause;
 use crate::engine::protocol::names::GroupName;
 use crate::engine::util::generics::CollectSorted;
 
-/// Returns all groups of users that `brokers` know.
-pub(super) async fn groups(admin: &Admin, brokers: Vec<BrokerAt>) -> (Vec<Group>, Survey) {
-    let Survey { groups, failures } = admin.survey_on(brokers, None).await;
-    let asked =
-        for_all(groups.into_iter().filter(|(name, _)| is_user_group(name)), |(name, state)| {
-            let admin = admin.clone();
-            async move { (group(&admin, &name, &state).await, (name, state)) }
-        });
-    let (facts, groups) = asked.await.into_iter().unzip();
-    (facts, Survey { groups, failures })
+/// Time in which members take the queues that another member has given up.
+const REBALANCE: Duration = Duration::from_secs(3);
+
+/// Who examines a cluster.
+#[derive(Clone, Copy)]
+pub(crate) enum Examiner<'s> {
+    /// A command, which may ask the members of consumer groups.
+    Command,
+    /// The console, which sends no request to applications. It compares its examinations instead.
+    Console(&'s Standstills),
 }
 
-async fn group(admin: &Admin, name: &GroupName, state: &GroupState) -> Group {
-    let online = state.online().map(|(online, _)| online.clone());
-    // A single member without messages to consume can neither hang nor disagree with others.
-    let is_asked = online.as_ref().is_some_and(|own| {
-        own.connection_set.len() > 1
-            || (state.lag() > 0 && own.message_model == MessageModel::Clustering)
-    });
-    let members = if is_asked { admin.member_infos(name, state).await } else { BTreeMap::new() };
+/// Returns all groups of users that `brokers` know.
+pub(super) async fn groups(
+    admin: &Admin,
+    brokers: Vec<BrokerAt>,
+    examiner: Examiner<'_>,
+) -> (Vec<Group>, Survey) {
+    let mut survey = admin.survey_on(brokers.clone(), None).await;
+    survey.groups.retain(|name, _| is_user_group(name));
+    match examiner {
+        Examiner::Console(standstills) => standstills.measure(&mut survey.groups, Instant::now()),
+        Examiner::Command => {
+            let is_open =
+                |state: &GroupState| state.may_hide_stall() || state.may_hide_disagreement();
+            let open = survey.groups.iter_mut().filter(|(_, state)| is_open(state));
+            let open =
+                Vec::from_iter(open.map(|(name, state)| (name.clone(), std::mem::take(state))));
+            let asked = for_all(open, |(name, state)| {
+                let admin = admin.clone();
+                let brokers = brokers.clone();
+                async move { (name.clone(), with_answers(&admin, brokers, &name, state).await) }
+            });
+            survey.groups.extend(asked.await);
+        }
+    }
+    let facts = survey.groups.iter().map(|(name, state)| group(name, state)).collect();
+    (facts, survey)
+}
+
+async fn with_answers(
+    admin: &Admin,
+    brokers: Vec<BrokerAt>,
+    name: &GroupName,
+    mut state: GroupState,
+) -> GroupState {
+    admin.ask_members(name, &mut state).await;
+    if state.blockers().iter().all(|blocker| blocker.cause != StallCause::NoOwner) {
+        return state;
+    }
+    // The answers show one moment, which may have been that of a rebalance.
+    tokio::time::sleep(REBALANCE).await;
+    let Some(mut later) = admin.survey_on(brokers, Some(name)).await.groups.remove(name) else {
+        return state;
+    };
+    admin.ask_members(name, &mut later).await;
+    later
+}
+
+fn group(name: &GroupName, state: &GroupState) -> Group {
     let queues = state.queues().map(|(queue, own)| {
-        (
-            queue,
-            OffsetWrapper {
-                broker_offset: own.end,
-                consumer_offset: own.next,
-                ..OffsetWrapper::default()
-            },
-        )
+        let offsets = OffsetWrapper {
+            broker_offset: own.end,
+            consumer_offset: own.next,
+            ..OffsetWrapper::default()
+        };
+        (queue, offsets)
     });
-    Group { group: name.clone(), online, members, queues: queues.collect_sorted() }
+    Group {
+        group: name.clone(),
+        online: state.online().map(|(online, _)| online.clone()),
+        members: state.answers.clone(),
+        queues: queues.collect_sorted(),
+    }
 }

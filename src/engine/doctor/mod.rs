@@ -14,6 +14,7 @@ pub mod rules;
 
 use facts::Facts;
 use finding::Finding;
+pub(crate) use gather_groups::Examiner;
 use rule::Rule;
 use rules::RULES;
 
@@ -39,7 +40,9 @@ pub struct Examination {
 /// # Errors
 /// No name server answers.
 pub async fn examine(admin: &Admin, wanted: impl Fn(&Rule) -> bool) -> Result<Examination> {
-    Ok(check_up(admin.session().config.clone(), wanted, Ok(Vec::new())).await?.examination)
+    Ok(check_up(admin.session().config.clone(), wanted, Ok(Vec::new()), Examiner::Command)
+        .await?
+        .examination)
 }
 
 /// An examination, and the brokers that it has met.
@@ -55,9 +58,10 @@ pub(crate) async fn check_up(
     config: ClientConfig,
     wanted: impl Fn(&Rule) -> bool,
     seen: std::result::Result<Vec<AbsentBroker>, String>,
+    examiner: Examiner<'_>,
 ) -> Result<Checkup> {
     let (unreadable, seen) = (seen.as_ref().err(), seen.as_deref().unwrap_or_default());
-    let (facts, mut further) = gather::gather(&Admin::for_inquiry(config), seen).await?;
+    let (facts, mut further) = gather::gather(&Admin::for_inquiry(config), seen, examiner).await?;
     further.gaps.extend(unreadable.filter(|_| !further.is_remembered).cloned());
     let examination =
         Examination { findings: findings(&facts, &further, wanted), counts: facts.counts() };
@@ -87,8 +91,24 @@ fn findings(facts: &Facts, further: &Further, wanted: impl Fn(&Rule) -> bool) ->
         hits.order_by(|a, b| (a.severity, &a.place).cmp(&(b.severity, &b.place)));
         found.extend(hits.into_iter().map(|hit| Finding::new(rule, hit)));
     }
+    let mut found = without_consequences(found);
     found.order_by_key(|finding| finding.severity);
     found
+}
+
+/// Removes the findings that another finding at the same place explains.
+fn without_consequences(found: Vec<Finding>) -> Vec<Finding> {
+    let is_explained = |finding: &Finding| {
+        let row = rules::CONSEQUENCES.iter().find(|(code, _)| *code == finding.code);
+        row.is_some_and(|(_, causes)| {
+            found.iter().any(|other| {
+                causes.contains(&other.code)
+                    && other.place == finding.place
+                    && other.severity <= finding.severity
+            })
+        })
+    };
+    found.iter().filter(|finding| !is_explained(finding)).cloned().collect()
 }
 
 #[cfg(test)]

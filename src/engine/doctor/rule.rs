@@ -61,9 +61,17 @@ impl Hit {
         Self { severity, place: place.to_string(), found: found.into(), names: Vec::new() }
     }
 
-    /// Sets the value of the placeholder `<word>` in the fix.
+    /// Sets the value of the placeholder `<word>` in the fix. An argument of a command can have several.
     pub fn with(mut self, word: &'static str, name: impl ToString) -> Self {
         self.names.push((word, name.to_string()));
         self
     }
+
+    /// Replaces the fix of the rule, where that would not work.
+    pub(super) fn with_fix(self, fix: &str) -> Self {
+        self.with(OTHER_FIX, fix)
+    }
 }
+
+/// The entry of [`Hit::names`] that replaces the fix of the rule.
+pub(super) const OTHER_FIX: &str = "FIX";

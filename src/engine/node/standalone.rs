@@ -198,6 +198,9 @@ impl Prepared {
             Some(&share),
         );
         let broker = broker.await.map_err(explain)?;
+        if let Some(console) = &console {
+            broker.console.get_or_init(|| console.clone());
+        }
         let proxy = process::beside(&broker).await?;
         Ok((broker, Beside { expiry: name_server.expire(), proxy }))
     }

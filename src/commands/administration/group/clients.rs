@@ -10,16 +10,16 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
-use crate::engine::admin::groups::survey::MEMBER_PATIENCE;
+use crate::engine::admin::Admin;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
 use crate::engine::protocol::version::version_name;
-use crate::engine::util::generics::{CollectSorted, SortIndirect, join_all};
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 use crate::engine::util::text::escaping::one_line;
 
 /// List the online members of a consumer group
 ///
-/// SUBSCRIPTIONS are those that each member reports. They must be the same in all rows, or the members drop
+/// SUBSCRIPTIONS are those of each member. They must be the same in all rows, or the members drop
 /// messages for each other. If no member is online, the table is empty and the exit code is 0.
 #[derive(Debug, clap::Args)]
 pub struct GroupClients {
@@ -51,27 +51,8 @@ pub(crate) fn fetch(cli: &Cli, group: &str, broker: Option<&str>) -> Rows<Member
         };
         let mut rows =
             online.map_err(|error| never_online(&group, error))?.map(rows).unwrap_or_default();
-        // A broker keeps only the subscriptions of the last heartbeat.
         if rows.len() > 1 {
-            let ask = |client| {
-                tokio::time::timeout(MEMBER_PATIENCE, admin.running_info(&group, client, false))
-            };
-            let infos = join_all(rows.iter().map(|row| &row.client_id).map(ask)).await;
-            for (row, info) in rows.iter_mut().zip(infos) {
-                match info {
-                    Ok(Ok(info)) => {
-                        row.subscriptions = info
-                            .subscription_set
-                            .into_iter()
-                            .map(|own| (own.topic, own.sub_string))
-                            .collect_sorted()
-                    }
-                    _ => cli.out.warn(&format!(
-                        "{} does not tell its subscriptions, and is shown with those of its group",
-                        one_line(&row.client_id)
-                    )),
-                }
-            }
+            add_profiles(cli, &admin, &group, &mut rows).await?;
         }
         Ok(rows)
     })?;
@@ -79,6 +60,35 @@ pub(crate) fn fetch(cli: &Cli, group: &str, broker: Option<&str>) -> Rows<Member
         cli.out.note(&format!("Consumer group {group} has no members online"));
     }
     Ok(Report::whole(rows))
+}
+
+/// Replaces the figures of the group in each row, which are from its last heartbeat, by those of the member.
+async fn add_profiles(
+    cli: &Cli,
+    admin: &Admin,
+    group: &GroupName,
+    rows: &mut [MemberRow],
+) -> CommandResult {
+    let mut state = admin.survey(Some(group)).await?.groups.remove(group).unwrap_or_default();
+    if cli.may_ask_members() && state.may_hide_disagreement() {
+        admin.ask_members(group, &mut state).await;
+    }
+    let profiles = state.profiles();
+    for row in rows {
+        let Some(own) = profiles.iter().find(|own| own.clients.contains(&row.client_id)) else {
+            let client = one_line(&row.client_id);
+            cli.out.warn(&format!(
+                "the subscriptions of {client} are not known; it is shown with those of its group"
+            ));
+            continue;
+        };
+        row.consume_type = own.consume_type.name();
+        row.message_model = own.message_model.name();
+        let subscriptions = own.subscriptions.iter();
+        row.subscriptions =
+            subscriptions.map(|own| (own.topic.clone(), own.sub_string.clone())).collect_sorted();
+    }
+    Ok(())
 }
 
 /// A member of a consumer group.
@@ -93,7 +103,7 @@ pub(crate) struct MemberRow {
     pub(crate) language: &'static str,
     /// Protocol version of the client library, such as `V4_9_7`.
     pub(crate) version: String,
-    /// Whether the members are push or pull consumers.
+    /// Whether the member is a push or a pull consumer.
     pub(crate) consume_type: &'static str,
     /// `CLUSTERING` or `BROADCASTING`.
     pub(crate) message_model: &'static str,

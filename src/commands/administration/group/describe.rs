@@ -12,12 +12,15 @@ use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
-use crate::engine::admin::groups::trouble::{BLOCKED_MS, Blocker, LossRow};
+use crate::engine::admin::groups::trouble::LossRow;
+use crate::engine::admin::groups::trouble::blockers::Blocker;
 use crate::engine::admin::view::{GroupConfigRow, GroupRow};
 use crate::engine::protocol::bodies::policy::{CONSUMED_TOPICS, KEEP_UNREAD, Limit};
 
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::names::{BrokerName, ClientId, GroupName};
+use crate::engine::protocol::bodies::survey::StallCause;
+use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, MessageQueue};
+use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::escaping::{one_line, quoted};
 
 /// Show a consumer group: settings, lag, losses and blocked queues
@@ -54,7 +57,7 @@ impl Command for GroupDescribe {
 
 pub(crate) fn fetch(cli: &Cli, group: &str) -> Rows<GroupOnOne> {
     let group = GroupName::from(group);
-    let rows = cli.inquire(async |admin| describe(&admin, &group).await)?;
+    let rows = cli.inquire(async |admin| describe(cli, &admin, &group).await)?;
     if rows.is_empty() {
         return Err(unknown(&group));
     }
@@ -82,16 +85,31 @@ pub(crate) struct GroupOnOne {
     pub(crate) blockers: Vec<Blocker>,
     /// The limits for receiving of the group and of its topics on this broker.
     limits: Vec<Limit>,
+    /// For the console: the member that pulls each queue of this broker.
+    #[serde(skip)]
+    pub(crate) pullers: Vec<(MessageQueue, ClientId)>,
 }
 
-async fn describe(admin: &Admin, group: &GroupName) -> CommandResult<Vec<GroupOnOne>> {
-    let (settings, state) = tokio::try_join!(admin.group_configs(group), admin.group_state(group))?;
-    let members = admin.member_infos(group, &state).await;
-    let (mut losses, mut blockers) = (state.losses(), state.blockers(&members, BLOCKED_MS));
+async fn describe(cli: &Cli, admin: &Admin, group: &GroupName) -> CommandResult<Vec<GroupOnOne>> {
+    let (settings, mut state) =
+        tokio::try_join!(admin.group_configs(group), admin.group_state(group))?;
+    if cli.may_ask_members() && state.may_hide_stall() {
+        admin.ask_members(group, &mut state).await;
+    }
+    let online = state.online().into_iter().flat_map(|(online, _)| &online.connection_set);
+    let mut members = Vec::from_iter(online.map(|member| member.client_id.clone()));
+    members.order();
+    members.dedup();
+    let mut losses = state.losses();
+    let mut blockers = state.blockers();
+    let pullers_on = |name: &BrokerName| {
+        let queues = state.queues().filter(|(queue, _)| queue.broker_name == *name);
+        queues.filter_map(|(queue, own)| Some((queue, own.puller.clone()?))).collect()
+    };
     for blocker in &mut blockers {
         admin.identify(&state, blocker).await;
     }
-    let total = state.row(group.clone(), &members);
+    let total = state.row(group.clone());
     let limits_on = |name: &BrokerName| {
         state
             .parts
@@ -103,7 +121,8 @@ async fn describe(admin: &Admin, group: &GroupName) -> CommandResult<Vec<GroupOn
     let rows = settings.into_iter().map(|settings| GroupOnOne {
         total: total.clone(),
         limits: limits_on(&settings.broker_name),
-        members: members.keys().cloned().collect(),
+        members: members.clone(),
+        pullers: pullers_on(&settings.broker_name),
         losses: losses.extract_if(.., |loss| loss.broker_name == settings.broker_name).collect(),
         blockers: blockers
             .extract_if(.., |own| own.queue.broker_name == settings.broker_name)
@@ -146,13 +165,14 @@ fn tell_state(cli: &Cli, group: &str, rows: &[GroupOnOne]) {
             .unwrap_or_default();
         let id = or_dash(own.msg_id.as_deref().map(one_line));
         cli.out.note(&format!(
-            "Blocked for {} s: {} on {}, message {id}{holder}",
+            "Blocked for {} s: {} on {}, message {id}{holder}: {}",
             own.blocked_ms / 1000,
             own.place(),
-            own.queue.broker_name
+            own.queue.broker_name,
+            own.reason()
         ));
     }
-    if blockers().next().is_some() {
+    if blockers().any(|own| own.cause == StallCause::Listener) {
         let command = cli.suggestion(&format!("rmq group unblock {}", quoted(group)));
         cli.out.note(&format!("hint: {command}"));
     }

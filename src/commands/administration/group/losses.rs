@@ -1,7 +1,7 @@
 //! `rmq group losses` and `rmq group acknowledge`: the ledger of the messages that groups have not got.
 
 use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::local_time;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out, conclude};
@@ -9,7 +9,10 @@ use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::groups::trouble::LossRow;
+use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::topics::tables::is_user_group;
+use crate::engine::protocol::bodies::survey::{GroupOnBroker, Loss};
+use crate::engine::protocol::headers::own::AcknowledgeLossesHeader;
 use crate::engine::protocol::names::GroupName;
 use crate::engine::util::generics::join_all;
 
@@ -95,6 +98,15 @@ impl View for LossRow {
 pub(crate) struct GroupAcknowledge {
     /// Name of the consumer group
     group: String,
+    /// Only in this topic
+    #[arg(short, long, value_name = "TOPIC")]
+    topic: Option<String>,
+    /// Only on the broker with this name
+    #[arg(short, long, value_name = "NAME")]
+    broker: Option<String>,
+    /// Only with this cause
+    #[arg(long, value_name = "CAUSE", value_parser = ["expired", "stranded", "damaged", "other"])]
+    cause: Option<String>,
     /// Show what would change, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -110,23 +122,27 @@ impl Command for GroupAcknowledge {
     fn run(self, cli: &Cli) -> CommandResult {
         let group = GroupName::from(self.group.as_str());
         cli.inquire_and_change(self.dry_run, async |admin| {
-            let (state, mut plan, mut seen) =
-                (known_state(&admin, &group).await?, Vec::new(), Vec::new());
+            let state = known_state(&admin, &group).await?;
+            let mut plan = Vec::new();
+            let mut selections = Vec::new();
             for (broker, part) in &state.parts {
-                let new =
-                    || part.losses.iter().map(|(.., loss)| loss).filter(|loss| !loss.acknowledged);
-                let Some(until) = new().map(|loss| loss.time).max() else { continue };
-                let before = format!(
-                    "{} lost",
-                    new().map(|loss| loss.messages).fold(0, i64::saturating_add)
-                );
+                let losses = self.selected(broker, part)?;
+                let Some(until) = losses.iter().map(|loss| loss.time).max() else { continue };
+                let lost = losses.iter().map(|loss| loss.messages).fold(0, i64::saturating_add);
                 plan.push(ChangeRow::planned(
                     &broker.name,
                     &broker.address,
-                    Some(before),
+                    Some(format!("{lost} lost")),
                     Some("acknowledged".to_owned()),
                 ));
-                seen.push((broker, until));
+                let topic = self.topic.as_deref().map(Into::into);
+                let selection = AcknowledgeLossesHeader {
+                    group: group.clone(),
+                    until,
+                    topic,
+                    cause: self.cause.clone(),
+                };
+                selections.push((broker, selection));
             }
             if plan.is_empty() {
                 cli.out.note("No new losses");
@@ -134,8 +150,9 @@ impl Command for GroupAcknowledge {
             let ending =
                 carry_out(cli, plan, Way { dry_run: self.dry_run, question: None }, async {
                     Ok(join_all(
-                        seen.into_iter()
-                            .map(|(broker, until)| admin.acknowledge_losses(broker, &group, until)),
+                        selections
+                            .into_iter()
+                            .map(|(broker, selection)| admin.acknowledge_losses(broker, selection)),
                     )
                     .await
                     .concat())
@@ -147,5 +164,30 @@ impl Command for GroupAcknowledge {
                 ending => ending,
             }
         })
+    }
+}
+
+impl GroupAcknowledge {
+    /// The new losses on `broker` that the options select.
+    fn selected<'p>(
+        &self,
+        broker: &BrokerAt,
+        part: &'p GroupOnBroker,
+    ) -> CommandResult<Vec<&'p Loss>> {
+        if self.broker.as_deref().is_some_and(|name| *broker.name != *name) {
+            return Ok(Vec::new());
+        }
+        let new = || part.losses.iter().filter(|(.., loss)| !loss.acknowledged);
+        let selected = new().filter(|(topic, _, loss)| {
+            self.topic.as_deref().is_none_or(|only| **topic == *only)
+                && self.cause.as_deref().is_none_or(|only| loss.cause.name() == only)
+        });
+        let selected = Vec::from_iter(selected.map(|(.., loss)| loss));
+        // A broker without profiles is older than the fields for topic and cause, and would ignore them.
+        if part.profiles.is_none() && !selected.is_empty() && selected.len() < new().count() {
+            let headline = format!("{} can only acknowledge all losses of a group", broker.name);
+            return Err(CommandError::failed(headline).hint("leave out --topic and --cause"));
+        }
+        Ok(selected)
     }
 }

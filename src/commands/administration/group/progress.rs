@@ -55,7 +55,16 @@ pub(crate) fn fetch(
     let progress = cli.inquire(async |admin| {
         let (progress, survey) =
             tokio::join!(progress(&admin, &group, topic.as_ref()), admin.survey(Some(&group)));
-        let (progress, survey) = (progress?, survey?);
+        let mut progress = progress?;
+        let survey = survey?;
+        if let (Some(state), None) = (survey.groups.get(&group), &topic)
+            && survey.failures.is_empty()
+        {
+            // A group keeps its offsets in a topic that it has left, but has no lag there.
+            progress.queues.retain(|row| state.topics().any(|(_, own)| own.topic == row.topic));
+            progress.diff_total =
+                progress.queues.iter().map(|row| row.diff).fold(0, i64::saturating_add);
+        }
         let topics = survey
             .groups
             .values()

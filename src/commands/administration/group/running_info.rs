@@ -25,7 +25,7 @@ use crate::engine::util::text::escaping::quoted;
 /// member: CACHED is the number of messages that the member has received but not finished, and
 /// COMMITTED is the stored offset. With --rates, each row shows a topic: times are in milliseconds,
 /// and FAILED/h is the number of failures in the last hour. If a member does not answer, the exit
-/// code is 4.
+/// code is 4. A Java client 5 is asked only when its group has an offset in every queue.
 #[derive(Debug, clap::Args)]
 pub struct GroupRunningInfo {
     /// Name of the consumer group
@@ -39,6 +39,9 @@ pub struct GroupRunningInfo {
     /// Show the stack traces of all threads of each member
     #[arg(long, conflicts_with = "rates")]
     stacks: bool,
+    /// Also ask a Java client 5 that the request can stall for a minute
+    #[arg(long)]
+    force: bool,
 }
 
 impl Command for GroupRunningInfo {
@@ -53,14 +56,15 @@ impl Command for GroupRunningInfo {
     ];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let (group, client) = (&self.group, self.client.as_deref());
+        let members =
+            Members { is_forced: self.force, ..Members::of(&self.group, self.client.as_deref()) };
         if self.rates {
-            return cli.out.report(rates(cli, group, client)?);
+            return cli.out.report(rates(cli, &members)?);
         }
         if !self.stacks {
-            return cli.out.report(queues(cli, group, client)?);
+            return cli.out.report(queues(cli, &members)?);
         }
-        let report = stacks(cli, group, client)?;
+        let report = stacks(cli, &members)?;
         if !cli.out.is_table() {
             return cli.out.report(report);
         }
@@ -68,22 +72,51 @@ impl Command for GroupRunningInfo {
     }
 }
 
+/// The members to ask.
+pub(crate) struct Members<'m> {
+    group: &'m str,
+    client: Option<&'m str>,
+    /// Whether members are asked although that can stall them.
+    is_forced: bool,
+}
+
+impl<'m> Members<'m> {
+    pub(crate) fn of(group: &'m str, client: Option<&'m str>) -> Self {
+        Self { group, client, is_forced: false }
+    }
+}
+
+fn not_asked() -> Failure {
+    let message = "not asked, because the request can stall a Java client 5 while its group lacks the \
+                   offset of a queue; try again in a minute, or add --force";
+    Failure { message: message.to_owned(), code: None, unreachable: false, refused: false }
+}
+
 fn fetch(
     cli: &Cli,
-    group: &str,
-    client: Option<&str>,
+    members: &Members<'_>,
     with_stacks: bool,
 ) -> Rows<(ClientId, ConsumerRunningInfo)> {
-    let group = GroupName::from(group);
+    let Members { client, is_forced, .. } = *members;
+    let group = GroupName::from(members.group);
     let infos = cli.with_admin(async |admin| {
         let online = admin.group_connections(&group).await;
-        let online = online.map_err(|error| never_online(&group, error))?;
-        let members = online.map(|online| online.connection_set).unwrap_or_default();
+        let online = online.map_err(|error| never_online(&group, error))?.unwrap_or_default();
+        let spared = match is_forced {
+            true => Vec::new(),
+            false => admin.members_at_risk(&group, &online, Vec::new()).await,
+        };
         let wanted = |id: &ClientId| client.is_none_or(|c| c == id.as_str());
         let mut infos = Vec::new();
-        for client in members.into_iter().map(|m| m.client_id).filter(wanted) {
-            let info = admin.running_info(&group, &client, with_stacks).await;
-            infos.push((client, info.map_err(|error| Failure::from(&error))));
+        for client in online.connection_set.into_iter().map(|m| m.client_id).filter(wanted) {
+            let info = match spared.contains(&client) {
+                true => Err(not_asked()),
+                false => admin
+                    .running_info(&group, &client, with_stacks)
+                    .await
+                    .map_err(|error| Failure::from(&error)),
+            };
+            infos.push((client, info));
         }
         Ok(infos)
     })?;
@@ -102,8 +135,8 @@ fn fetch(
     Ok(Report { found, ending })
 }
 
-pub(crate) fn queues(cli: &Cli, group: &str, client: Option<&str>) -> Rows<HeldRow> {
-    let Report { found, ending } = fetch(cli, group, client, false)?;
+pub(crate) fn queues(cli: &Cli, members: &Members<'_>) -> Rows<HeldRow> {
+    let Report { found, ending } = fetch(cli, members, false)?;
     let rows = found.iter().flat_map(|(client, info)| {
         info.mq_table.iter().map(|(queue, state)| HeldRow {
             client_id: client.clone(),
@@ -114,8 +147,8 @@ pub(crate) fn queues(cli: &Cli, group: &str, client: Option<&str>) -> Rows<HeldR
     Ok(Report { found: rows.collect(), ending })
 }
 
-fn rates(cli: &Cli, group: &str, client: Option<&str>) -> Rows<RateRow> {
-    let Report { found, ending } = fetch(cli, group, client, false)?;
+fn rates(cli: &Cli, members: &Members<'_>) -> Rows<RateRow> {
+    let Report { found, ending } = fetch(cli, members, false)?;
     let rows = found.iter().flat_map(|(client, info)| {
         info.status_table.iter().map(|(topic, rates)| RateRow {
             client_id: client.clone(),
@@ -126,8 +159,8 @@ fn rates(cli: &Cli, group: &str, client: Option<&str>) -> Rows<RateRow> {
     Ok(Report { found: rows.collect(), ending })
 }
 
-pub(crate) fn stacks(cli: &Cli, group: &str, client: Option<&str>) -> Rows<StackRow> {
-    let Report { found, ending } = fetch(cli, group, client, true)?;
+pub(crate) fn stacks(cli: &Cli, members: &Members<'_>) -> Rows<StackRow> {
+    let Report { found, ending } = fetch(cli, members, true)?;
     let rows =
         found.into_iter().map(|(client_id, info)| StackRow { client_id, stacks: info.jstack });
     Ok(Report { found: rows.collect(), ending })

@@ -9,17 +9,20 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::counted;
 use crate::commands::output::changes::{ChangeRow, conclude_outcomes};
 use crate::engine::admin::Admin;
-use crate::engine::admin::groups::trouble::{BLOCKED_MS, Blocker};
+use crate::engine::admin::groups::survey::GroupState;
+use crate::engine::admin::groups::trouble::blockers::Blocker;
 use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::protocol::bodies::survey::StallCause;
 use crate::engine::protocol::names::GroupName;
 use crate::engine::util::text::escaping::{one_line, quoted};
 
 /// Move the messages that block a group to its dead letters
 ///
-/// Takes the oldest message of each queue in which the online members have made no progress for 40 s. With
-/// --offset, it takes that message at once, if it is the oldest unfinished one of its queue. The members stay
-/// online, and can receive later messages again. `rmq dlq resend` returns the messages to the group. Brokers of
-/// Apache cannot do this.
+/// Takes each message in which a listener has hung or failed for 40 s. It refuses a message that waits for
+/// another cause, such as a rate limit, a lock, or a queue without a member. With --offset, it takes that message
+/// at once, if it is the oldest unfinished one of its queue and no such cause is known. The members stay online,
+/// and can receive later messages again. `rmq dlq resend` returns the messages to the group. Brokers of Apache
+/// cannot do this.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GroupUnblock {
     /// Name of the consumer group
@@ -36,6 +39,9 @@ pub(crate) struct GroupUnblock {
     /// Only the message at this offset
     #[arg(long, value_name = "OFFSET", requires_all = ["topic", "broker", "queue"])]
     offset: Option<i64>,
+    /// Also take messages that wait for another cause than a listener
+    #[arg(long)]
+    force: bool,
     /// Show what would change, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -58,16 +64,11 @@ impl Command for GroupUnblock {
 impl GroupUnblock {
     async fn unblock(&self, cli: &Cli, admin: &Admin) -> CommandResult {
         let group = GroupName::from(self.group.as_str());
-        let state = known_state(admin, &group).await?;
-        let least_ms = if self.offset.is_some() { 0 } else { BLOCKED_MS };
-        let mut blockers = state.blockers(&admin.member_infos(&group, &state).await, least_ms);
-        blockers.retain(|blocker| self.selects(blocker));
-        if blockers.is_empty() {
-            return Err(CommandError::not_found(format!(
-                "no such message blocks consumer group `{group}`"
-            ))
-            .hint(format!("rmq group progress {}", quoted(&group))));
+        let mut state = known_state(admin, &group).await?;
+        if cli.may_ask_members() && state.may_hide_stall() {
+            admin.ask_members(&group, &mut state).await;
         }
+        let blockers = self.chosen(cli, &group, &state)?;
         if !self.dry_run {
             cli.confirm(&format!(
                 "Move {} to the dead letters of {group}?",
@@ -107,6 +108,52 @@ impl GroupUnblock {
                 .hint("on Apache, stop the members, and move the group with `rmq offset reset`"),
             false => error,
         })
+    }
+
+    /// The messages to move. Fails if there are none.
+    fn chosen(
+        &self,
+        cli: &Cli,
+        group: &GroupName,
+        state: &GroupState,
+    ) -> CommandResult<Vec<Blocker>> {
+        let mut candidates = state.oldest_messages();
+        candidates.retain(|own| self.selects(own) && (self.offset.is_some() || own.is_stalled()));
+        let sound = Vec::from_iter(candidates.extract_if(.., |own| !self.may_move(own.cause)));
+        let Some(first) = sound.first() else {
+            let headline = format!("no such message blocks consumer group `{group}`");
+            let error = CommandError::not_found(headline)
+                .hint(format!("rmq group progress {}", quoted(group)));
+            return if candidates.is_empty() { Err(error) } else { Ok(candidates) };
+        };
+        let example =
+            format!("{} on {}: {}", first.place(), first.queue.broker_name, first.reason());
+        if candidates.is_empty() {
+            let headline =
+                format!("no listener of consumer group `{group}` is known to hang in a message");
+            return Err(CommandError::failed(headline)
+                .because(example)
+                .hint("`rmq doctor` says what to do; --force moves the messages anyway"));
+        }
+        cli.out.warn(&format!(
+            "left in place: {}, such as {example}",
+            counted(sound.len(), "message")
+        ));
+        Ok(candidates)
+    }
+
+    fn may_move(&self, cause: StallCause) -> bool {
+        match cause {
+            StallCause::Listener => true,
+            // An operator who names the message can know more than the broker.
+            StallCause::OtherMessage | StallCause::Unknown => self.force || self.offset.is_some(),
+            StallCause::Busy
+            | StallCause::RateLimit
+            | StallCause::Lock
+            | StallCause::NoOwner
+            | StallCause::NoPoll
+            | StallCause::NoCommit => self.force,
+        }
     }
 
     fn selects(&self, Blocker { queue, offset, .. }: &Blocker) -> bool {

@@ -7,14 +7,16 @@ use tokio::time::Instant;
 
 use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::CommandResult;
+use crate::commands::cli::invocation::Cli;
 use crate::commands::console::access::User;
 use crate::commands::console::data::command::cli_of;
 use crate::commands::diagnosis::doctor;
 use crate::commands::diagnosis::doctor::seen::SeenBrokers;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
-use crate::engine::doctor::Checkup;
+use crate::engine::admin::groups::trouble::standstills::Standstills;
 use crate::engine::doctor::finding::Finding;
+use crate::engine::doctor::{Checkup, Examiner};
 use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::util::monitor::{Labels, Metrics};
 
@@ -22,13 +24,22 @@ use crate::engine::util::monitor::{Labels, Metrics};
 const MOST_PLACES: usize = 100;
 
 #[derive(Default)]
-pub struct Lookout(Mutex<Option<(Instant, CommandResult<Checkup>)>>);
+pub struct Lookout {
+    /// When the last examination has ended, and its result.
+    last: Mutex<Option<(Instant, CommandResult<Checkup>)>>,
+    standstills: Standstills,
+}
 
 impl Lookout {
-    /// Blocks.
+    /// Examines the cluster for the user of `cli`. Blocks.
+    pub fn check_up(&self, cli: &Cli) -> CommandResult<Checkup> {
+        doctor::fetch(cli, &|_| true, Examiner::Console(&self.standstills))
+    }
+
+    /// Examines the cluster for the alerts. Blocks.
     pub fn examine(&self, global: &GlobalArgs) {
         let cli = cli_of(&User::anonymous(global.clone(), false), Format::Json, Asked::default());
-        let checkup = doctor::fetch(&cli, &|_| true);
+        let checkup = self.check_up(&cli);
         if let (Ok(Checkup { seen, vanished, .. }), Ok(name_servers)) =
             (&checkup, cli.name_servers())
         {
@@ -44,11 +55,11 @@ impl Lookout {
                 .change(renew)
                 .unwrap_or_else(|error| tracing::warn!(%error, "the brokers are not remembered"));
         }
-        *self.0.lock() = Some((Instant::now(), checkup));
+        *self.last.lock() = Some((Instant::now(), checkup));
     }
 
     pub fn vanished(&self) -> Vec<AbsentBroker> {
-        self.0
+        self.last
             .lock()
             .iter()
             .flat_map(|(_, checkup)| checkup)
@@ -57,7 +68,7 @@ impl Lookout {
     }
 
     pub fn collect(&self, metrics: &mut Metrics) {
-        let Some((ended, checkup)) = &*self.0.lock() else { return };
+        let Some((ended, checkup)) = &*self.last.lock() else { return };
         metrics.gauge(
             "rmq_doctor_up",
             "1 if the last examination has reached a name server",

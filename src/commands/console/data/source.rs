@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::marker::PhantomData;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use tokio::time::Instant;
 
 use super::cache::Answer;
+use super::clusters::Cluster;
 use super::command::cli_of;
 use super::template::{ZONE, gaps};
 use crate::commands::cli::error::{CommandError, CommandResult};
@@ -54,7 +56,7 @@ impl AnySource {
     pub fn answer(
         self,
         user: User,
-        name_servers: String,
+        cluster: Arc<Cluster>,
         mut values: BTreeMap<String, String>,
     ) -> Answer {
         // Results are cached by their command, so they must depend on nothing else.
@@ -62,7 +64,7 @@ impl AnySource {
             !value.is_empty() && (name == ZONE || gaps(self.command).any(|gap| gap.name == name))
         });
         let (began, cli) = (Instant::now(), cli_of(&user, Format::Json, Asked::default()));
-        let fetched = (self.fetch)(&cli, &Given { user, name_servers, values });
+        let fetched = (self.fetch)(&cli, &Given { user, cluster, values });
         let answer = Answer { notes: cli.out.collected_notes(), ..Answer::since(began) };
         match fetched {
             Ok(Report { found, ending }) => {
@@ -82,7 +84,7 @@ impl AnySource {
 /// Who asks, and the values for the gaps of the command.
 pub struct Given {
     pub user: User,
-    pub name_servers: String,
+    pub cluster: Arc<Cluster>,
     values: BTreeMap<String, String>,
 }
 

@@ -6,6 +6,7 @@ use std::marker::PhantomData;
 use super::expression;
 use super::source::{AnySource, Given, ON_DEMAND, Source};
 use crate::commands::administration::broker::entries::EntryRow;
+use crate::commands::administration::group::running_info::Members;
 use crate::commands::administration::policies::limit;
 use crate::commands::administration::{acl, broker, clients, cluster, find, group, stats, topic};
 use crate::commands::cli::error::{CommandError, CommandResult};
@@ -14,7 +15,7 @@ use crate::commands::cli::target::TargetArgs;
 use crate::commands::console::journal;
 use crate::commands::content::FilterArgs;
 use crate::commands::content::protobuf::ProtoArgs;
-use crate::commands::diagnosis::{doctor, explain};
+use crate::commands::diagnosis::explain;
 use crate::commands::messages::dlq;
 use crate::commands::messages::message::browse::{
     self, MOST_COUNT, MessageBrowse, MessagePage, USUAL_COUNT,
@@ -63,7 +64,7 @@ macro_rules! browse {
 
 sources! {
     FINDINGS: Vec<Finding>, 10, "doctor",
-        |cli, _| Ok(Report::whole(doctor::fetch(cli, &|_| true)?.examination.findings));
+        |cli, given| Ok(Report::whole(given.cluster.lookout.check_up(cli)?.examination.findings));
     BROKERS: Vec<BrokerRow>, 5, "cluster list",
         |cli, _| cluster::list::fetch(cli, None);
     BROKER_STATE: Vec<EntryRow>, 5, "broker status --broker={broker}",
@@ -112,10 +113,10 @@ sources! {
         |cli, given| group::progress::fetch(cli, given.text("group")?, None).map(|all| all.map(|progress| progress.queues));
     MEMBERS: Vec<group::clients::MemberRow>, 10, "group clients -- {group}",
         |cli, given| group::clients::fetch(cli, given.text("group")?, None);
-    ASSIGNMENT: Vec<group::running_info::HeldRow>, 10, "group running-info -- {group}",
-        |cli, given| group::running_info::queues(cli, given.text("group")?, None);
+    ASSIGNMENT: Vec<group::running_info::HeldRow>, ON_DEMAND, "group running-info -- {group}",
+        |cli, given| group::running_info::queues(cli, &Members::of(given.text("group")?, None));
     STACKS: Vec<group::running_info::StackRow>, ON_DEMAND, "group running-info --stacks --client={client} -- {group}",
-        |cli, given| group::running_info::stacks(cli, given.text("group")?, Some(given.text("client")?));
+        |cli, given| group::running_info::stacks(cli, &Members::of(given.text("group")?, Some(given.text("client")?)));
     DEAD_LETTERS: Vec<dlq::list::DeadRow>, 15, "dlq list",
         |cli, _| dlq::list::groups(cli, false);
     WAITING: Vec<waiting::WaitingRow>, 5, "message waiting",
@@ -131,7 +132,7 @@ sources! {
     RIGHTS: Vec<acl::show::RightRow>, 60, "acl show --topic={topic?} --group={group?} -- {account}",
         |cli, given| rights(cli, given);
     CHANGES: Vec<journal::ConsoleChange>, 10, "console changes",
-        |cli, given| journal::visible_to(&given.user, &given.name_servers, cli);
+        |cli, given| journal::visible_to(&given.user, &given.cluster.name_servers, cli);
     EXPLANATIONS: Vec<explain::Explanation>, ON_DEMAND, "explain -- {text?}",
         |_, given| explain::fetch(given.optional("text").unwrap_or_default()).map(Report::whole);
     FOUND: Vec<find::FoundRow>, ON_DEMAND, "find -- {text}",

@@ -9,7 +9,7 @@ use super::{findings, lists};
 use crate::commands::administration::group::clients::MemberRow;
 use crate::commands::administration::group::describe::GroupOnOne;
 use crate::commands::console::data::sources::{
-    ASSIGNMENT, DEAD_LETTERS, FINDINGS, GROUP, GROUPS, MEMBERS, PROGRESS, STACKS,
+    DEAD_LETTERS, FINDINGS, GROUP, GROUPS, MEMBERS, PROGRESS, STACKS,
 };
 use crate::commands::console::scene::{Data, Scene, address};
 use crate::commands::console::ui::chart::{bar, chart};
@@ -20,10 +20,11 @@ use crate::commands::console::ui::parts::{
 };
 use crate::commands::console::ui::table::Table;
 use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
-use crate::engine::admin::groups::trouble::{Blocker, LossRow};
+use crate::engine::admin::groups::trouble::LossRow;
+use crate::engine::admin::groups::trouble::blockers::Blocker;
 use crate::engine::admin::view::ProgressRow;
 use crate::engine::protocol::bodies::policy::{KEEP_UNREAD, OwnerKind};
-use crate::engine::protocol::bodies::survey::LossCause;
+use crate::engine::protocol::bodies::survey::{LossCause, StallCause};
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
 use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::escaping::{one_line, printable};
@@ -73,7 +74,7 @@ pub fn page(s: &Scene) -> Markup {
             "members" => (member_list(s, &members)),
             "settings" => (results(s, s.say("Settings"), &settings, || setting_list(s, settings.rows()))),
             _ => {
-                (queues(s, &progress, !members.rows().is_empty()))
+                (queues(s, &progress, settings.rows()))
                 (chart(s, s.say("Lag over time"), s.say("Messages"), &[(s.say("Lag"), &format!("lag of {name}"))]))
             }
         }
@@ -133,7 +134,7 @@ fn blockers(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
     let message = |row: &Blocker| {
         html! { @if let Some(id) = &row.msg_id { a href=(message_page(&row.queue.topic, id)) { (count(row.offset.0)) } } @else { (count(row.offset.0)) } }
     };
-    let button = |Blocker { queue, offset, .. }: &Blocker| {
+    let button = |Blocker { queue, offset, cause, .. }: &Blocker| {
         let [id, offset] = [queue.queue_id.to_string(), offset.to_string()];
         let target = address(
             &s.path(),
@@ -145,7 +146,7 @@ fn blockers(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
                 ("offset", &offset),
             ],
         );
-        html! { @if s.viewer.user.may_change { a.button.small data-dialog href=(target) { (s.say("Move to the dead letters")) } } }
+        html! { @if s.viewer.user.may_change && *cause == StallCause::Listener { a.button.small data-dialog href=(target) { (s.say("Move to the dead letters")) } } }
     };
     let table = Table::new(s, rows)
         .column("Topic", |row| link("/topics", &row.queue.topic))
@@ -153,8 +154,9 @@ fn blockers(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
         .number("Message", message)
         .number("Blocked for", |row| period(s, row.blocked_ms))
         .column("Member", |row| one_line(row.client_id.as_deref().unwrap_or(DASH)).into_owned())
+        .column("Cause", |row| s.told(row.reason()))
         .column("Fix", button);
-    card(s.say("Blocked queues"), "", table.top(MOST_TROUBLES))
+    card(s.say("Queues that stand still"), "", table.top(MOST_TROUBLES))
 }
 
 fn losses(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
@@ -190,7 +192,7 @@ fn losses(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
     card(s.say("Messages that the group has not got"), button, table.top(MOST_TROUBLES))
 }
 
-fn queues(s: &Scene, progress: &Data<Vec<ProgressRow>>, is_online: bool) -> Markup {
+fn queues(s: &Scene, progress: &Data<Vec<ProgressRow>>, brokers: &[GroupOnOne]) -> Markup {
     if progress.is_not_found() {
         return card(
             s.say("Lag of each queue"),
@@ -199,9 +201,8 @@ fn queues(s: &Scene, progress: &Data<Vec<ProgressRow>>, is_online: bool) -> Mark
         );
     }
 
-    let assigned = is_online.then(|| s.ask(ASSIGNMENT));
-    let assigned = assigned.iter().flat_map(Data::rows).filter(|row| !row.state.dropped);
-    let owners: HashMap<_, _> = assigned.map(|row| (&row.queue, row.client_id.as_str())).collect();
+    let pullers = brokers.iter().flat_map(|own| &own.pullers);
+    let owners: HashMap<_, _> = pullers.map(|(queue, client)| (queue, client.as_str())).collect();
     let most = progress.rows().iter().max_by_key(|row| row.diff).map_or(0, |row| row.diff);
     // Retry queues are of interest only while they hold something.
     let rows = progress

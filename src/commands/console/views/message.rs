@@ -12,7 +12,8 @@ use crate::commands::console::ui::parts::{Tone, badge, card, facts, link, loaded
 use crate::commands::console::ui::table::Table;
 use crate::commands::messages::message::trace::StepRow;
 use crate::commands::messages::message_view::MessageView;
-use crate::engine::admin::messages::timeline::{Step, StepKind};
+use crate::engine::admin::messages::fate::StepKind;
+use crate::engine::admin::messages::timeline::Step;
 use crate::engine::admin::view::{TraceKind, TraceStatus};
 use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 use crate::engine::util::text::escaping::{one_line, printable};
@@ -146,6 +147,7 @@ fn timeline(s: &Scene, steps: &[Step]) -> Markup {
             StepKind::Retried => (Tone::Warning, s.say("Offered again").to_owned()),
             StepKind::DeadLetter => (Tone::Bad, s.say("Became a dead letter").to_owned()),
             StepKind::Consumed => (Tone::Good, s.say("Consumed it").to_owned()),
+            StepKind::Passed => (Tone::Plain, s.say("Consumed it, or filtered it out").to_owned()),
             StepKind::Filtered => (Tone::Plain, s.say("Skipped it because of its tag").to_owned()),
             StepKind::Pending => (Tone::Plain, s.say("Has not reached it").to_owned()),
             StepKind::Recalled => (Tone::Plain, s.say("Recalled before its time").to_owned()),

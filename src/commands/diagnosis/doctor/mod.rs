@@ -12,10 +12,11 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::counted;
 use crate::commands::diagnosis::doctor::seen::SeenBrokers;
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::groups::trouble::standstills::Standstills;
 use crate::engine::doctor::finding::Finding;
 use crate::engine::doctor::rule::{Rule, Severity};
 use crate::engine::doctor::rules::{self, RULES};
-use crate::engine::doctor::{Checkup, check_up};
+use crate::engine::doctor::{Checkup, Examiner, check_up};
 
 /// The rule whose findings mean neither that the cluster is well nor that it has a problem.
 pub(crate) const NOT_CHECKED: &str = "not-checked";
@@ -50,9 +51,15 @@ impl Command for Doctor {
         if self.list_rules {
             return cli.out.list(&chosen.into_iter().map(RuleRow::new).collect::<Vec<_>>());
         }
+        let no_history = Standstills::default();
+        let examiner = match cli.may_ask_members() {
+            true => Examiner::Command,
+            false => Examiner::Console(&no_history),
+        };
         let is_chosen = |code| chosen.iter().any(|rule| rule.code == code);
         let mut found =
-            fetch(cli, &|rule| rule.code == NOT_CHECKED || is_chosen(rule.code))?.examination;
+            fetch(cli, &|rule| rule.code == NOT_CHECKED || is_chosen(rule.code), examiner)?
+                .examination;
         let gap =
             found.findings.iter().find(|own| own.code == NOT_CHECKED).map(|own| own.found.clone());
         found.findings.retain(|own| is_chosen(own.code));
@@ -93,11 +100,15 @@ impl Command for Doctor {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, wanted: &dyn Fn(&Rule) -> bool) -> CommandResult<Checkup> {
+pub(crate) fn fetch(
+    cli: &Cli,
+    wanted: &dyn Fn(&Rule) -> bool,
+    examiner: Examiner<'_>,
+) -> CommandResult<Checkup> {
     let config = cli.client_config()?;
     let seen =
         SeenBrokers::of(&config.namesrv.to_string()).load().map_err(|error| error.to_string());
-    cli.block_on(async { Ok(check_up(config, wanted, seen).await?) })
+    cli.block_on(async { Ok(check_up(config, wanted, seen, examiner).await?) })
 }
 
 impl Doctor {
@@ -187,6 +198,7 @@ mod tests {
                 // Replaces placeholders such as `<topic>` by 7, which is valid both as a name and
                 // as a number.
                 let words = command.split(' ').map(|word| match word.find('<') {
+                    Some(_) if word == "<CAUSE>" => "expired".to_owned(),
                     Some(at) => format!("{}7", &word[..at]),
                     None => word.to_owned(),
                 });

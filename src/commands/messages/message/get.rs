@@ -13,6 +13,7 @@ use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::messages::message_view::MessageView;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::messages::by_id::waits_for;
+use crate::engine::admin::messages::fate::{StepKind, Verdict};
 use crate::engine::admin::view::MessageTrack;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::upper_hex;
@@ -24,7 +25,7 @@ use crate::engine::util::text::escaping::one_line;
 /// Takes the id that `rmq produce` or the log of a producer shows, or an offset id (offsetMsgId). It
 /// also finds delayed messages and half messages that consumers cannot receive yet. --topic makes
 /// the search faster. For a consumer group without members, the state follows from its committed
-/// offset.
+/// offset. PASSED means consumed or filtered: the broker does not know which filter the group had then.
 #[derive(Debug, clap::Args)]
 pub struct MessageGet {
     #[command(flatten)]
@@ -68,15 +69,13 @@ pub(crate) fn fetch(
     cli: &Cli,
     named: &Named,
     with_tracks: bool,
-) -> CommandResult<(ReceivedMessage, MessageQueue, Vec<MessageTrack>)> {
+) -> CommandResult<(ReceivedMessage, MessageQueue, Vec<Verdict>)> {
     cli.with_admin(async |admin| {
         let finder = Finder::new(&admin).await?;
         let message = finder.find(named).await?;
         let tracks = match !with_tracks || waits_for(&message).is_some() {
             true => Vec::new(),
-            false => {
-                admin.message_states(&message).await?.into_iter().map(|state| state.track).collect()
-            }
+            false => admin.message_story(&message).await?.verdicts,
         };
         let queue = finder.queue_of(&message);
         Ok((message, queue, tracks))
@@ -89,7 +88,7 @@ struct Told {
     #[serde(flatten)]
     message: MessageView,
     /// State of the message in each consumer group.
-    tracks: Vec<MessageTrack>,
+    tracks: Vec<Verdict>,
 }
 
 impl View for Told {
@@ -113,6 +112,28 @@ impl View for MessageTrack {
 
     fn name(&self) -> String {
         self.group.to_string()
+    }
+}
+
+impl View for Verdict {
+    fn columns() -> Vec<Column<Self>> {
+        fn state(verdict: &Verdict) -> &'static str {
+            match verdict.state {
+                StepKind::Passed => "PASSED",
+                StepKind::Failed => "RETRYING",
+                StepKind::DeadLetter => "DEAD_LETTER",
+                _ => verdict.track.track.name(),
+            }
+        }
+        vec![
+            Column::text("GROUP", Self::name),
+            Column::text("STATE", |verdict| state(verdict).to_owned()),
+            Column::text("REMARK", |verdict| or_dash(verdict.track.remark.as_ref())),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.track.name()
     }
 }
 

@@ -8,7 +8,8 @@ use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
-use crate::engine::admin::messages::timeline::{SentMessage, Step, StepKind};
+use crate::engine::admin::messages::fate::StepKind;
+use crate::engine::admin::messages::timeline::{SentMessage, Step};
 use crate::engine::protocol::message::received::ReceivedMessage;
 
 /// Show what happened to a message; needs no traces
@@ -42,7 +43,7 @@ pub(crate) fn fetch(cli: &Cli, message: &Named) -> Rows<Step> {
     let steps = cli.inquire(async |admin| {
         let mut steps = Vec::new();
         for message in by_id_or_key(&admin, message).await? {
-            steps.extend(admin.message_timeline(&message).await?);
+            steps.extend(admin.message_story(&message).await?.timeline());
         }
         Ok(steps)
     })?;
@@ -90,6 +91,7 @@ impl View for Step {
             StepKind::Retried => "retried",
             StepKind::DeadLetter => "dead letter",
             StepKind::Consumed => "consumed",
+            StepKind::Passed => "consumed or filtered",
             StepKind::Filtered => "filtered",
             StepKind::Pending => "not consumed yet",
             StepKind::Recalled => "recalled",

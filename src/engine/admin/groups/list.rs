@@ -1,6 +1,6 @@
 //! Lists all consumer groups with their members, their lag and their rates.
 
-use super::survey::{GroupState, MemberInfos, Survey};
+use super::survey::{GroupState, Survey};
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::admin::view::GroupRow;
 use crate::engine::admin::{Admin, for_all};
@@ -49,25 +49,17 @@ impl Admin {
         if !groups.keys().any(|group| is_user_group(group)) {
             failures.iter().for_each(|(_, failure)| self.note_gap(&failure.message));
         }
-        let rows = for_all(groups, |(group, mut state)| {
+        let rows = groups.into_iter().map(|(group, mut state)| {
             state.failure = failures.last().map(|(_, failure)| failure.clone()).or(state.failure);
-            let admin = self.clone();
-            async move {
-                let members = match state.is_on_apache && state.lag() > 0 {
-                    true => admin.member_infos(&group, &state).await,
-                    false => MemberInfos::new(),
-                };
-                (state.row(group, &members), state)
-            }
+            (state.row(group), state)
         });
-        Ok(rows.await)
+        Ok(rows.collect())
     }
 }
 
 impl GroupState {
-    pub(crate) fn row(&self, group: GroupName, members: &MemberInfos) -> GroupRow {
+    pub(crate) fn row(&self, group: GroupName) -> GroupRow {
         let online = self.online().map(|(online, _)| online);
-        let of_brokers = self.topics().fold(0.0, |sum, (_, topic)| sum + topic.finished_tps);
         GroupRow {
             group,
             members: online.map_or(0, |online| online.connection_set.len()),
@@ -78,23 +70,10 @@ impl GroupState {
                 ConsumeType::Passively => "PUSH",
             }),
             message_model: online.map(|online| online.message_model.name()),
-            consume_tps: finished_by(members).filter(|_| self.is_on_apache).unwrap_or(of_brokers),
+            consume_tps: self.topics().fold(0.0, |sum, (_, topic)| sum + topic.finished_tps),
             diff_total: self.lag(),
             behind_ms: self.queues().filter_map(|(_, queue)| queue.behind_ms).max(),
             error: self.failure.clone(),
         }
     }
-}
-
-/// The messages that `members` finish per second, if each of them tells that.
-fn finished_by(members: &MemberInfos) -> Option<f64> {
-    let rates = members.values().map(|info| {
-        info.as_ref()
-            .ok()?
-            .status_table
-            .values()
-            .map(|topic| topic.consume_ok_tps)
-            .reduce(|a, b| a + b)
-    });
-    rates.reduce(|a, b| Some(a? + b?))?
 }

@@ -3,9 +3,8 @@
 //! A broker of rmq tells everything in one answer. For Apache, the same is put together from several requests,
 //! as far as they tell it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::engine::admin::groups::lag::MissingQueues;
 use crate::engine::admin::servers::outcome::Failure;
@@ -14,6 +13,7 @@ use crate::engine::admin::traffic::TOPIC_PUT_NUMS;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result, none_on};
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
 use crate::engine::protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
 use crate::engine::protocol::bodies::stats::ConsumeStats;
@@ -22,15 +22,14 @@ use crate::engine::protocol::bodies::survey::{
 };
 use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
 use crate::engine::protocol::headers::groups::QueryConsumeTimeSpanHeader;
-use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, QueueOffset, TopicName};
+use crate::engine::protocol::names::{
+    ClientId, GroupName, MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
-
-/// Time for the running information of a member, which the broker has to request from the client.
-pub(crate) const MEMBER_PATIENCE: Duration = Duration::from_secs(2);
 
 /// What the members of a group tell about themselves.
 pub(crate) type MemberInfos = BTreeMap<ClientId, Result<ConsumerRunningInfo, Failure>>;
@@ -43,6 +42,10 @@ pub(crate) struct GroupState {
     pub(crate) is_on_apache: bool,
     /// Why queues are missing, apart from [`Survey::failures`].
     pub(crate) failure: Option<Failure>,
+    /// Empty unless the members were asked. An error is a member that did not answer in time.
+    pub(crate) answers: MemberInfos,
+    /// The members that were not asked, because that could have stalled them.
+    pub(crate) spared: Vec<ClientId>,
 }
 
 #[derive(Debug, Default)]
@@ -187,7 +190,8 @@ impl Admin {
             let (admin, address) = (self.clone(), broker.address.clone());
             async move {
                 let online = admin.group_connections_at(&group, &address).await?;
-                Ok(GroupOnBroker { online, ..admin.completed(&address, group, stats).await? })
+                let part = admin.completed(&address, group, stats).await?;
+                Ok(without_left_topics(GroupOnBroker { online, ..part }))
             }
         });
         Ok((groups.await.into_iter().collect::<Result<_>>()?, is_apache))
@@ -245,7 +249,7 @@ impl Admin {
                     in_tps: rate,
                     finished_tps: rate,
                     queues,
-                    wants_none: false,
+                    ..ConsumedTopic::default()
                 };
                 if topic.queues.iter().any(|queue| queue.lag() > 0) {
                     self.look_closer(address, &mut part, &mut topic).await?;
@@ -303,26 +307,19 @@ impl Admin {
         }
         Ok(())
     }
+}
 
-    /// Asks the online members of `group` about themselves.
-    pub(crate) async fn member_infos(&self, group: &GroupName, state: &GroupState) -> MemberInfos {
-        let Some((online, address)) = state.online() else { return MemberInfos::new() };
-        let ids: BTreeSet<ClientId> =
-            online.connection_set.iter().map(|member| member.client_id.clone()).collect_sorted();
-        let infos = for_all(ids, |client| {
-            let (admin, group, address) = (self.clone(), group.clone(), address.to_owned());
-            async move {
-                let info = admin
-                    .running_info_at(
-                        &address,
-                        &group,
-                        &client,
-                        MEMBER_PATIENCE.min(admin.timeout()),
-                    )
-                    .await;
-                (client, info.map_err(|error| Failure::from(&error)))
-            }
-        });
-        infos.await.into_iter().collect_sorted()
-    }
+/// Removes the topics whose offsets no online member moves: it broadcasts, or subscribes to others.
+fn without_left_topics(mut part: GroupOnBroker) -> GroupOnBroker {
+    let Some(online) = &part.online else { return part };
+    let subscribed = &online.subscription_table;
+    let is_consumed = |topic: &TopicName| {
+        online.message_model == MessageModel::Clustering
+            && (subscribed.is_empty()
+                || subscribed.contains_key(topic)
+                || topic.starts_with(RETRY_TOPIC_PREFIX))
+    };
+    part.topics.retain(|own| is_consumed(&own.topic));
+    part.losses.retain(|(topic, ..)| is_consumed(topic));
+    part
 }

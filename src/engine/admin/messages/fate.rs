@@ -1,79 +1,147 @@
 //! Finds out what has become of a message in each consumer group.
 
+use serde::Serialize;
+
 use super::message::takes;
 use crate::engine::admin::Admin;
 use crate::engine::admin::messages::store_host::{broker_at, resolved};
 use crate::engine::admin::view::{MessageTrack, TrackType};
-use crate::engine::client::error::{Result, none_on};
-use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, MessageModel};
-use crate::engine::protocol::bodies::survey::MessageFate;
+use crate::engine::client::error::{ClientError, Result, none_on};
+use crate::engine::protocol::bodies::groups::heartbeat::{
+    ConsumeType, MessageModel, SUBSCRIBE_ALL, tags_of,
+};
+use crate::engine::protocol::bodies::survey::{LossCause, MessageFate};
 use crate::engine::protocol::headers::own::MessageOfGroupHeader;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::GroupName;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::clock::TimestampMs;
 
-/// The state of a message in one group.
-pub(crate) struct StateInGroup {
+/// What happened to a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum StepKind {
+    /// The producer created the message.
+    Sent,
+    /// The broker held the message back until its delivery time.
+    Delayed,
+    /// The broker held the message back until the end of its transaction.
+    Prepared,
+    /// The broker stored the message in its topic.
+    Stored,
+    /// A consumer group failed to consume the message, and the broker scheduled a retry.
+    Failed,
+    /// The broker offered the message to a consumer group again.
+    Retried,
+    /// The message became a dead letter of a consumer group.
+    DeadLetter,
+    /// The consumer group has consumed the message.
+    Consumed,
+    /// The consumer group has consumed the message or skipped it because of its filter.
+    Passed,
+    /// The consumer group has skipped the message because of its tag.
+    Filtered,
+    /// The consumer group has not consumed the message yet.
+    Pending,
+    /// The producer or an operator took the message back before its delivery time.
+    Recalled,
+    /// An operator has moved the consumer group past the message.
+    Skipped,
+    /// The message is in a queue that consumers do not read.
+    Stranded,
+    /// Each member of the consumer group gets the message, and keeps its progress to itself.
+    Broadcast,
+    /// The state in the consumer group is not known.
+    Unknown,
+}
+
+/// What is known about a message in one consumer group.
+#[derive(Serialize, schemars::JsonSchema)]
+pub(crate) struct Verdict {
+    #[serde(flatten)]
     pub(crate) track: MessageTrack,
-    pub(crate) is_broadcast: bool,
-    pub(crate) fate: MessageFate,
+    /// State of the message, as in `rmq message timeline`. It tells `passed` from `consumed`; `track` cannot.
+    pub(crate) state: StepKind,
+    /// Recent repeated deliveries of which the broker has stored no copy, with the number of earlier ones.
+    #[serde(skip)]
+    pub(super) retries: Vec<(TimestampMs, i32)>,
+}
+
+impl Verdict {
+    pub(super) fn new(group: &GroupName, state: StepKind, remark: Option<String>) -> Self {
+        let track = match state {
+            StepKind::Consumed | StepKind::Passed => TrackType::Consumed,
+            StepKind::Filtered => TrackType::ConsumedButFiltered,
+            StepKind::Pending | StepKind::Failed => TrackType::NotConsumedYet,
+            _ => TrackType::Unknown,
+        };
+        Self {
+            track: MessageTrack { group: group.clone(), track, remark },
+            state,
+            retries: Vec::new(),
+        }
+    }
+}
+
+/// The state of a message with `tag` in a group that does not broadcast.
+fn state_of(fate: &MessageFate, tag: Option<&str>) -> StepKind {
+    let selects = |tags: &str| tags == SUBSCRIBE_ALL || tags_of(tags).any(|own| Some(own) == tag);
+    match (fate.loss, fate.finished, fate.read_with.as_deref()) {
+        (Some(LossCause::Skipped), ..) => StepKind::Skipped,
+        (Some(LossCause::Stranded), ..) => StepKind::Stranded,
+        (Some(_), ..) | (None, None, _) => StepKind::Unknown,
+        (None, Some(false), _) => StepKind::Pending,
+        // The filter that the group has today says nothing about the time when it passed the message.
+        (None, Some(true), None) => StepKind::Passed,
+        (None, Some(true), Some(tags)) if selects(tags) => StepKind::Consumed,
+        (None, Some(true), Some(_)) => StepKind::Filtered,
+    }
 }
 
 impl Admin {
-    /// Unlike [`Admin::message_tracks`], also judges groups that are offline or that pull, and calls no message
-    /// consumed that a group has only passed.
-    pub(crate) async fn message_states(
-        &self,
-        message: &ReceivedMessage,
-    ) -> Result<Vec<StateInGroup>> {
-        let mut states = Vec::new();
+    /// The state of this one copy of a message in each group that consumes its topic.
+    pub(super) async fn verdicts_on_copy(&self, message: &ReceivedMessage) -> Result<Vec<Verdict>> {
+        let mut verdicts = Vec::new();
         for group in self.groups_of(&message.topic).await? {
-            states.push(self.state_in(&group, message).await.unwrap_or_else(|error| {
-                let track = MessageTrack {
-                    group,
-                    track: TrackType::Unknown,
-                    remark: Some(error.to_string()),
-                };
-                StateInGroup { track, is_broadcast: false, fate: MessageFate::default() }
-            }));
+            let unknown = |error: ClientError| {
+                Verdict::new(&group, StepKind::Unknown, Some(error.to_string()))
+            };
+            verdicts.push(self.verdict_in(&group, message).await.unwrap_or_else(unknown));
         }
-        Ok(states)
+        Ok(verdicts)
     }
 
-    async fn state_in(&self, group: &GroupName, message: &ReceivedMessage) -> Result<StateInGroup> {
-        let (online, fate) =
-            (self.group_connections(group).await?, self.fate_in(group, message).await?);
-        let is_broadcast = online
-            .as_ref()
-            .is_some_and(|online| online.message_model == MessageModel::Broadcasting);
-        let subscription =
-            online.as_ref().and_then(|online| online.subscription_table.get(&message.topic));
-        let is_rejected = subscription.is_some_and(|own| !takes(&own.tags_set, message.tags()));
-        let basis = match online.map(|online| online.consume_type) {
-            None => Some("offline; by its committed offset".to_owned()),
-            Some(ConsumeType::Actively) => Some("by its committed offset".to_owned()),
-            Some(ConsumeType::Passively) => None,
-        };
-        let (track, remark) = match (fate.loss, fate.finished) {
-            _ if is_broadcast => (
-                TrackType::Unknown,
-                Some("broadcast; each member keeps its own offsets".to_owned()),
-            ),
-            (Some(cause), _) => {
-                (TrackType::Unknown, Some(format!("not delivered: {}", cause.name())))
+    async fn verdict_in(&self, group: &GroupName, message: &ReceivedMessage) -> Result<Verdict> {
+        let online = self.group_connections(group).await?;
+        let fate = self.fate_in(group, message).await?;
+        let state = match &online {
+            Some(online) if online.message_model == MessageModel::Broadcasting => {
+                StepKind::Broadcast
             }
-            (_, Some(true)) if is_rejected => (TrackType::ConsumedButFiltered, basis),
-            (_, Some(true)) => (TrackType::Consumed, basis),
-            (_, Some(false)) => (TrackType::NotConsumedYet, basis),
-            (_, None) => (TrackType::Unknown, None),
+            _ => state_of(&fate, message.tags()),
         };
-        Ok(StateInGroup {
-            track: MessageTrack { group: group.clone(), track, remark },
-            is_broadcast,
-            fate,
-        })
+        let remark = match (state, fate.loss, online.as_ref().map(|online| online.consume_type)) {
+            (StepKind::Broadcast, ..) => {
+                Some("broadcast; each member keeps its own offsets".to_owned())
+            }
+            (_, Some(cause), _) => Some(format!("not delivered: {}", cause.name())),
+            (StepKind::Passed, ..) => Some("consumed or filtered".to_owned()),
+            (StepKind::Unknown, ..) | (.., Some(ConsumeType::Passively)) => None,
+            (.., Some(ConsumeType::Actively)) => Some("by its committed offset".to_owned()),
+            (.., None) => Some("offline; by its committed offset".to_owned()),
+        };
+        let mut verdict = Verdict { retries: fate.retries, ..Verdict::new(group, state, remark) };
+        // Apache's names follow the filter of today.
+        let subscription =
+            online.as_ref().and_then(|own| own.subscription_table.get(&message.topic));
+        if state == StepKind::Passed
+            && subscription.is_some_and(|own| !takes(&own.tags_set, message.tags()))
+        {
+            verdict.track.track = TrackType::ConsumedButFiltered;
+        }
+        Ok(verdict)
     }
 
     async fn fate_in(&self, group: &GroupName, message: &ReceivedMessage) -> Result<MessageFate> {

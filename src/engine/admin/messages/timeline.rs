@@ -5,12 +5,10 @@ use serde::Serialize;
 use super::by_id::is_expected;
 use super::by_id::waits_for;
 use crate::engine::admin::Admin;
-use crate::engine::admin::messages::fate::StateInGroup;
+use crate::engine::admin::messages::fate::{StepKind, Verdict};
 use crate::engine::admin::messages::message::KeyQuery;
 use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::admin::view::{MessageTrack, TrackType};
 use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::survey::LossCause;
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
@@ -20,42 +18,6 @@ use crate::engine::protocol::names::{
 };
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
-
-/// What happened to a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) enum StepKind {
-    /// The producer created the message.
-    Sent,
-    /// The broker held the message back until its delivery time.
-    Delayed,
-    /// The broker held the message back until the end of its transaction.
-    Prepared,
-    /// The broker stored the message in its topic.
-    Stored,
-    /// A consumer group failed to consume the message, and the broker scheduled a retry.
-    Failed,
-    /// The broker offered the message to a consumer group again.
-    Retried,
-    /// The message became a dead letter of a consumer group.
-    DeadLetter,
-    /// The consumer group has consumed the message.
-    Consumed,
-    /// The consumer group has skipped the message because of its tag.
-    Filtered,
-    /// The consumer group has not consumed the message yet.
-    Pending,
-    /// The producer or an operator took the message back before its delivery time.
-    Recalled,
-    /// An operator has moved the consumer group past the message.
-    Skipped,
-    /// The message is in a queue that consumers do not read.
-    Stranded,
-    /// Each member of the consumer group gets the message, and keeps its progress to itself.
-    Broadcast,
-    /// The state in the consumer group is not known.
-    Unknown,
-}
 
 /// A step of a message, or its state in a consumer group.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
@@ -115,36 +77,42 @@ impl Step {
     }
 
     /// The deliveries that the broker has repeated without storing a copy.
-    fn repeats(state: &StateInGroup) -> impl Iterator<Item = Self> {
-        state.fate.retries.iter().map(|(time, attempts)| Self {
+    fn repeats(verdict: &Verdict) -> impl Iterator<Item = Self> {
+        verdict.retries.iter().map(|(time, attempts)| Self {
             step: StepKind::Retried,
             time: Some(*time),
-            group: Some(state.track.group.clone()),
+            group: Some(verdict.track.group.clone()),
             attempts: Some(*attempts),
             host: None,
             message: None,
         })
     }
 
-    fn state(state: StateInGroup) -> Self {
-        let MessageTrack { group, track, .. } = state.track;
-        let step = match track {
-            _ if state.is_broadcast => StepKind::Broadcast,
-            _ if state.fate.loss == Some(LossCause::Skipped) => StepKind::Skipped,
-            _ if state.fate.loss == Some(LossCause::Stranded) => StepKind::Stranded,
-            TrackType::Consumed => StepKind::Consumed,
-            TrackType::ConsumedButFiltered => StepKind::Filtered,
-            TrackType::NotConsumedYet => StepKind::Pending,
-            TrackType::Pull | TrackType::NotOnline | TrackType::Unknown => StepKind::Unknown,
-        };
-        Self { step, time: None, group: Some(group), attempts: None, host: None, message: None }
+    fn state(Verdict { track, state, .. }: Verdict) -> Self {
+        let group = Some(track.group);
+        Self { step: state, time: None, group, attempts: None, host: None, message: None }
+    }
+}
+
+/// All that is known about a message. Copies in topics that the account may not read are missing.
+pub(crate) struct Story {
+    /// In the order of time.
+    steps: Vec<Step>,
+    /// The state in each consumer group.
+    pub(crate) verdicts: Vec<Verdict>,
+}
+
+impl Story {
+    /// The steps, followed by the states that they do not show already.
+    pub(crate) fn timeline(self) -> Vec<Step> {
+        let is_news = |own: &Verdict| !matches!(own.state, StepKind::Failed | StepKind::DeadLetter);
+        let states = self.verdicts.into_iter().filter(is_news).map(Step::state);
+        self.steps.into_iter().chain(states).collect()
     }
 }
 
 impl Admin {
-    /// Returns the steps of `message` in the order of time, followed by its state in each consumer
-    /// group for which no retry is scheduled. Copies in topics that the account may not read are missing.
-    pub(crate) async fn message_timeline(&self, message: &ReceivedMessage) -> Result<Vec<Step>> {
+    pub(crate) async fn message_story(&self, message: &ReceivedMessage) -> Result<Story> {
         let id = message.message_id();
         let topic = message.property(property::RETRY_TOPIC).or(waits_for(message));
         let topic = TopicName::from(topic.unwrap_or(&message.topic));
@@ -152,16 +120,19 @@ impl Admin {
             true => Some(message.clone()),
             false => self.copies_in(vec![topic.clone()], &id).await.into_iter().next(),
         };
-        let mut states = match &original {
-            Some(original) => self.message_states(original).await?,
+        let mut verdicts = match &original {
+            Some(original) => self.verdicts_on_copy(original).await?,
             None => Vec::new(),
         };
         // Tools keep offsets in dead-letter topics, without consuming them.
-        states.retain(|state| is_user_group(&state.track.group));
+        verdicts.retain(|verdict| is_user_group(&verdict.track.group));
         let step_of = |copy: &ReceivedMessage| Step::of(copy, &topic);
-        let own = step_of(message).group;
-        let groups = states.iter().map(|state| &state.track.group).chain(&own);
-        let topics = groups.flat_map(|group| {
+        if let Some(own) = step_of(message).group
+            && verdicts.iter().all(|verdict| verdict.track.group != own)
+        {
+            verdicts.push(Verdict::new(&own, StepKind::Unknown, None));
+        }
+        let topics = verdicts.iter().map(|verdict| &verdict.track.group).flat_map(|group| {
             [retry_topic(group), dead_letter_topic(group)]
                 .into_iter()
                 .chain(pop_retry_topics(group, &topic).map(TopicName::from))
@@ -172,39 +143,46 @@ impl Admin {
             copies.extend(self.recalls_of(&id).await);
         }
         let first = original.as_ref().unwrap_or(message);
-        let (time, host) = (Some(first.born_timestamp), Some(first.born_host.to_string()));
         let tag = first.tags().map(str::to_owned);
-        let sent = Some(SentMessage { msg_id: id, topic: topic.clone(), tag });
         let mut steps = vec![Step {
             step: StepKind::Sent,
-            time,
+            time: Some(first.born_timestamp),
             group: None,
             attempts: None,
-            host,
-            message: sent,
+            host: Some(first.born_host.to_string()),
+            message: Some(SentMessage { msg_id: id, topic: topic.clone(), tag }),
         }];
         copies.extend(original.into_iter().chain([message.clone()]));
         copies.order_by_key(|copy| (copy.store_timestamp, copy.store_host, copy.physical_offset));
         copies.dedup_by_key(|copy| (copy.store_host, copy.physical_offset));
         steps.extend(copies.iter().map(step_of));
-        steps.extend(states.iter().flat_map(Step::repeats));
+        steps.extend(verdicts.iter().flat_map(Step::repeats));
         steps[1..].order_by_key(|step| step.time);
-        for state in states {
+        for verdict in &mut verdicts {
             // After a failure, the offset of a group is past the message too. Its last copy decides.
-            let is_own =
-                |copy: &&ReceivedMessage| step_of(copy).group.as_ref() == Some(&state.track.group);
-            match copies.iter().rfind(is_own) {
-                None => steps.push(Step::state(state)),
-                Some(copy) if step_of(copy).step == StepKind::Retried => {
-                    let states = self.message_states(copy).await?.into_iter();
-                    steps.extend(
-                        states.filter(|own| own.track.group == state.track.group).map(Step::state),
-                    );
-                }
-                Some(_) => {}
+            let group = verdict.track.group.clone();
+            if let Some(copy) =
+                copies.iter().rfind(|copy| step_of(copy).group.as_ref() == Some(&group))
+            {
+                *verdict = self.verdict_after_failure(&group, copy, step_of(copy).step).await?;
             }
         }
-        Ok(steps)
+        Ok(Story { steps, verdicts })
+    }
+
+    /// The state in `group` of a message whose last `copy` for this group proves `step`.
+    async fn verdict_after_failure(
+        &self,
+        group: &GroupName,
+        copy: &ReceivedMessage,
+        step: StepKind,
+    ) -> Result<Verdict> {
+        if step != StepKind::Retried {
+            return Ok(Verdict::new(group, step, None));
+        }
+        let mut verdicts = self.verdicts_on_copy(copy).await?.into_iter();
+        let own = verdicts.find(|verdict| verdict.track.group == *group);
+        Ok(own.unwrap_or_else(|| Verdict::new(group, StepKind::Pending, None)))
     }
 
     async fn copies_in(&self, topics: Vec<TopicName>, id: &str) -> Vec<ReceivedMessage> {

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::engine::admin::servers::Target;
 use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::admin::view::{TopicCreated, TopicDeleted};
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::bodies::policy::is_set_by_broker;
 use crate::engine::protocol::bodies::topic_config::{
     PERM_READ, PERM_WRITE, TopicConfig, TopicFilterType,
 };
@@ -127,6 +128,21 @@ impl Admin {
             }
         });
         self.topic_created(spec, outcomes.await.concat()).await
+    }
+
+    /// Creates a topic on `master` with all settings of `source`, which is its copy on another broker.
+    pub(crate) async fn topic_copy(
+        &self,
+        source: &TopicConfig,
+        master: &BrokerAt,
+    ) -> Result<TopicCreated> {
+        let settings = source.attributes.iter().filter(|(name, _)| !is_set_by_broker(name));
+        let changes = Vec::from_iter(settings.map(|(name, value)| format!("+{name}={value}")));
+        let attributes = (!changes.is_empty()).then(|| changes.join(","));
+        let spec = TopicSpec { attributes, ..TopicSpec::of(source) };
+        let request =
+            Request::new(RequestCode::UpdateAndCreateTopic, &spec.header(source.topic_filter_type));
+        self.topic_created(&spec, self.on_each(std::slice::from_ref(master), request).await).await
     }
 
     /// Creates or changes the topics in `list`, a JSON array of their settings, on the masters of

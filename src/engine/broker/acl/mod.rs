@@ -116,6 +116,9 @@ pub struct Acl {
     changed: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
+pub(super) const NO_SUPER_USER: &str =
+    "ACL 2.0 is enabled, but there is no super user; set initAuthenticationUser";
+
 impl Acl {
     /// Reads the files in `home`. If there are no files, there are no accounts.
     pub fn open(home: &Path) -> Result<Self, AclError> {
@@ -134,14 +137,8 @@ impl Acl {
         users: Option<&Arc<Users>>,
     ) -> Result<Option<Self>, AclError> {
         let Some(guard) = Guard::of(config, users)? else { return Ok(accounts) };
-        if accounts.is_some() {
-            tracing::warn!(
-                "aclEnable=true: accounts and white lists count beside the users of ACL 2.0"
-            );
-        } else if guard.own_credentials().is_none() {
-            tracing::warn!(
-                "ACL 2.0 is enabled, but there is no super user; set initAuthenticationUser"
-            );
+        if accounts.is_none() && guard.own_credentials().is_none() {
+            tracing::warn!("{NO_SUPER_USER}");
         }
         let accounts = accounts.unwrap_or_else(|| Self::with_rules(None, Rules::default()));
         Ok(Some(Self { guard: Some(guard), ..accounts }))

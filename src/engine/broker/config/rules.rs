@@ -234,7 +234,13 @@ impl BrokerConfig {
         self.max_message_size.min((MAX_FRAME_LEN - ROOM_FOR_REST) as i32)
     }
 
-    pub(crate) fn warn_of_long_bodies(&self) {
+    /// Logs a warning for each setting that works otherwise than it reads.
+    pub(crate) fn warn_of_settings(&self) {
+        if self.acl_enable && self.checks_users() {
+            tracing::warn!(
+                "aclEnable=true: accounts and white lists count beside the users of ACL 2.0"
+            );
+        }
         if self.longest_body() < self.max_message_size {
             tracing::warn!(target: INPUT_LOG, "maxMessageSize counts as {}: consumers cannot read longer messages", self.longest_body());
         }

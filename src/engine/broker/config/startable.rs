@@ -10,9 +10,10 @@ use super::added::AddedKeys;
 use super::start_error::{
     CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, check_port,
 };
-use crate::engine::broker::acl::{Acl, Users, initial_users};
+use crate::engine::broker::acl::{Acl, NO_SUPER_USER, Users, initial_users};
 use crate::engine::broker::parts::catalog::table_file::TableFile;
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
+use crate::engine::store::was_served;
 
 /// Checks whether a broker could start with `config`, except for the store and the tables. Blocks.
 pub fn check(config: &BrokerConfig) -> Result<(), StartError> {
@@ -26,13 +27,17 @@ pub(crate) fn check_files(config: &BrokerConfig) -> Result<(), StartError> {
     if config.acl_enable {
         Acl::open(Path::new(config.rocketmq_home.as_deref().ok_or(StartError::NoHome)?))?;
     }
-    initial_users(config)?;
+    let has_no_user = initial_users(config)?.is_some_and(|users| users.is_empty());
+    // A store that has been used can have users of its own.
+    if has_no_user && config.checks_users() && !config.acl_enable && !was_served(config.root()) {
+        tracing::warn!("{NO_SUPER_USER}");
+    }
     let tls = config.tls.clone().with_file()?;
     if config.use_tls || tls.is_client() {
         ClientTls::open(&tls)?;
     }
     ServerTls::open(tls)?;
-    config.warn_of_long_bodies();
+    config.warn_of_settings();
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::Expression;
 use super::filters::Filters;
 use super::subscription::Subscription;
-use crate::engine::protocol::bodies::groups::heartbeat::tags_of;
+use crate::engine::protocol::bodies::groups::heartbeat::{SUBSCRIBE_ALL, tags_of};
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
@@ -58,6 +58,15 @@ impl MessageFilter {
         !data.is_tag()
             || self.subscription.wants_all()
             || tags_of(&data.sub_string).any(|wanted| Some(wanted) == tag)
+    }
+
+    /// The tag expression, if it alone decides which messages are selected.
+    pub(in crate::engine::broker) fn tags(&self) -> Option<&str> {
+        match &*self.subscription {
+            _ if self.needs_record() => None,
+            subscription if subscription.wants_all() => Some(SUBSCRIBE_ALL),
+            Subscription { data, .. } => data.is_tag().then_some(&data.sub_string),
+        }
     }
 
     /// Whether the record must be checked too.

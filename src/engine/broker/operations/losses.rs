@@ -8,9 +8,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::lifecycle::loss_notes;
 use crate::engine::broker::operations::policies::keeping::{kept_topics, readers_of};
-use crate::engine::broker::operations::progress::{
-    has_unsubscribed, is_of_users, oldest_unfinished,
-};
+use crate::engine::broker::operations::progress::{is_of_users, oldest_unfinished};
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::broker::parts::pop::cursor::Cursor;
 use crate::engine::protocol::bodies::policy::retention_of;
@@ -101,8 +99,7 @@ impl<'b> Bookkeeper<'b> {
             Some(cursor) => cursor.unfinished_in(part),
             None => part.end.since(part.start),
         };
-        let acknowledged =
-            cause.is_asked_for() || has_unsubscribed(&broker.consumers, group, topic);
+        let acknowledged = cause.is_asked_for() || broker.consumers.has_left(group, topic);
         let loss = Loss { cause, offsets, messages: 0, time: broker.store.now(), acknowledged };
         let messages = broker.offsets.losses.add(place, &loss, unfinished);
         if messages > 0 {

@@ -228,7 +228,7 @@ impl Broker {
         config.tls = config.tls.clone().with_file()?;
         config.use_tls |= config.tls.is_client();
         let tls = ServerTls::open(config.tls.clone())?;
-        config.warn_of_long_bodies();
+        config.warn_of_settings();
         let long_polls = Arc::new(LongPolls::default());
         let (wakeups, woken) = Wakeups::new(long_polls.clone());
         let group = config.group_member().ok().flatten();
@@ -259,14 +259,8 @@ impl Broker {
         let users = Users::open(&config)?;
         let acl = access_control(&config, &live_config.added(), users.as_ref())?;
         let tls = if config.use_tls { Some(ClientTls::open(&config.tls)?) } else { None };
-        let table_error = |file| table_error(&config, file);
         let (wake, owner) = (Wake::default(), Arc::<OnceLock<Weak<Self>>>::default());
-        let topics = Topics::open(&config, wake.clone()).map_err(table_error("topics.json"))?;
-        let groups = Groups::open(&config).map_err(table_error("subscriptionGroup.json"))?;
-        let offsets = Offsets::open(&config).map_err(table_error("consumerOffset.json"))?;
-        let filters = Filters::open(&config, TimestampMs::now())
-            .map_err(table_error("consumerFilter.json"))?;
-        let delay = Arc::new(Delay::open(&config).map_err(table_error("delayOffset.json"))?);
+        let Tables { topics, groups, offsets, filters, delay } = Tables::open(&config, &wake)?;
         let (new_topics, stats) = (Arc::<NewTopics>::default(), Arc::new(Stats::new()));
         let (timers, pops) = (Arc::<Timers>::default(), Arc::new(Pops::new(disk.clone())));
         let listener = Listener {
@@ -299,6 +293,7 @@ impl Broker {
             store,
             stats,
             paces: Paces::default(),
+            console: OnceLock::new(),
             limiters: Limiters::default(),
             audit: Audit::new(config.root()),
             tls: server_tls,
@@ -507,6 +502,29 @@ impl Broker {
             tracing::error!(%error, "the store did not close well");
         }
         closed.is_ok()
+    }
+}
+
+/// The state that a broker keeps in JSON files.
+struct Tables {
+    topics: Topics,
+    groups: Groups,
+    offsets: Offsets,
+    filters: Filters,
+    delay: Arc<Delay>,
+}
+
+impl Tables {
+    fn open(config: &BrokerConfig, wake: &Wake) -> Result<Self, StartError> {
+        let error_in = |file| table_error(config, file);
+        Ok(Self {
+            topics: Topics::open(config, wake.clone()).map_err(error_in("topics.json"))?,
+            groups: Groups::open(config).map_err(error_in("subscriptionGroup.json"))?,
+            offsets: Offsets::open(config).map_err(error_in("consumerOffset.json"))?,
+            filters: Filters::open(config, TimestampMs::now())
+                .map_err(error_in("consumerFilter.json"))?,
+            delay: Arc::new(Delay::open(config).map_err(error_in("delayOffset.json"))?),
+        })
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Instant;
 use parking_lot::{Mutex, RwLock};
 
 use super::counter::{Count, Counter, Measure, Period};
+use super::reads::{LastPull, QueueReads};
 use crate::engine::protocol::bodies::stats::BrokerStatsData;
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 use crate::engine::util::monitor::histogram::Histogram;
@@ -26,8 +27,6 @@ struct WithQueues {
     queues: BTreeMap<QueueId, Counter>,
     /// Of stored messages: their sizes.
     sizes: Histogram,
-    /// Of pulled messages: where the next pull of each queue begins.
-    next: BTreeMap<QueueId, QueueOffset>,
 }
 
 impl WithQueues {
@@ -57,28 +56,46 @@ pub struct TopicCounters {
     stored: ByTopic<WithQueues>,
     handed_out: ByGroup<WithQueues>,
     sent_back: ByGroup<Counter>,
+    reads: ByGroup<BTreeMap<QueueId, QueueReads>>,
 }
 
 impl TopicCounters {
-    /// Notes that a member of `group` has pulled a queue up to `next`.
-    pub(in crate::engine::broker) fn pulled(
+    /// Changes the record of how `group` has read a queue.
+    pub(in crate::engine::broker) fn update_reads(
         &self,
         group: &str,
         topic: &str,
         queue: QueueId,
-        next: QueueOffset,
+        change: impl FnOnce(&mut QueueReads),
     ) {
-        of_group(&self.handed_out, group, topic).lock().next.insert(queue, next);
+        change(of_group(&self.reads, group, topic).lock().entry(queue).or_default());
     }
 
-    /// Where the last pull that has found messages has ended.
-    pub(in crate::engine::broker) fn pulled_to(
+    pub(in crate::engine::broker) fn last_pull(
         &self,
         group: &str,
         topic: &str,
         queue: QueueId,
-    ) -> Option<QueueOffset> {
-        found(&self.handed_out, group, topic)?.lock().next.get(&queue).copied()
+    ) -> Option<LastPull> {
+        found(&self.reads, group, topic)?.lock().get(&queue)?.last_pull
+    }
+
+    /// The tag expression with which `group` has read past `offset`, if it is known.
+    pub(in crate::engine::broker) fn read_with(
+        &self,
+        group: &str,
+        topic: &str,
+        queue: QueueId,
+        offset: QueueOffset,
+    ) -> Option<String> {
+        found(&self.reads, group, topic)?.lock().get(&queue)?.tags_at(offset).map(str::to_owned)
+    }
+
+    /// Forgets with which filters `group` has read `topic`.
+    pub(in crate::engine::broker) fn forget_filters(&self, group: &str, topic: &str) {
+        if let Some(queues) = found(&self.reads, group, topic) {
+            queues.lock().values_mut().for_each(QueueReads::forget_filters);
+        }
     }
 
     /// The sizes of the stored messages of each topic.
@@ -190,12 +207,14 @@ impl TopicCounters {
         self.stored.write().remove(topic);
         self.handed_out.write().remove(topic);
         self.sent_back.write().remove(topic);
+        self.reads.write().remove(topic);
     }
 
     /// Removes the counters of a deleted group.
     pub fn forget_group(&self, group: &str) {
         self.handed_out.write().values_mut().for_each(|groups| drop(groups.remove(group)));
         self.sent_back.write().values_mut().for_each(|groups| drop(groups.remove(group)));
+        self.reads.write().values_mut().for_each(|groups| drop(groups.remove(group)));
     }
 }
 

@@ -11,6 +11,7 @@ pub mod counter;
 pub(super) mod events;
 pub mod latency;
 pub(super) mod paces;
+pub(super) mod reads;
 pub(super) mod requests;
 
 use std::sync::Arc;

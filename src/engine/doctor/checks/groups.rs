@@ -1,20 +1,20 @@
-//! Checks whether consumer groups consume their messages, and whether all members of a group have
-//! the same subscriptions and client version.
+//! Checks whether consumer groups are online and keep up, and what their members report.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::{listed, span};
-use crate::engine::admin::groups::members::{Trouble, troubles};
+use super::{NOTABLE_AGE_MS, group_hit, listed, queue_name, span};
+use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::doctor::facts::{Facts, Further, Group};
 use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::groups::heartbeat::{MessageModel, SubscriptionData};
-use crate::engine::protocol::bodies::groups::running_info::{ConsumerRunningInfo, property};
-use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
-use crate::engine::protocol::names::{ClientId, MessageQueue, RETRY_TOPIC_PREFIX};
+use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, SUBSCRIBE_ALL};
+use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use crate::engine::protocol::names::{ClientId, MessageQueue};
 use crate::engine::protocol::version::version_name;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
+/// The time that the rates of brokers cover.
+const RATE_WINDOW_MS: i64 = 60_000;
+/// Without a history, a group falls behind if messages arrive faster by this factor than they are delivered.
+const SURPLUS: f64 = 1.1;
 /// Number of unconsumed messages at which a client stops pulling a queue (`pullThresholdForQueue`).
 const FULL: i32 = 1000;
 
@@ -34,7 +34,7 @@ impl Group {
     }
 
     fn hit(&self, severity: Severity, found: impl Into<String>) -> Hit {
-        Hit::new(severity, &self.group, found).with("GROUP", &self.group)
+        group_hit(severity, &self.group, found)
     }
 }
 
@@ -60,116 +60,47 @@ pub(in crate::engine::doctor) fn misses_nothing(code: &str, hit: &Hit, further: 
     code == "group-offline" && lagging.peek().is_some() && lagging.all(|topic| topic.wants_none)
 }
 
-pub(in crate::engine::doctor) fn subscriptions_differ(facts: &Facts) -> Vec<Hit> {
-    facts.groups.iter().filter_map(subscriptions_of).collect()
-}
-
-/// Finds members of a group with different subscriptions. Ignores pull consumers, which choose
-/// their queues themselves.
-fn subscriptions_of(group: &Group) -> Option<Hit> {
-    let is_push = |info: &ConsumerRunningInfo| {
-        info.properties.get(property::CONSUME_TYPE).is_some_and(|kind| kind == "CONSUME_PASSIVELY")
-            || shares_queues(info)
-    };
-    let mut kinds: BTreeMap<BTreeSet<String>, Vec<&ClientId>> = BTreeMap::new();
-    for (client, info) in group.told().filter(|(_, info)| is_push(info)) {
-        let own = info.subscription_set.iter();
-        let own = own.filter(|wanted| !wanted.topic.starts_with(RETRY_TOPIC_PREFIX)).map(wanted);
-        kinds.entry(own.collect()).or_default().push(client);
-    }
-    if kinds.len() < 2 {
-        return None;
-    }
-    let parts: Vec<String> = kinds
-        .iter()
-        .map(|(topics, clients)| {
-            let topics: Vec<String> = topics.iter().cloned().collect();
-            let clients: Vec<String> = clients.iter().map(ToString::to_string).collect();
-            format!("{} ({})", listed(&topics), listed(&clients))
-        })
-        .collect();
-    Some(group.hit(Severity::Error, parts.join("; ")))
-}
-
-fn shares_queues(info: &ConsumerRunningInfo) -> bool {
-    info.properties.contains_key(property::SHARES_QUEUES)
-}
-
-/// Describes a subscription. The order of the tags does not matter.
-fn wanted(data: &SubscriptionData) -> String {
-    if !data.is_tag() {
-        return format!("{} with `{}`", data.topic, data.sub_string);
-    }
-    let mut tags: Vec<&str> = data.sub_string.split("||").map(str::trim).collect();
-    tags.order();
-    match tags.as_slice() {
-        [] | ["" | "*"] => data.topic.to_string(),
-        tags => format!("{} with tag {}", data.topic, tags.join(" || ")),
-    }
-}
-
-pub(in crate::engine::doctor) fn unowned(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn falling_behind(_: &Facts, further: &Further) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for group in &facts.groups {
-        let Some(online) = &group.online else { continue };
-        // A member that does not answer may own any queue, and broadcasting members own all queues.
-        let all_told = !group.members.is_empty() && group.members.values().all(Result::is_ok);
-        if !all_told
-            || group.told().any(|(_, info)| shares_queues(info))
-            || online.message_model == MessageModel::Broadcasting
-        {
-            continue;
-        }
-        let owned: BTreeSet<&MessageQueue> =
-            group.told().flat_map(|(_, info)| info.mq_table.keys()).collect_sorted();
-        let is_wanted = |queue: &MessageQueue| online.subscription_table.contains_key(&queue.topic);
-        let is_popped = |queue: &MessageQueue| {
-            owned.contains(&MessageQueue { queue_id: ALL_QUEUES, ..queue.clone() })
-        };
-        let unowned: Vec<String> = group
-            .backlog()
-            .filter(|(queue, _)| is_wanted(queue) && !owned.contains(queue) && !is_popped(queue))
-            .map(|(queue, lag)| {
-                format!("{} {}:{} ({lag})", queue.topic, queue.broker_name, queue.queue_id)
-            })
-            .collect();
-        if !unowned.is_empty() {
-            let found = format!("queues without a member, with their lag: {}", listed(&unowned));
-            hits.push(group.hit(Severity::Warning, found));
-        }
+    for (group, state) in &further.groups {
+        let age_ms = state.queues().filter_map(|(_, queue)| queue.behind_ms).max().unwrap_or(0);
+        let growth = measured_growth(state).or_else(|| estimated_growth(state, age_ms));
+        let Some(growth) = growth else { continue };
+        let found = format!(
+            "the lag has grown by {growth} messages in the last minute, to {}; the oldest is {} old",
+            state.lag(),
+            span(age_ms)
+        );
+        // An operator has asked for that.
+        let is_limited =
+            state.parts.iter().flat_map(|(_, part)| &part.limits).any(|own| own.reached);
+        hits.push(group_hit(
+            if is_limited { Severity::Note } else { Severity::Warning },
+            group,
+            found,
+        ));
     }
     hits
 }
 
-pub(in crate::engine::doctor) fn blocked(facts: &Facts) -> Vec<Hit> {
-    let now = TimestampMs::now();
-    let mut hits = Vec::new();
-    for group in &facts.groups {
-        for (client, info) in group.told() {
-            for (queue, trouble) in troubles(info, now) {
-                let place = format!("{} {}:{}", queue.topic, queue.broker_name, queue.queue_id);
-                let (severity, found) = match trouble {
-                    // The progress on the broker shows that more exactly.
-                    Trouble::Blocked(_) if group.queues.contains_key(queue) => continue,
-                    Trouble::Blocked(ms) => {
-                        let what = format!("no message of {place} was consumed for {}", span(ms));
-                        (Severity::Error, what)
-                    }
-                    Trouble::NotLocked(ms) => {
-                        let what = format!("{place} has not been locked for {}", span(ms));
-                        (Severity::Warning, what)
-                    }
-                    Trouble::NotUnlocked(times) => (
-                        Severity::Warning,
-                        format!("{place} could not be unlocked in {times} attempts"),
-                    ),
-                };
-                let hit = group.hit(severity, format!("{client}: {found}"));
-                hits.push(hit.with("CLIENT", client));
-            }
-        }
-    }
-    hits
+/// The growth of the lag that brokers of rmq have measured, in the topics that have old messages.
+fn measured_growth(state: &GroupState) -> Option<i64> {
+    let topics = state.topics().map(|(_, topic)| topic);
+    let behind =
+        topics.filter(|own| own.queues.iter().any(|own| own.behind_ms >= Some(NOTABLE_AGE_MS)));
+    behind.filter_map(|topic| topic.lag_growth).reduce(i64::saturating_add)
+}
+
+/// The growth of the lag according to the rates of Apache's brokers.
+fn estimated_growth(state: &GroupState, age_ms: i64) -> Option<i64> {
+    let (online, _) = state.online().filter(|_| state.is_on_apache && age_ms >= RATE_WINDOW_MS)?;
+    // Apache counts neither the messages that a filter rejects, nor fetched ones as unfinished.
+    let is_comparable = online.consume_type == ConsumeType::Passively
+        && online.subscription_table.values().all(|own| own.sub_string == SUBSCRIBE_ALL);
+    let arriving: f64 = state.topics().map(|(_, topic)| topic.in_tps).sum();
+    let delivered: f64 = state.topics().map(|(_, topic)| topic.finished_tps).sum();
+    let growth = (arriving - delivered) * (RATE_WINDOW_MS / 1000) as f64;
+    (is_comparable && delivered > 0.0 && arriving > delivered * SURPLUS).then_some(growth as i64)
 }
 
 pub(in crate::engine::doctor) fn full(facts: &Facts) -> Vec<Hit> {
@@ -178,14 +109,11 @@ pub(in crate::engine::doctor) fn full(facts: &Facts) -> Vec<Hit> {
         for (client, info) in group.told() {
             let held = info.mq_table.iter().filter(|(_, held)| held.cached_msg_count >= FULL);
             let queues: Vec<String> = held
-                .map(|(queue, held)| {
-                    let count = held.cached_msg_count;
-                    format!("{} {}:{} ({count})", queue.topic, queue.broker_name, queue.queue_id)
-                })
+                .map(|(queue, held)| format!("{} ({})", queue_name(queue), held.cached_msg_count))
                 .collect();
             if !queues.is_empty() {
                 let found = format!("{client} has unconsumed messages of {}", listed(&queues));
-                hits.push(group.hit(Severity::Warning, found).with("CLIENT", client));
+                hits.push(group.hit(Severity::Note, found).with("CLIENT", client));
             }
         }
     }

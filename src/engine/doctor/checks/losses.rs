@@ -1,19 +1,15 @@
-//! Finds the messages that consumer groups have lost, will lose, or do not get past.
+//! Finds the messages that consumer groups have lost, or will lose.
 
 use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::groups::trouble::{BLOCKED_MS, Blocker, LossRow};
-use crate::engine::doctor::checks::{MS_AN_HOUR, NOTABLE_AGE_MS, policies, span};
-use crate::engine::doctor::facts::{Facts, Further, Group};
+use crate::engine::admin::groups::trouble::LossRow;
+use crate::engine::doctor::checks::{MS_AN_HOUR, NOTABLE_AGE_MS, group_hit, policies, span};
+use crate::engine::doctor::facts::{Facts, Further};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::policy::{OwnerKind, retention_of};
 use crate::engine::protocol::bodies::survey::LossCause;
 
 /// Unread messages are reported when the disk is this close to the mark for deleting early, in percent.
 const NEAR_MARK: i64 = 5;
-
-fn hit(severity: Severity, group: &str, found: String) -> Hit {
-    Hit::new(severity, group, found).with("GROUP", group)
-}
 
 pub(in crate::engine::doctor) fn lost(_: &Facts, further: &Further) -> Vec<Hit> {
     let rows = further.groups.values().flat_map(GroupState::losses).filter(|row| !row.acknowledged);
@@ -26,7 +22,8 @@ pub(in crate::engine::doctor) fn lost(_: &Facts, further: &Further) -> Vec<Hit> 
                 }
                 _ => format!("{messages} messages of {topic} on {broker} were deleted unread"),
             };
-            Some(hit(Severity::Error, &group, found))
+            let hit = group_hit(Severity::Error, &group, found).with("TOPIC", topic);
+            Some(hit.with("BROKER", broker).with("CAUSE", cause.name()))
         },
     );
     hits.collect()
@@ -43,6 +40,7 @@ pub(in crate::engine::doctor) fn stranded(_: &Facts, further: &Further) -> Vec<H
             let queues = state
                 .parts
                 .iter()
+                .filter(|(broker, _)| broker.name == row.broker_name)
                 .flat_map(|(_, part)| &part.losses)
                 .filter(|(topic, ..)| *topic == row.topic);
             let count = queues.map(|(_, queue, _)| queue.0.saturating_add(1)).max().unwrap_or(1);
@@ -51,8 +49,9 @@ pub(in crate::engine::doctor) fn stranded(_: &Facts, further: &Further) -> Vec<H
                 row.messages, row.topic, row.broker_name
             );
             hits.push(
-                hit(Severity::Error, &row.group, found)
+                group_hit(Severity::Error, &row.group, found)
                     .with("TOPIC", &row.topic)
+                    .with("BROKER", &row.broker_name)
                     .with("COUNT", count),
             );
         }
@@ -109,45 +108,10 @@ pub(in crate::engine::doctor) fn expiring(facts: &Facts, further: &Further) -> V
                 _ => continue,
             };
             hits.push(
-                hit(Severity::Warning, group, found)
+                group_hit(Severity::Warning, group, found)
                     .with("BROKER", broker)
                     .with("HOURS", hours.max(age_ms / MS_AN_HOUR).saturating_mul(2).max(24)),
             );
-        }
-    }
-    hits
-}
-
-pub(in crate::engine::doctor) fn blocked(facts: &Facts, further: &Further) -> Vec<Hit> {
-    let mut hits = Vec::new();
-    for Group { group, members, .. } in &facts.groups {
-        let blockers = further
-            .groups
-            .get(group)
-            .into_iter()
-            .flat_map(|state| state.blockers(members, BLOCKED_MS));
-        for Blocker { queue, offset, blocked_ms, client_id, .. } in blockers {
-            let (place, time) = (
-                format!("{} {}:{}", queue.topic, queue.broker_name, queue.queue_id),
-                span(blocked_ms),
-            );
-            hits.push(match client_id {
-                Some(client) => {
-                    let found =
-                        format!("{client} has not finished offset {offset} of {place} for {time}");
-                    hit(Severity::Error, group, found).with("CLIENT", client)
-                }
-                None => {
-                    let found =
-                        format!("no member has got past offset {offset} of {place} for {time}");
-                    members
-                        .keys()
-                        .take(1)
-                        .fold(hit(Severity::Warning, group, found), |hit, client| {
-                            hit.with("CLIENT", client)
-                        })
-                }
-            });
         }
     }
     hits

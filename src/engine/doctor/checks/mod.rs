@@ -7,11 +7,15 @@ pub(super) mod brokers;
 pub(super) mod damage;
 pub(super) mod groups;
 pub(super) mod losses;
+pub(super) mod members;
 pub(super) mod name_servers;
 pub(super) mod policies;
 pub(super) mod replication;
+pub(super) mod stalls;
 pub(super) mod topics;
 
+use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::names::MessageQueue;
 use crate::engine::util::text::size_text as bytes;
 
 const MS_AN_HOUR: i64 = 3_600_000;
@@ -20,6 +24,16 @@ const NOTABLE_AGE_MS: i64 = 30_000;
 
 /// Maximum number of names in a finding.
 const MOST_NAMES: usize = 5;
+
+/// A hit that is about a consumer group.
+fn group_hit(severity: Severity, group: &str, found: impl Into<String>) -> Hit {
+    Hit::new(severity, group, found).with("GROUP", group)
+}
+
+/// Formats a queue: `Orders broker-a:0`.
+fn queue_name(queue: &MessageQueue) -> String {
+    format!("{} {}:{}", queue.topic, queue.broker_name, queue.queue_id)
+}
 
 /// Joins names: `a, b, c and 4 more`.
 fn listed(names: &[String]) -> String {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::listed;
+use super::{MOST_NAMES, listed};
 use crate::engine::doctor::facts::Facts;
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
@@ -61,10 +61,8 @@ pub(in crate::engine::doctor) fn one_broker(facts: &Facts) -> Vec<Hit> {
     let hits = alone.into_iter().map(|((cluster, broker), topics)| {
         let found = format!("topics that only this broker has: {}", listed(&topics));
         let hit = Hit::new(Severity::Note, broker, found).with("CLUSTER", cluster);
-        match topics.first() {
-            Some(first) => hit.with("TOPIC", first),
-            None => hit,
-        }
+        let named = topics.iter().take(MOST_NAMES);
+        named.fold(hit.with("BROKER", broker), |hit, topic| hit.with("TOPIC", topic))
     });
     hits.collect()
 }
@@ -82,7 +80,7 @@ pub(in crate::engine::doctor) fn queues_differ(facts: &Facts) -> Vec<Hit> {
             let found =
                 format!("{read} queues for reading and {write} for writing on {}", broker.at.name);
             let hit = Hit::new(severity, topic, found).with("TOPIC", topic);
-            hits.push(hit.with("COUNT", read.max(write)));
+            hits.push(hit.with("COUNT", write).with("BROKER", &broker.at.name));
         }
     }
     hits

@@ -4,7 +4,10 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::bodies::groups::connections::{Connection, ConsumerConnection};
+use crate::engine::protocol::bodies::groups::heartbeat::{
+    ConsumeType, MessageModel, SubscriptionData,
+};
 use crate::engine::protocol::bodies::policy::Limit;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::bodies::{Body, BodyError};
@@ -12,6 +15,7 @@ use crate::engine::protocol::names::{
     BrokerName, ClientId, ClusterName, GroupName, QueueId, QueueOffset, TopicName,
 };
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// Why a group does not get messages.
 #[derive(
@@ -90,6 +94,63 @@ pub struct GroupOnBroker {
     /// The limits for receiving of the group and of its topics.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<Limit>,
+    /// How the members consume. `None` if the broker keeps only the last heartbeat of a group. Such a
+    /// broker does not know the causes of stalls either.
+    pub profiles: Option<Vec<MemberProfile>>,
+    /// The live connections whose client id another one has too.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub shared_ids: Vec<Connection>,
+}
+
+/// A way to consume, and the members of a consumer group that use it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct MemberProfile {
+    pub clients: Vec<ClientId>,
+    pub consume_type: ConsumeType,
+    pub message_model: MessageModel,
+    pub is_grpc: bool,
+    /// Sorted by topic. Each has only its topic, its expression and the type of the expression.
+    pub subscriptions: Vec<SubscriptionData>,
+}
+
+impl MemberProfile {
+    /// Reduces subscriptions to the form of [`MemberProfile::subscriptions`].
+    pub fn essentials(subscriptions: &[SubscriptionData]) -> Vec<SubscriptionData> {
+        let mut essentials = Vec::from_iter(subscriptions.iter().map(|own| SubscriptionData {
+            topic: own.topic.clone(),
+            expression_type: own.expression_type.clone(),
+            sub_string: own.sub_string.clone(),
+            ..SubscriptionData::default()
+        }));
+        essentials.order_by(|a, b| a.topic.cmp(&b.topic));
+        essentials
+    }
+}
+
+/// Why a consumer group does not get past a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum StallCause {
+    /// A listener has received the message, and hangs in it or fails again and again.
+    Listener,
+    /// The listener of the member hangs, but possibly in a message of another queue.
+    OtherMessage,
+    /// The members are working on other queues.
+    Busy,
+    /// A rate limit holds the message back.
+    RateLimit,
+    /// A client that is not online has locked the queue.
+    Lock,
+    /// No member asks for the messages of the queue.
+    NoOwner,
+    /// The application has to poll for its messages, and does not.
+    NoPoll,
+    /// The application has fetched the message, and has not committed it.
+    NoCommit,
+    /// The evidence does not show the cause.
+    #[serde(other)]
+    Unknown,
 }
 
 /// The progress of a group in a topic. The rates are those of the last minute.
@@ -103,6 +164,9 @@ pub struct ConsumedTopic {
     /// Whether the group is offline, and its last subscription selects none of the waiting messages.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub wants_none: bool,
+    /// By how many messages the lag has grown, if it has grown during the whole last minute.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lag_growth: Option<i64>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -118,9 +182,18 @@ pub struct ConsumedQueue {
     /// For how long that message has held up the online members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked_ms: Option<i64>,
-    /// The member that has locked the queue or received that message.
+    /// What that message waits for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<StallCause>,
+    /// The message in the listener, if the filter of the group rejects those from `next` up to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_selected: Option<QueueOffset>,
+    /// The client that has locked the queue or received that message.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holder: Option<ClientId>,
+    /// The member that pulls the queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub puller: Option<ClientId>,
     /// Whether the later messages wait for that one.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub in_order: bool,
@@ -151,6 +224,8 @@ pub struct MessageFate {
     pub loss: Option<LossCause>,
     /// Recent repeated deliveries from its own queue, each with the number of earlier ones.
     pub retries: Vec<(TimestampMs, i32)>,
+    /// The tag expression with which the group has read past the message, if the broker knows it.
+    pub read_with: Option<String>,
 }
 
 /// A broker that was registered at a name server.

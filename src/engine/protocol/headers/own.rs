@@ -27,6 +27,10 @@ header! {
         group: GroupName = "group",
         /// The time of the last loss that the operator has seen.
         until: TimestampMs = "until",
+        /// Only the losses in this topic.
+        topic: Option<TopicName> = "topic",
+        /// Only the losses with this cause.
+        cause: Option<String> = "cause",
     }
 }
 

@@ -32,6 +32,7 @@ use super::stalled::{Activity, Busy, Waiting, WatchedStream};
 use super::tls::ClientTls;
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::generics::spawn;
+use crate::engine::util::monitor::Metrics;
 
 /// Size in bytes of the buffer through which the start of a TLS connection is read. Larger reads
 /// bypass it.
@@ -69,6 +70,9 @@ pub type Answering = Pin<Box<dyn Future<Output = Response<HttpBody>> + Send>>;
 pub trait HttpService: Send + Sync {
     /// Answers a request that arrived on `connection`.
     fn answer(&self, request: Request<Incoming>, connection: Ends) -> Answering;
+
+    /// Adds its figures to those of a server whose port it shares.
+    fn collect(&self, _metrics: &mut Metrics) {}
 }
 
 /// Turns an answer with any kind of body into one of a [`HttpService`].

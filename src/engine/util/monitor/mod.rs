@@ -143,12 +143,20 @@ impl EncodeMetric for Histograms {
     }
 }
 
+/// The labels of the figures of a broker and its console. Prometheus drops a whole page on which a sample
+/// has a label twice, so an operator cannot choose these names.
+const OWN_LABELS: &str = "cluster code consume_mode consumer_group fix invocation_status is_long_polling \
+    is_retry is_system kind language le message_type name node_id node_type processor protocol_type rate \
+    request_code response_code result severity storage_medium storage_type timer_bound_s title topic \
+    version where";
+
 /// The value of `metricsLabel`: labels of all figures, such as `region:north,tier:gold`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredLabels(pub(crate) Vec<(String, String)>);
 
 impl ConfigValue for ConfiguredLabels {
-    const EXPECTED: &'static str = "labels such as region:north,tier:gold";
+    const EXPECTED: &'static str =
+        "labels such as region:north,tier:gold, with names that no figure uses";
 
     fn parse(text: &str) -> Option<Self> {
         let label = |text: &str| {
@@ -156,11 +164,19 @@ impl ConfigValue for ConfiguredLabels {
                 text.split_once(':').map(|(name, value)| (name.trim(), value.trim()))?;
             let is_name = name.starts_with(|c: char| c.is_ascii_alphabetic())
                 && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-                && !["cluster", "node_type", "node_id", "topic", "le"].contains(&name);
+                && !OWN_LABELS.split(' ').any(|own| own == name);
             let is_value = !value.contains(|c: char| c.is_control() || "\"\\".contains(c));
             (is_name && is_value).then(|| (name.to_owned(), value.to_owned()))
         };
-        text.split(',').map(label).collect::<Option<_>>().map(Self)
+        let mut labels: Vec<(String, String)> = Vec::new();
+        for text in text.split(',') {
+            let (name, value) = label(text)?;
+            if labels.iter().any(|(earlier, _)| *earlier == name) {
+                return None;
+            }
+            labels.push((name, value));
+        }
+        Some(Self(labels))
     }
 
     fn text(&self) -> Option<String> {

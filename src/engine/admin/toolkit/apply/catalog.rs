@@ -10,19 +10,13 @@ use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::protocol::bodies::groups::retry_policy::GroupRetryPolicy;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::policy::{
-    KEEP_UNREAD, OwnerKind, RETENTION, is_policy, keeps_less, kept_by_name, mark_for,
+    KEEP_UNREAD, OwnerKind, RETENTION, is_set_by_broker, keeps_less, kept_by_name, mark_for,
     parse_retention,
 };
 use crate::engine::protocol::bodies::topic_config::{
     MAX_QUEUES, MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig, TopicType,
 };
 use crate::engine::protocol::name_rules::check_topic;
-
-/// Whether brokers set the attribute `name` themselves. Tools neither copy nor remove such an attribute,
-/// because the order of message groups depends on it.
-pub(crate) fn is_set_by_broker(name: &str) -> bool {
-    name.starts_with("rmq.") && !is_policy(name)
-}
 
 /// Attributes with the values that a topic without them has.
 pub(crate) const DEFAULT_ATTRIBUTES: [(&str, &str); 4] = [

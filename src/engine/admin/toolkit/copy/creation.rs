@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::try_join_all;
 
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::admin::toolkit::apply::catalog::{DEFAULT_ATTRIBUTES, is_set_by_broker};
+use crate::engine::admin::toolkit::apply::catalog::DEFAULT_ATTRIBUTES;
 use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
 use crate::engine::admin::toolkit::transfer::site::{Site, is_temporary};
 use crate::engine::admin::topics::change::TopicSpec;
@@ -13,6 +13,7 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::subscription_group::{
     PRIORITY_FACTOR, SubscriptionGroupConfig,
 };
+use crate::engine::protocol::bodies::policy::is_set_by_broker;
 use crate::engine::protocol::bodies::topic_config::{
     MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig,
 };

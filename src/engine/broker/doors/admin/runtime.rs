@@ -20,10 +20,11 @@ use crate::engine::protocol::version::{CURRENT_VERSION, CURRENT_VERSION_NAME};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::store::{DiskSpace, StoreError};
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::platform;
 
 /// GET_BROKER_RUNTIME_INFO (28). Keys and formats: `broker.md` 5.12. `timerMessages` and the keys that
-/// begin with `group` or `tables` are from rmq.
+/// begin with `group`, `namesrv` or `tables` are from rmq.
 pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
     let mut table = Table::default();
     counters(&broker.stats, &mut table);
@@ -36,6 +37,10 @@ pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
     }
     if broker.store.misses_purges() {
         table.put("purgesMissed", true);
+    }
+    let unreached = broker.registration.failing();
+    if !unreached.is_empty() {
+        table.put("namesrvUnreached", unreached.join(";"));
     }
     if let Some(time) = broker.tls.expires() {
         table.put("certificateExpires", time);
@@ -80,8 +85,9 @@ fn counters(stats: &Stats, table: &mut Table) {
     let puts = totals.puts.max(1);
     table.put("brokerVersion", CURRENT_VERSION);
     table.put("brokerVersionDesc", CURRENT_VERSION_NAME);
-    table.put("bootTimestamp", stats.started());
-    table.put("runtime", running_for(stats.running()));
+    let running = stats.running();
+    table.put("bootTimestamp", start_on_clock(stats.started(), running, TimestampMs::now()));
+    table.put("runtime", running_for(running));
     table.put("putMessageTimesTotal", puts);
     table.put("putMessageFailedTimes", totals.put_failures);
     table.put("putMessageSizeTotal", totals.put_bytes);
@@ -184,6 +190,13 @@ fn store(broker: &Broker, table: &mut Table) {
     }
 }
 
+/// The time of the start on the clock as it is `now`. Tools add the running time to it to read the clock
+/// of a broker, so it follows a step of the clock. It moves by whole seconds, and so is otherwise constant.
+fn start_on_clock(started: TimestampMs, running: Duration, now: TimestampMs) -> TimestampMs {
+    let step_ms = now.since(started).saturating_sub(running.as_millis() as i64);
+    TimestampMs(started.0.saturating_add(step_ms / 1000 * 1000))
+}
+
 /// Formats a duration as `[ 0 days, 0 hours, 5 minutes, 24 seconds ]`.
 fn running_for(time: Duration) -> String {
     let seconds = time.as_secs();
@@ -220,7 +233,15 @@ fn disk_bytes(path: &Path) -> Option<(u64, u64)> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, readable_bytes, running_for};
+    use super::{Duration, TimestampMs, readable_bytes, running_for, start_on_clock};
+
+    #[test]
+    fn the_start_follows_a_step_of_the_clock() {
+        let start =
+            |now| start_on_clock(TimestampMs(50_000), Duration::from_secs(10), TimestampMs(now)).0;
+        assert_eq!([start(59_997), start(60_003)], [50_000; 2]);
+        assert_eq!([start(20_000), start(90_003)], [10_000, 80_000]);
+    }
 
     /// The expected texts are from an Apache broker.
     #[test]

@@ -7,20 +7,23 @@ use std::time::Instant;
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::pull::query::await_dispatch;
 use crate::engine::broker::operations::policies::limits::report;
+use crate::engine::broker::operations::progress::observer::{
+    Circumstances, Evidence, Observation, Observer,
+};
 use crate::engine::broker::operations::progress::{
-    consumed_topics, oldest_unfinished, waiting_offsets,
+    consumed_topics, first_selected, oldest_unfinished,
 };
 use crate::engine::broker::stats::Stats;
+use crate::engine::broker::stats::paces::{Front, Stage};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::policy::{OwnerKind, Rate};
 use crate::engine::protocol::bodies::survey::{
-    ConsumedQueue, ConsumedTopic, GroupOnBroker, MessageFate, SurveyPage, TopicOnBroker,
+    ConsumedQueue, ConsumedTopic, GroupOnBroker, LossCause, MessageFate, StallCause, SurveyPage,
+    TopicOnBroker,
 };
 use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
 use crate::engine::protocol::headers::own::{MessageOfGroupHeader, SurveyHeader};
-use crate::engine::protocol::names::{
-    BrokerName, ClientId, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
-};
+use crate::engine::protocol::names::{GroupName, QueueOffset, TopicName};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::generics::SortIndirect;
@@ -56,21 +59,10 @@ fn page_of_groups(broker: &Broker, mut names: Vec<GroupName>) -> Reply {
     let (mut page, mut size) = (SurveyPage { entries: Vec::new(), next: None }, 0);
     for group in names {
         let own = topics.remove(&group).unwrap_or_default();
-        let topics: Vec<_> =
-            own.into_iter().filter_map(|topic| progress_in(broker, &group, topic)).collect();
-        let (online, losses) =
-            (broker.consumers.connections(&group), broker.offsets.losses.of_group(&group));
-        size += 1 + losses.len() + topics.iter().map(|topic| topic.queues.len()).sum::<usize>();
-        size += online
-            .as_ref()
-            .map_or(0, |own| own.connection_set.len() + own.subscription_table.len());
-        page.next = (size >= PAGE).then(|| group.to_string());
-        let owners = topics
-            .iter()
-            .map(|own| (OwnerKind::Topic, &*own.topic))
-            .chain([(OwnerKind::Group, &*group)]);
-        let limits = owners.flat_map(|owner| report(broker, owner, Rate::RECEIVING)).collect();
-        page.entries.push(GroupOnBroker { group, online, topics, losses, limits });
+        let entry = group_on_broker(broker, group, own);
+        size += size_in_page(&entry);
+        page.next = (size >= PAGE).then(|| entry.group.to_string());
+        page.entries.push(entry);
         if page.next.is_some() {
             break;
         }
@@ -78,54 +70,103 @@ fn page_of_groups(broker: &Broker, mut names: Vec<GroupName>) -> Reply {
     Reply::with_body(page.encode())
 }
 
+fn size_in_page(entry: &GroupOnBroker) -> usize {
+    let queues = entry.topics.iter().map(|topic| topic.queues.len());
+    let online =
+        entry.online.iter().map(|own| own.connection_set.len() + own.subscription_table.len());
+    let profiles = entry.profiles.iter().flatten().map(|own| own.subscriptions.len());
+    1 + entry.losses.len() + queues.chain(online).chain(profiles).sum::<usize>()
+}
+
+fn group_on_broker(broker: &Broker, group: GroupName, topics: Vec<TopicName>) -> GroupOnBroker {
+    let consumers = &broker.consumers;
+    let mut limits = Vec::new();
+    for topic in &topics {
+        limits.extend(report(broker, (OwnerKind::Topic, topic), Rate::RECEIVING));
+    }
+    limits.extend(report(broker, (OwnerKind::Group, &group), Rate::RECEIVING));
+    let mut losses = broker.offsets.losses.of_group(&group);
+    for (topic, _, loss) in &mut losses {
+        loss.acknowledged |= loss.cause == LossCause::Expired && consumers.has_left(&group, topic);
+    }
+    GroupOnBroker {
+        online: consumers.connections(&group),
+        profiles: Some(consumers.profiles(&group)),
+        shared_ids: consumers.shared_ids(&group),
+        topics: topics.into_iter().filter_map(|topic| progress_in(broker, &group, topic)).collect(),
+        losses,
+        limits,
+        group,
+    }
+}
+
 fn progress_in(broker: &Broker, group: &GroupName, topic: TopicName) -> Option<ConsumedTopic> {
-    let (Broker { offsets, store, .. }, count) =
-        (broker, broker.topics.get(&topic)?.read_queue_nums);
-    let (finished_tps, standstills) = broker.paces.of(group, &topic);
-    let (cursors, broker_name) =
-        (broker.pops.get(&topic, group), BrokerName::from(broker.config().broker_name.as_str()));
-    let state = |(id, since): (QueueId, Option<Instant>)| {
-        let waiting = waiting_offsets(offsets, store, (group, &topic, id));
-        let mut queue =
-            ConsumedQueue { id, next: waiting.start, end: waiting.end, ..ConsumedQueue::default() };
-        if waiting.is_empty() {
-            return queue;
-        }
-        queue.behind_ms =
-            store.store_time_at(&topic, id, queue.next).map(|time| store.now().since(time).max(0));
-        queue.blocked_ms = Some(since.map_or(0, |since| since.elapsed().as_millis() as i64));
-        let of_cursor = cursors.as_ref().and_then(|own| {
-            own.inspect(offsets, id, |cursor| (cursor.first_owner(), cursor.holds_back()))
-        });
-        (queue.holder, queue.in_order) = match of_cursor {
-            // The name of a connection is the client id and two further words.
-            Some((owner, holds_back)) => {
-                (owner.and_then(|name| name.rsplitn(3, ' ').last().map(ClientId::from)), holds_back)
-            }
-            None => {
-                let locked = MessageQueue {
-                    broker_name: broker_name.clone(),
-                    queue_id: id,
-                    topic: topic.clone(),
-                };
-                // A lock outlasts a member that was killed.
-                let owner = broker
-                    .order_locks
-                    .owner(group, &locked)
-                    .filter(|owner| broker.consumers.member(group, owner).is_some());
-                (owner.clone(), owner.is_some())
-            }
-        };
-        queue
+    let now = Instant::now();
+    let observer = Observer::new(broker, group, &topic, now)?;
+    let pace = broker.paces.of(group, &topic);
+    let circumstances = Circumstances {
+        is_limited: is_limited(broker, group, &topic),
+        is_advancing: pace.finished_tps > 0.0,
     };
-    let queues: Vec<_> = (0..count)
-        .map(QueueId)
-        .zip(standstills.into_iter().chain(std::iter::repeat(None)))
-        .map(state)
-        .collect();
-    let in_tps = rate_into(&broker.stats, &topic);
-    let wants_none = wants_none(broker, group, &topic, &queues);
-    Some(ConsumedTopic { in_tps, finished_tps, queues, wants_none, topic })
+    let mut queues = Vec::new();
+    for id in observer.queue_ids() {
+        let Observation { waiting, mark, evidence, holder, puller, in_order } =
+            observer.observe(id);
+        let mut queue = ConsumedQueue {
+            id,
+            next: waiting.start,
+            end: waiting.end,
+            puller,
+            ..ConsumedQueue::default()
+        };
+        if !waiting.is_empty() {
+            let stored = broker.store.store_time_at(&topic, id, queue.next);
+            queue.behind_ms = stored.map(|time| broker.store.now().since(time).max(0));
+            queue.blocked_ms = Some(pace.standstill(id, mark.front, now).as_millis() as i64);
+            queue.cause = mark.front.map(|_| evidence.cause(circumstances));
+            queue.holder = holder;
+            queue.in_order = in_order;
+        }
+        if evidence == Evidence::InListener
+            && matches!(mark.front, Some(Front { stage: Stage::Pulled(_), .. }))
+        {
+            find_message_in_listener(broker, group, &topic, &mut queue);
+        }
+        queues.push(queue);
+    }
+    Some(ConsumedTopic {
+        in_tps: rate_into(&broker.stats, &topic),
+        finished_tps: pace.finished_tps,
+        lag_growth: pace.growth,
+        wants_none: wants_none(broker, group, &topic, &queues),
+        queues,
+        topic,
+    })
+}
+
+/// A client that hangs in a message has not committed the rejected messages before it either.
+fn find_message_in_listener(broker: &Broker, group: &str, topic: &str, queue: &mut ConsumedQueue) {
+    let subscribed = broker.consumers.subscription(group, topic);
+    if subscribed.is_none_or(|own| own.subscription.wants_all()) {
+        return;
+    }
+    let pulled_to = broker.stats.by_topic.last_pull(group, topic, queue.id).map(|pull| pull.next);
+    let selected = first_selected(broker, (group, topic, queue.id), queue.next);
+    queue.first_selected = selected.filter(|offset| Some(*offset) < pulled_to);
+    if queue.first_selected.is_none() {
+        queue.cause = Some(StallCause::NoCommit);
+    }
+}
+
+/// Whether a limit for receiving was reached in the last minute that applies to the members of `group`.
+fn is_limited(broker: &Broker, group: &str, topic: &str) -> bool {
+    let is_reached =
+        |owner| report(broker, owner, Rate::RECEIVING).iter().any(|limit| limit.reached);
+    let members = broker.consumers.members(group);
+    let mut accounts = members.iter().filter_map(|member| member.access_key.as_deref());
+    is_reached((OwnerKind::Group, group))
+        || is_reached((OwnerKind::Topic, topic))
+        || accounts.any(|account| is_reached((OwnerKind::Account, account)))
 }
 
 /// See [`ConsumedTopic::wants_none`]. False in doubt, and for a lag that is too long to look at.
@@ -204,5 +245,7 @@ pub fn message(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
             )
         }
     };
-    Ok(Reply::with_body(MessageFate { finished, loss, retries }.encode()))
+    let read_with = broker.stats.by_topic.read_with(&group, &topic, queue_id, offset);
+    let read_with = read_with.filter(|_| broker.consumers.agree(&group));
+    Ok(Reply::with_body(MessageFate { finished, loss, retries, read_with }.encode()))
 }

@@ -35,7 +35,8 @@ impl Behind {
             let waiting = waiting_offsets(&broker.offsets, store, (group, topic, queue));
             let (committed, end) = (waiting.start.min(waiting.end), waiting.end);
             let open = cursors.as_ref().and_then(|cursors| cursors.position_in(queue));
-            let pulled = broker.stats.by_topic.pulled_to(group, topic, queue).filter(|_| is_online);
+            let pull = broker.stats.by_topic.last_pull(group, topic, queue).filter(|_| is_online);
+            let pulled = pull.map(|pull| pull.next);
             let next =
                 open.map(|(next, _)| next).max(pulled).unwrap_or(committed).clamp(committed, end);
             behind.lag += end.0.saturating_sub(committed.0);
@@ -128,7 +129,7 @@ fn counted(clients: impl Iterator<Item = Labels>) -> BTreeMap<Labels, f64> {
 }
 
 fn of_client(member: &Member) -> Labels {
-    let protocol = if member.connection.is_in_process() { "grpc" } else { "remoting" };
+    let protocol = if member.is_grpc() { "grpc" } else { "remoting" };
     vec![
         ("language", member.language.name().to_lowercase()),
         ("version", version_name(member.version).to_lowercase()),

@@ -59,6 +59,9 @@ impl Monitored for Broker {
         policies::limits(self, metrics);
         policies::holds(self, metrics);
         repair::requests::metrics(&self.store.mender().health(), metrics);
+        if let Some(console) = self.console.get() {
+            console.collect(metrics);
+        }
     }
 
     /// A broker is ready when clients can find it. Behind `groupAddress`, it must also know a leader.

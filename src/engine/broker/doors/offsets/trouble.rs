@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::admin::check_master;
 use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::operations::progress::waiting_offsets;
+use crate::engine::broker::operations::progress::{first_selected, waiting_offsets};
 use crate::engine::broker::operations::retry::bury;
 use crate::engine::broker::operations::send::checks::group_not_exist;
 use crate::engine::broker::parts::online::consumers::Consumers;
@@ -24,14 +24,19 @@ use crate::engine::util::clock::TimestampMs;
 
 /// ACKNOWLEDGE_LOSSES (51124).
 pub fn acknowledge(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
-    let AcknowledgeLossesHeader { group, until } = request.header()?;
+    let AcknowledgeLossesHeader { group, until, topic, cause } = request.header()?;
     check_master(broker)?;
-    broker.offsets.losses.acknowledge(&group, until);
+    broker.offsets.losses.acknowledge(&group, |own_topic, loss| {
+        loss.time <= until
+            && topic.as_deref().is_none_or(|topic| topic == own_topic)
+            && cause.as_deref().is_none_or(|cause| cause == loss.cause.name())
+    });
     lifecycle::confirm_moves(broker, &group, &[])?;
     Ok(Reply::success())
 }
 
 /// UNBLOCK_QUEUE (51125): moves the oldest message that a group has not finished to its dead letters.
+/// Earlier messages that the filter of the group rejects do not count.
 pub fn unblock(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let MessageOfGroupHeader { group, topic, queue_id, offset } = request.header()?;
     check_master(broker)?;
@@ -39,14 +44,14 @@ pub fn unblock(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Re
     let settings = broker.groups.get(&group).ok_or_else(|| group_not_exist(&group))?;
     let failed = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
     let next = waiting_offsets(offsets, store, place).start;
-    if next != offset {
+    if next != offset && first_selected(broker, place, next) != Some(offset) {
         return Err(failed(format!("the group is not at offset {offset}, but at {next}")));
     }
     let unit = store.units(&topic, queue_id, offset, 1)?.pop();
     let record = unit.map(|unit| store.record_of(&unit)).transpose()?.flatten();
     let record = record.ok_or_else(|| failed(format!("there is no message at offset {offset}")))?;
     bury(broker, &settings, &record).map_err(|error| failed(error.to_string()))?;
-    broker.bookkeeper().count(place, LossCause::Unblocked, offset..offset.plus(1));
+    broker.bookkeeper().count(place, LossCause::Unblocked, next..offset.plus(1));
     offsets.advance(&group, &topic, queue_id, offset.plus(1));
     if let Some(progress) = broker.pops.get(&topic, &group) {
         // The cursor follows the offset, and keeps what is acknowledged after it.

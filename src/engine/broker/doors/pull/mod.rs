@@ -22,6 +22,8 @@ use crate::engine::broker::operations::read_checks::{NotServed, check, create_gr
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::broker::parts::waiting::long_poll::{HeldPull, refuse, refuse_all};
 use crate::engine::broker::stats::counter::Count;
+use crate::engine::broker::stats::reads::LastPull;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::QueueOffset;
@@ -134,21 +136,25 @@ fn run(
             broker.offsets.advance(group_name, topic, queue, header.commit_offset);
         }
     };
+    let began = Instant::now();
+    let pulled = |next| LastPull { connection: connection.id(), time: began, next };
+    let note_no_read = || note_pull(broker, &header, pulled(header.queue_offset), None);
     let meter = for_pulling(broker, (&topic_config, &group), account_of(broker, frame).as_deref());
     if meter.has_limits()
         && header.queue_offset < broker.store.max_offset(topic, queue)
         && let Some(debt) = meter.pause()
     {
         commit();
+        note_no_read();
         limited::hold(broker, connection, (frame, &header), filter, debt)?;
         return Ok(Outcome::Held);
     }
     let limits = meter.narrow(read_limits(&config, header.max_msg_nums));
-    let (began, place) = (Instant::now(), (topic, queue, header.queue_offset));
+    let place = (topic, queue, header.queue_offset);
     let wanted = broker.bookkeeper().reading((group_name, topic, queue), Some(&filter));
     let mut read = if thread == Thread::Blocking {
         broker.store.load_queue(topic, queue, header.queue_offset);
-        broker.store.try_read(place, &limits, &wanted)?
+        broker.store.try_read(place, &limits, &wanted).inspect_err(|_| note_no_read())?
     } else if filter.needs_record() && broker.store.max_offset(topic, queue) > header.queue_offset {
         return Err(NotServed::MayWait);
     } else {
@@ -158,6 +164,7 @@ fn run(
     commit();
     meter.charge_records(read.records.iter());
     count(broker, &header, &read, began);
+    note_pull(broker, &header, pulled(read.next_offset), filter.tags());
     let may_wait = is_first && header.sys_flag & sys_flag::PULL_SUSPEND != 0;
     if may_wait && code == ResponseCode::PullNotFound {
         hold(broker, &config, connection, frame, &header, filter)?;
@@ -169,19 +176,27 @@ fn run(
         let moved = (header.queue_offset, read.next_offset);
         offset_moved::tell(&broker.appender, &config, group_name, (topic, queue), moved);
     }
-    let suggest_which_broker_id = match (config.slave_read_enable, read.slow_consumer) {
-        (false, _) => 0,
-        (true, true) => group.which_broker_when_consume_slowly,
-        (true, false) => group.broker_id,
-    };
     let header = PullMessageReply {
-        suggest_which_broker_id,
+        suggest_which_broker_id: suggested_broker(&config, &group, &read),
         next_begin_offset: read.next_offset,
         min_offset: read.min_offset,
         max_offset: read.max_offset,
     };
     let form = if is_first { frame.form } else { HeaderForm::Json };
     Ok(Outcome::Answer(Answer { form, code, header, read }))
+}
+
+/// The id of the broker from which the consumer should pull next.
+fn suggested_broker(
+    config: &BrokerConfig,
+    group: &SubscriptionGroupConfig,
+    read: &ReadResult,
+) -> i64 {
+    match (config.slave_read_enable, read.slow_consumer) {
+        (false, _) => 0,
+        (true, true) => group.which_broker_when_consume_slowly,
+        (true, false) => group.broker_id,
+    }
 }
 
 /// Returns the code of the answer, and corrects the offset at which the consumer goes on.
@@ -213,7 +228,15 @@ fn count(broker: &Broker, header: &PullMessageHeader<'_>, read: &ReadResult, beg
     let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let count = Count::call(read.records.len() as u64, read.total_bytes as u64);
     broker.stats.got(group, topic, queue, Count { took_ms, ..count });
-    broker.stats.by_topic.pulled(group, topic, queue, read.next_offset);
+}
+
+/// Remembers who has pulled the queue, how far, and with which tag expression.
+fn note_pull(broker: &Broker, header: &PullMessageHeader<'_>, pull: LastPull, tags: Option<&str>) {
+    let PullMessageHeader { consumer_group, topic, queue_id, queue_offset, .. } = header;
+    broker.stats.by_topic.update_reads(consumer_group, topic, *queue_id, |reads| {
+        reads.last_pull = Some(pull);
+        reads.note(*queue_offset..pull.next, tags);
+    });
 }
 
 /// Redirects the first pull after the broker has moved the group.

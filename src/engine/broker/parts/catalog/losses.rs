@@ -151,9 +151,11 @@ impl Losses {
         .collect()
     }
 
-    /// Acknowledges the losses of `group` that have not grown after `until`.
-    pub fn acknowledge(&self, group: &str, until: TimestampMs) {
-        self.revise(|(own, ..), loss| loss.acknowledged |= **own == *group && loss.time <= until);
+    /// Acknowledges the losses of `group` that `is_meant` accepts. It gets the topic of each loss.
+    pub fn acknowledge(&self, group: &str, is_meant: impl Fn(&str, &Loss) -> bool) {
+        self.revise(|(own, topic, _), loss| {
+            loss.acknowledged |= **own == *group && is_meant(topic, loss);
+        });
     }
 
     /// Keeps only the numbers, because a new topic with this name has the same offsets.
@@ -355,9 +357,9 @@ mod tests {
     fn only_what_was_seen_is_acknowledged_and_only_that_is_forgotten() {
         let losses = Losses::default();
         add(&losses, LossCause::Expired, 0..10);
-        losses.acknowledge("g", TimestampMs(10));
+        losses.acknowledge("g", |_, loss| loss.time <= TimestampMs(10));
         add(&losses, LossCause::Expired, 0..15);
-        losses.acknowledge("g", TimestampMs(10));
+        losses.acknowledge("g", |_, loss| loss.time <= TimestampMs(10));
         assert_eq!(counts(&losses), [(10, true), (5, false)]);
         losses.remove_old(TimestampMs(2 * KEPT_MS));
         assert_eq!(counts(&losses), [(5, false)]);

@@ -13,11 +13,15 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, RwLock};
 
 use super::last_tags::LastTags;
+pub(in crate::engine::broker) use super::left_topics::Interest;
+use super::left_topics::LeftTopics;
 use super::members::{Member, Members};
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use super::profile::Profile;
+use crate::engine::protocol::bodies::groups::connections::{self, ConsumerConnection};
 use crate::engine::protocol::bodies::groups::heartbeat::{
     ConsumeFromWhere, ConsumeType, ConsumerData, MessageModel, SubscriptionData,
 };
+use crate::engine::protocol::bodies::survey::MemberProfile;
 use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
 use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
@@ -62,6 +66,7 @@ pub struct Consumers {
     /// Whether clients are usually connected twice, so that lists name each client id only once.
     merges: bool,
     pub(in crate::engine::broker) last_tags: LastTags,
+    pub(in crate::engine::broker) left_topics: LeftTopics,
 }
 
 /// An owner of messages counts as online while this value exists.
@@ -84,6 +89,7 @@ impl Consumers {
             changed: Mutex::default(),
             merges,
             last_tags: LastTags::default(),
+            left_topics: LeftTopics::default(),
         }
     }
 
@@ -115,11 +121,7 @@ impl Consumers {
     /// clients reconnect through another member, but send their next heartbeat only later.
     pub(in crate::engine::broker) fn keep_closed(&self, connection: u64, last_seen: Instant) {
         for group in self.groups.write().values_mut() {
-            if let Some(member) = group.members.remove(connection)
-                && group.members.find(&member.client_id).is_none()
-            {
-                group.members.insert(Member { last_seen, ..member });
-            }
+            group.members.keep_closed(connection, last_seen);
         }
     }
 
@@ -238,11 +240,15 @@ impl Consumers {
     /// changed.
     pub fn register(&self, member: Member, data: ConsumerData, room: &Arc<Taken>, notify: bool) {
         let name = data.group_name.clone();
+        let connection = member.connection.id();
+        let profile = Profile::new(&data, member.is_grpc(), room);
+        self.left_topics.resume(&name, |topic| profile.may_consume(topic));
         let told = {
             let mut groups = self.groups.write();
             let group = groups.entry(name.clone()).or_insert_with(Group::empty);
             let is_back = group.members.remove_twins(&member, |twin| twin.connection.is_closed());
             let joined = group.members.insert(member) && !is_back;
+            group.members.set_profile(connection, profile);
             let is_newer = data.subscription_data_set.iter().any(|new| group.is_newer(new));
             let changed = group.take(data, room);
             if joined || changed || is_newer {
@@ -318,6 +324,76 @@ impl Consumers {
             !group.members.is_empty()
         });
         ended
+    }
+}
+
+/// What the heartbeats of the single members show.
+impl Consumers {
+    fn with_members<T>(&self, group: &str, read: impl FnOnce(&Members) -> T) -> Option<T> {
+        self.groups.read().get(group).map(|group| read(&group.members))
+    }
+
+    pub(in crate::engine::broker) fn profiles(&self, group: &str) -> Vec<MemberProfile> {
+        self.with_members(group, Members::to_profiles).unwrap_or_default()
+    }
+
+    /// Whether all members of `group` consume in the same way.
+    pub(in crate::engine::broker) fn agree(&self, group: &str) -> bool {
+        let agree = |members: &Members| {
+            let first = members.profiles().next();
+            first.is_none_or(|first| members.profiles().all(|own| Arc::ptr_eq(own, first)))
+        };
+        self.with_members(group, agree).unwrap_or(true)
+    }
+
+    /// The connections of different processes in `group` that use one client id.
+    pub(in crate::engine::broker) fn shared_ids(
+        &self,
+        group: &str,
+    ) -> Vec<connections::Connection> {
+        self.with_members(group, |members| members.shared_ids(self.merges)).unwrap_or_default()
+    }
+
+    /// The client id and the kind of the member of `group` on `connection`.
+    pub(in crate::engine::broker) fn member_on(
+        &self,
+        group: &str,
+        connection: u64,
+    ) -> Option<(ClientId, ConsumeType)> {
+        self.with_members(group, |members| {
+            let client = members.get(connection)?.client_id.clone();
+            Some((client, members.profile(connection)?.data.consume_type))
+        })?
+    }
+
+    /// Whether the profile of any member of `group` passes `test`.
+    pub(in crate::engine::broker) fn has_member(
+        &self,
+        group: &str,
+        test: fn(&MemberProfile) -> bool,
+    ) -> bool {
+        self.with_members(group, |members| members.profiles().any(|own| test(&own.data)))
+            == Some(true)
+    }
+
+    pub(in crate::engine::broker) fn interest(&self, group: &str, topic: &str) -> Interest {
+        match self
+            .with_members(group, |members| members.profiles().any(|own| own.may_consume(topic)))
+        {
+            Some(true) => Interest::Consumes,
+            Some(false) => Interest::Ignores,
+            None => Interest::Offline,
+        }
+    }
+
+    /// Whether `group` broadcasts, or subscribes to other topics only. For a group that is offline,
+    /// its last members count.
+    pub(in crate::engine::broker) fn has_left(&self, group: &str, topic: &str) -> bool {
+        match self.interest(group, topic) {
+            Interest::Consumes => false,
+            Interest::Ignores => true,
+            Interest::Offline => self.left_topics.contains(group, topic),
+        }
     }
 }
 

@@ -2,6 +2,8 @@
 
 pub mod consumers;
 mod last_tags;
+mod left_topics;
 pub mod members;
 pub mod order_locks;
 pub mod producers;
+mod profile;

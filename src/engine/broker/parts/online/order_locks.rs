@@ -77,12 +77,16 @@ impl OrderLocks {
         queues.iter().filter(|queue| owner(*queue) == Some(client)).count()
     }
 
+    /// The client whose lock of `queue` has not expired at `now`.
     pub(in crate::engine::broker) fn owner(
         &self,
         group: &GroupName,
         queue: &MessageQueue,
+        now: Instant,
     ) -> Option<ClientId> {
-        Some(self.groups.lock().get(group)?.get(queue)?.owner.clone())
+        let groups = self.groups.lock();
+        let lock = groups.get(group)?.get(queue)?;
+        (now.saturating_duration_since(lock.asked) <= LIFE).then(|| lock.owner.clone())
     }
 
     /// The owners in `groups`, or in all groups.

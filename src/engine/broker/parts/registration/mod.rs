@@ -138,6 +138,13 @@ impl Registration {
         servers.iter().map(status).collect_sorted()
     }
 
+    /// The addresses of the name servers at which the last registration has failed.
+    pub(in crate::engine::broker) fn failing(&self) -> Vec<String> {
+        let servers = self.servers.lock();
+        let failing = servers.iter().filter(|server| server.knows == Some(false));
+        failing.map(|server| server.address.clone()).collect()
+    }
+
     /// On a slave: address of the master, as last reported by the name servers.
     pub fn master(&self) -> watch::Receiver<Option<String>> {
         self.master.subscribe()

@@ -11,6 +11,7 @@ use crate::engine::node::settings::{Warning, is_broker_key, is_namesrv_key};
 use crate::engine::remoting::tls::ServerTls;
 use crate::engine::util::properties;
 
+#[derive(Clone, Copy)]
 pub enum Kind {
     NameServer,
     Proxy,

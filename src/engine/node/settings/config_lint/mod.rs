@@ -4,6 +4,7 @@
 mod conflicts;
 pub mod fix;
 mod kinds;
+mod logged;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::broker::config::startable::check_files;
 use crate::engine::doctor::rule::Severity;
 use crate::engine::node::proxy::process::is_of_proxies;
-use crate::engine::node::{StartError, settings};
+use crate::engine::node::{StartError, introduction, settings};
 use crate::engine::store::was_served;
 use crate::engine::util::config_keys::protection;
 use crate::engine::util::config_keys::{Key, SetError, When, apache};
@@ -65,7 +66,10 @@ pub fn lint(files: &[PathBuf]) -> Result<Vec<Problem>, StartError> {
     for path in files {
         let text = settings::read_file(path)?;
         if let Some(kind) = Kind::of(path, text.as_str()) {
-            problems.extend(kind.problems(path, text.as_str()));
+            let mut own = Vec::new();
+            let warnings =
+                logged::warnings_of(path, &mut || own = kind.problems(path, text.as_str()));
+            problems.extend(own.into_iter().chain(warnings));
             continue;
         }
         let mut file = CheckedFile::new(path, text);
@@ -73,7 +77,14 @@ pub fn lint(files: &[PathBuf]) -> Result<Vec<Problem>, StartError> {
         checked.push(file);
     }
     problems.extend(conflicts::problems(&checked));
-    Ok(problems)
+    // A file of accounts can be given, and be named by the file of a broker too.
+    let mut distinct: Vec<Problem> = Vec::new();
+    for problem in problems {
+        if !distinct.contains(&problem) {
+            distinct.push(problem);
+        }
+    }
+    Ok(distinct)
 }
 
 impl CheckedFile {
@@ -119,9 +130,10 @@ impl CheckedFile {
         let known: Vec<_> = accepted_broker_keys().collect();
         let root = self.given("storePathRootDir").map_or(self.config.root(), Path::new);
         let was_served = was_served(root);
-        for (Property { key, value, line }, trap) in
-            properties::parse_with_traps(self.text.as_str())
-        {
+        let lines = properties::parse_with_traps(self.text.as_str());
+        // A report names the value that applies in the end, so all lines are applied first.
+        let outcomes = Vec::from_iter(lines.iter().map(|(line, _)| self.apply(line)));
+        for ((Property { key, value, line }, trap), outcome) in lines.into_iter().zip(outcomes) {
             let place = (Some(line), key.as_str());
             if let Some(trap) = trap {
                 let found = trap.found(&key, &value);
@@ -155,7 +167,7 @@ impl CheckedFile {
                 self.note((severity, "missing-feature"), place, found, setting.way_out);
                 continue;
             }
-            match self.config.set(&key, &value) {
+            match outcome {
                 Ok(()) => self.check_effect(place),
                 Err(SetError::Invalid { key, .. }) => self.report_invalid(place, &value, key),
                 Err(SetError::Unknown) if known.contains(&&*key) => self.check_effect(place),
@@ -164,7 +176,31 @@ impl CheckedFile {
         }
         self.check_paths();
         self.settle();
-        if let Err(error) = check_files(&self.config) {
+        self.check_start();
+    }
+
+    /// Applies a line, unless it selects a feature that rmq lacks.
+    fn apply(&mut self, Property { key, value, .. }: &Property) -> Result<(), SetError> {
+        match apache::BROKER.unsupported([(&**key, &**value)].into_iter()).is_empty() {
+            true => self.config.set(key, value),
+            false => Ok(()),
+        }
+    }
+
+    /// Runs the checks of a start on the address and on the files that the settings name.
+    fn check_start(&mut self) {
+        // Without the key, the address depends on the machine on which the broker starts.
+        if let Some(line) = self.line_of("brokerIP1") {
+            for warning in introduction::warnings(&self.config) {
+                let place = (Some(line), "brokerIP1");
+                let fix = "use an address that clients can reach";
+                self.note((Severity::Warning, "start-warning"), place, warning.to_string(), fix);
+            }
+        }
+        let mut checked = Ok(());
+        let warnings = logged::warnings_of(&self.path, &mut || checked = check_files(&self.config));
+        self.problems.extend(warnings);
+        if let Err(error) = checked {
             let found = format!("the broker does not start: {error}");
             self.note(
                 (Severity::Error, "cannot-start"),
@@ -219,7 +255,10 @@ impl CheckedFile {
             Some(meant) => {
                 let in_force = self.in_force(meant);
                 let found = format!("unknown key, probably {meant}; the broker uses {in_force}");
-                (found, format!("replace it by {meant}, or run with --fix"))
+                match self.line_of(meant) {
+                    Some(line) => (found, format!("remove the line; line {line} sets {meant}")),
+                    None => (found, format!("replace it by {meant}, or run with --fix")),
+                }
             }
             None => ("unknown key".to_owned(), "remove the line".to_owned()),
         };
@@ -266,7 +305,7 @@ impl CheckedFile {
         }
     }
 
-    /// Returns `key=value` with the value that applies after the lines read so far.
+    /// Returns `key=value` with the value that applies.
     fn in_force(&self, key: &str) -> String {
         let value = self.config.value_of(key);
         value.map_or_else(|| format!("no {key}"), |value| format!("{key}={value}"))

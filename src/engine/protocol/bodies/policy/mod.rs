@@ -211,6 +211,12 @@ pub fn is_policy(attribute: &str) -> bool {
     [RETENTION, KEEP_UNREAD].contains(&attribute) || attribute.starts_with(LIMIT_PREFIX)
 }
 
+/// Whether brokers set the attribute `name` themselves. Tools neither copy nor remove such an attribute,
+/// because the order of message groups depends on it.
+pub fn is_set_by_broker(name: &str) -> bool {
+    name.starts_with("rmq.") && !is_policy(name)
+}
+
 pub fn policies_in(attributes: &Attributes) -> Attributes {
     let mut policies = attributes.clone();
     policies.retain(|name, _| is_policy(name));

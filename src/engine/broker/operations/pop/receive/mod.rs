@@ -426,6 +426,7 @@ impl Request {
             store: &broker.store,
             offsets: &broker.offsets,
             bookkeeper: broker.bookkeeper(),
+            counters: &broker.stats.by_topic,
             progress,
             topic: &self.own.topic,
             filter: &self.filter,

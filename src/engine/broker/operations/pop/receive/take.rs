@@ -10,6 +10,7 @@ use crate::engine::broker::operations::losses::Bookkeeper;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::pop::Progress;
 use crate::engine::broker::parts::pop::cursor::{Cursor, Plan, Recipient, Selection};
+use crate::engine::broker::stats::by_topic::TopicCounters;
 use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{ClientId, QueueId, QueueOffset};
@@ -28,6 +29,7 @@ pub struct Take<'a> {
     pub store: &'a Store,
     pub offsets: &'a Offsets,
     pub bookkeeper: Bookkeeper<'a>,
+    pub counters: &'a TopicCounters,
     pub progress: &'a Progress,
     /// The topic that the consumer has asked for. It differs from that of `progress` when the
     /// retry topic of the group is searched.
@@ -196,6 +198,9 @@ impl Take<'_> {
             return cursor.reset(read.next);
         }
         cursor.read_to(read.next);
+        self.counters.update_reads(&self.progress.group, &self.progress.topic, id, |reads| {
+            reads.note(plan.next..read.next, self.filter.tags());
+        });
         taken.bytes = read.bytes;
         let of_other_queues = taken.messages.len();
         // The offset in a record has no checksum.

@@ -1,20 +1,22 @@
 //! Where consumer groups stand, for every kind of client.
 
+pub mod observer;
+
 use std::time::Instant;
 
+use self::observer::Observer;
 use crate::engine::broker::Broker;
+use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::operations::read_checks::read_limits;
 use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::parts::online::consumers::Consumers;
-use crate::engine::broker::stats::paces::QueueMark;
-use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeFromWhere, ConsumeType};
+use crate::engine::broker::parts::online::consumers::{Consumers, Interest};
+use crate::engine::protocol::bodies::groups::heartbeat::ConsumeFromWhere;
 use crate::engine::protocol::bodies::policy::kept_by_name;
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
+use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
-use crate::engine::protocol::names::{
-    GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
-};
+use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 use crate::engine::store::Store;
 use crate::engine::util::generics::SortIndirect;
 
@@ -45,18 +47,16 @@ pub fn is_of_users(groups: &Groups, group: &str) -> bool {
     !is_system_group(group) && !BUILT_IN_GROUPS.contains(&group) && groups.get(group).is_some()
 }
 
-/// Whether the members of `group` are online for other topics only.
-pub fn has_unsubscribed(consumers: &Consumers, group: &str, topic: &str) -> bool {
-    // Members that acknowledge each message get their retries without a subscription.
-    !topic.starts_with(RETRY_TOPIC_PREFIX)
-        && consumers.topics_of(group).is_some_and(|own| !own.is_empty() && !own.contains(topic))
+/// Whether an operator has named `topic` in the mark of `group`.
+fn keeps_by_name(groups: &Groups, group: &str, topic: &str) -> bool {
+    groups.get(group).is_some_and(|own| kept_by_name(&own.attributes).any(|kept| kept == topic))
 }
 
-/// The topics and groups that have a lag: those with offsets or, while a group is online, those that
-/// its members subscribe to and share.
+/// The topics and groups that have a lag: those with offsets, unless the group has left the topic, and
+/// those that online members subscribe to and share.
 pub fn consumed_topics(offsets: &Offsets, consumers: &Consumers) -> Vec<(TopicName, GroupName)> {
     let mut pairs = offsets.pairs();
-    pairs.retain(|(topic, group)| !has_unsubscribed(consumers, group, topic));
+    pairs.retain(|(topic, group)| !consumers.has_left(group, topic));
     for group in consumers.online_groups() {
         let online = consumers.connections(&group);
         let topics = online.iter().flat_map(|online| online.shared_topics());
@@ -73,11 +73,7 @@ pub fn start_of(
     place @ (group, topic, queue): GroupQueue<'_>,
 ) -> Option<QueueOffset> {
     let Broker { offsets, store, .. } = broker;
-    if broker
-        .groups
-        .get(group)
-        .is_some_and(|own| kept_by_name(&own.attributes).any(|kept| kept == topic))
-    {
+    if keeps_by_name(&broker.groups, group, topic) {
         return Some(store.min_offset(topic, queue));
     }
     if broker.is_young(topic, queue) {
@@ -111,50 +107,40 @@ pub fn start_of(
     }
 }
 
-/// Notes how far each group has come.
+/// The first message from `from` on that the subscription of the online members selects. Blocks.
+pub fn first_selected(
+    broker: &Broker,
+    (group, topic, queue): GroupQueue<'_>,
+    from: QueueOffset,
+) -> Option<QueueOffset> {
+    let subscription = broker.consumers.subscription(group, topic)?.subscription;
+    let expression = broker.filters.get(group, topic).and_then(|own| own.expression.clone());
+    let filter = MessageFilter::new(subscription, expression);
+    let read = broker.store.read(topic, queue, from, &read_limits(&broker.config(), 1), &filter);
+    Record::decode(read.records.first()?).ok().map(|record| record.queue_offset)
+}
+
+/// Notes how far each group has come, and which topics it has left.
 pub fn sample_paces(broker: &Broker, now: Instant) {
-    let Broker { offsets, store, consumers, .. } = broker;
-    for (topic, group) in consumed_topics(offsets, consumers) {
-        let Some(settings) = broker.topics.get(&topic) else { continue };
-        // An operator pauses consumers by withdrawing one of these.
-        let may_consume = settings.perm & PERM_READ != 0
-            && broker.groups.get(&group).is_some_and(|own| own.consume_enable);
-        let is_served = may_consume
-            && consumers.subscription(&group, &topic).is_some_and(|own| !own.broadcasting);
-        let cursors = broker.pops.get(&topic, &group);
-        // An application that pulls by itself may commit rarely, for example with each checkpoint.
-        let pulls_itself = is_served
-            && consumers
-                .connections(&group)
-                .is_some_and(|own| own.consume_type == ConsumeType::Actively);
-        let pulled = |id| {
-            pulls_itself.then(|| broker.stats.by_topic.pulled_to(&group, &topic, id)).flatten()
-        };
-        let mark = |id| {
-            let waiting = waiting_offsets(offsets, store, (&group, &topic, id));
-            let (oldest, first) = (waiting.start, store.min_offset(&topic, id));
-            let of_cursor = cursors.as_ref().and_then(|own| {
-                own.inspect(offsets, id, |cursor| {
-                    // A message that waits for its retry holds nobody up, unless the order demands it.
-                    let is_held = cursor.first_owner().is_some() || cursor.holds_back();
-                    let front = if is_held { oldest } else { cursor.next().max(first) };
-                    (cursor.next().plus(-(cursor.open().len() as i64)), front)
-                })
-            });
-            let (finished, front) = of_cursor
-                .unwrap_or_else(|| (oldest, pulled(id).map_or(oldest, |next| next.max(oldest))));
-            QueueMark {
-                first,
-                finished,
-                front: Some(front).filter(|front| is_served && *front < waiting.end),
+    let Broker { offsets, consumers, .. } = broker;
+    let interests = offsets.pairs().into_iter().map(|(topic, group)| {
+        let interest = match consumers.interest(&group, &topic) {
+            Interest::Ignores if keeps_by_name(&broker.groups, &group, &topic) => {
+                Interest::Consumes
             }
+            interest => interest,
         };
-        broker.paces.note(
-            &group,
-            &topic,
-            (0..settings.read_queue_nums).map(QueueId).map(mark).collect(),
-            now,
-        );
+        (group, topic, interest)
+    });
+    consumers.left_topics.note(interests.collect(), now);
+    for (topic, group) in consumed_topics(offsets, consumers) {
+        let Some(observer) = Observer::new(broker, &group, &topic, now) else { continue };
+        let marks = observer.queue_ids().map(|id| observer.observe(id).mark);
+        broker.paces.note(&group, &topic, marks.collect(), now);
+        // A member drops the messages that the filter of another member has let through.
+        if !consumers.agree(&group) {
+            broker.stats.by_topic.forget_filters(&group, &topic);
+        }
     }
     broker.paces.forget_older(now);
 }

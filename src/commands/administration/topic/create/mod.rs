@@ -1,5 +1,7 @@
 //! `rmq topic create`: create a topic.
 
+mod like;
+
 use std::collections::BTreeMap;
 
 use super::retention::ON_APACHE;
@@ -26,7 +28,8 @@ use crate::engine::protocol::names::{BrokerName, TopicName};
 ///
 /// Waits until clients can get the topic from the name server. Add --update to change the number of
 /// queues, the permission, the type or the retention of an existing topic. With --update, a pattern
-/// such as 'Order*' names the existing topics that match it.
+/// such as 'Order*' names the existing topics that match it. --like adds an existing topic to the
+/// masters that lack it, such as a new one, and changes no other master.
 #[derive(Debug, clap::Args)]
 pub struct TopicCreate {
     /// Names of the topics: letters, digits, `-`, `_`, `%` and `|`
@@ -38,10 +41,10 @@ pub struct TopicCreate {
     #[arg(long, value_name = "N", default_value_t = 8)]
     #[arg(value_parser = clap::value_parser!(i32).range(1..))]
     queues: i32,
-    /// Number of queues for reading, if it differs from --queues
+    /// Queues for reading [default: --queues]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     read_queues: Option<i32>,
-    /// Number of queues for writing, if it differs from --queues
+    /// Queues for writing [default: --queues]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     write_queues: Option<i32>,
     /// Permission: rw, r, w, or 6, 4, 2
@@ -53,6 +56,10 @@ pub struct TopicCreate {
     /// Age at which messages expire, such as 6h
     #[arg(long, value_name = "TIME", value_parser = retention)]
     retention: Option<String>,
+    /// Take all settings from the topic on this broker
+    #[arg(long, value_name = "BROKER")]
+    #[arg(conflicts_with_all = ["queues", "read_queues", "write_queues", "perm", "kind", "retention", "update"])]
+    like: Option<String>,
     /// Change the topic if it exists
     #[arg(long)]
     update: bool,
@@ -76,7 +83,7 @@ impl Command for TopicCreate {
         if self.perm & PERM_WRITE == 0 {
             cli.out.warn("producers cannot send to this topic: -p is the permission, --queues the number of queues");
         }
-        if !self.update {
+        if !self.update && self.like.is_none() {
             self.topics.iter().try_for_each(|name| check_topic(name)).map_err(ClientError::from)?;
         }
         cli.with_admin(async |admin| {
@@ -84,6 +91,10 @@ impl Command for TopicCreate {
             let target = self.target.one(&info)?;
             refuse_slave(&info, &target)?;
             let masters = masters(&info, &target);
+            if let Some(source) = &self.like {
+                return like::create(cli, &admin, &self.topics, source, &masters, self.dry_run)
+                    .await;
+            }
             let mut stranding = Stranding::default();
             let mut plans = Vec::new();
             for topic in several::expand(&admin, &self.topics).await? {

@@ -1,6 +1,8 @@
 //! Tests the rules of `rmq doctor` with constructed facts about clusters. Each rule must find the
 //! problem that it describes, and no rule may find a problem in a healthy cluster.
 
+mod groups;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::facts::{Broker, Facts, Figures, Group, Known, NameServer, Replica, Told};
@@ -158,7 +160,7 @@ fn the_worst_comes_first_and_has_its_names_in_the_fix() {
     let codes: Vec<&str> = found.iter().map(|f| f.code).collect();
     assert_eq!(codes, ["broker-not-writable", "topic-one-broker"]);
     assert!(found[0].fix.contains("rmq broker add-write b`"), "{}", found[0].fix);
-    assert_eq!(found[1].fix, "`rmq topic create Only --update --cluster C`");
+    assert_eq!(found[1].fix, "`rmq topic create Only --like a --cluster C`");
     assert!(findings(&facts, &Further::default(), |rule| rule.code == "disk").is_empty());
 }
 
@@ -177,6 +179,15 @@ fn name_servers_that_differ() {
     let nobody =
         Facts { name_servers: vec![name_server("10.0.1.1:9876", &[], &[])], ..Facts::default() };
     finds(&nobody, "no-broker", Error, "10.0.1.1:9876");
+}
+
+#[test]
+fn a_name_server_that_a_broker_cannot_reach_is_named_once() {
+    let mut facts = healthy();
+    figure(&mut facts, 2, "namesrvUnreached", "10.0.1.2:9876");
+    assert_eq!(found(&facts), [("namesrv-unreached", Warning, "10.0.1.2:9876".to_owned())]);
+    facts.name_servers[1].known = Err(silent("no answer"));
+    assert_eq!(found(&facts), [("namesrv-silent", Error, "10.0.1.2:9876".to_owned())]);
 }
 
 #[test]
@@ -336,6 +347,8 @@ fn topics_with_odd_queues() {
     };
     finds(&odd(4, 8), "topic-queues-differ", Error, "T");
     finds(&odd(8, 4), "topic-queues-differ", Note, "T");
+    let fix = findings(&odd(8, 4), &Further::default(), |_| true).remove(0).fix;
+    assert!(fix.starts_with("`rmq topic update T --read-queues 4 --broker a`"), "{fix}");
 }
 
 #[test]
@@ -369,59 +382,27 @@ fn messages_that_stay() {
     assert!(fix.contains("scheduleMessageOffset_3 --broker 10.0.0.1:10911"), "{fix}");
 }
 
-/// Running information of a member that subscribes to `topic` with `tags`.
-fn subscribed(topic: &str, tags: &str) -> String {
-    format!(
-        r#"{{"subscriptionSet":[{{"topic":"{topic}","subString":"{tags}"}},
-        {{"topic":"%RETRY%g","subString":"*"}}]}}"#
-    )
-}
-
 fn with_group(members: &[&str], queue: &str) -> Facts {
     Facts { groups: vec![group(members, queue)], ..healthy() }
 }
 
 #[test]
-fn groups_whose_members_disagree() {
-    let (all, tagged, other) = (subscribed("T", "*"), subscribed("T", "a"), subscribed("U", "*"));
-    for (one, two) in [(&all, &tagged), (&all, &other)] {
-        finds(&with_group(&[one, two], "T:1:1"), "group-subscriptions-differ", Error, "g");
-    }
-    let (ab, ba) = (subscribed("T", "a || b"), subscribed("T", "b||a"));
-    assert_eq!(found(&with_group(&[&ab, &ba], "T:1:1")), [], "the order of tags is nothing");
-    let mut facts = with_group(&["{}", "{}"], "T:1:1");
-    let online = facts.groups[0].online.as_mut().unwrap();
-    online.connection_set[0].version = 300;
+fn groups_that_are_offline_or_whose_members_report_something() {
+    finds(&with_group(&[], "T:1:9"), "group-offline", Warning, "g");
+    assert_eq!(found(&with_group(&[], "T:9:9")), [], "there is nothing to consume");
+    let full =
+        r#"{"mqTable":{{"brokerName":"a","queueId":0,"topic":"T"}:{"cachedMsgCount":1000}}}"#;
+    finds(&with_group(&[full, "{}"], "T:1:9"), "member-full", Note, "g");
+    let mut facts = with_group(&["{}", "{}"], "T:1:9");
+    facts.groups[0].members.insert("two".into(), Err(silent("no answer")));
+    finds(&facts, "member-silent", Note, "g");
+    facts.groups[0].online.as_mut().unwrap().connection_set[0].version = 300;
     finds(&facts, "group-clients-differ", Note, "g");
 }
 
 #[test]
-fn groups_that_do_not_consume() {
-    finds(&with_group(&[], "T:1:9"), "group-offline", Warning, "g");
-    assert_eq!(found(&with_group(&[], "T:9:9")), [], "there is nothing to consume");
-    finds(&with_group(&["{}", "{}"], "T:1:9"), "queue-unowned", Warning, "g");
-    assert_eq!(found(&with_group(&["{}", "{}"], "Old:1:9")), [], "nobody wants that topic now");
-    let owner = |held: &str| {
-        format!(r#"{{"mqTable":{{{{"brokerName":"a","queueId":0,"topic":"T"}}:{held}}}}}"#)
-    };
-    let owns = owner(&format!(r#"{{"lastConsumeTimestamp":{}}}"#, i64::MAX / 2));
-    assert_eq!(found(&with_group(&[&owns, "{}"], "T:1:9")), []);
-    let hangs = owner(r#"{"cachedMsgCount":7,"lastConsumeTimestamp":1}"#);
-    finds(&with_group(&[&hangs, "{}"], "Old:1:9"), "queue-blocked", Error, "g");
-    let shares = r#"{"properties":{"PROP_SHARES_QUEUES":"true"}}"#;
-    assert_eq!(found(&with_group(&[shares], "T:1:9")), []);
-    let full =
-        owner(&format!(r#"{{"cachedMsgCount":1000,"lastConsumeTimestamp":{}}}"#, i64::MAX / 2));
-    finds(&with_group(&[&full, "{}"], "T:1:9"), "member-full", Warning, "g");
-    let mut facts = with_group(&["{}", "{}"], "T:1:9");
-    facts.groups[0].members.insert("two".into(), Err(silent("no answer")));
-    finds(&facts, "member-silent", Note, "g");
-    assert!(found(&facts).iter().all(|(code, ..)| *code != "queue-unowned"), "it may own it");
-}
-
-#[test]
 fn every_rule_is_tried_here() {
-    let source = include_str!("tests.rs");
+    let source = concat!(include_str!("mod.rs"), include_str!("groups.rs"));
     let untried: Vec<&str> = RULES
         .iter()
         .map(|rule| rule.code)
@@ -443,6 +424,7 @@ fn a_clock_is_read_as_apache_writes_it() {
         clock("[ 1,200 days, 1 hours, 1 minutes, 1 seconds ]"),
         Some(TimestampMs(103_683_662_000))
     );
+    assert_eq!(clock("[ 0 days, 0 hours, -1 minutes, -1 seconds ]"), Some(TimestampMs(-60_000)));
     assert_eq!(clock("a while"), None);
 }
 
@@ -511,7 +493,7 @@ fn losses_are_announced_and_stay_errors_until_they_are_acknowledged() {
     assert!(
         findings(&facts, &lost, |rule| rule.code == "queue-stranded")[0]
             .fix
-            .contains("T --read-queues 6`")
+            .contains("T --read-queues 6 --broker a`")
     );
     let aged = |facts: &Facts, hours: i64| {
         details(
@@ -524,18 +506,6 @@ fn losses_are_announced_and_stay_errors_until_they_are_acknowledged() {
     assert_eq!(aged(&facts, 60), ["warning g: unread messages of T on a expire in 12 h"]);
     figure(&mut facts, 0, "commitLogDiskRatio", "0.82");
     assert!(aged(&facts, 1)[0].ends_with("85 % full; it is at 82 %"));
-}
-
-#[test]
-fn a_blocked_queue_is_found_by_the_broker_or_by_its_member() {
-    let blocked = |facts: &Facts, queue| details(facts, &surveyed(queue, &[]), "queue-blocked");
-    let named = ["error g: one has not finished offset 1 of T a:0 for 50 s"];
-    assert_eq!(blocked(&healthy(), r#","blockedMs":50000,"holder":"one""#), named);
-    assert!(blocked(&healthy(), r#","blockedMs":50000"#)[0].starts_with("warning"));
-    let in_order = r#"{"mqTable":{{"brokerName":"a","queueId":0,"topic":"T"}:{"locked":true,"transactionMsgCount":1,"lastConsumeTimestamp":1}}}"#;
-    let facts = with_group(&[in_order], "T:1:9");
-    assert_eq!(blocked(&facts, r#","behindMs":50000"#), named);
-    assert!(blocked(&facts, r#","behindMs":900"#).is_empty(), "the queue was quiet until now");
 }
 
 #[test]

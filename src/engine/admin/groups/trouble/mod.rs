@@ -1,25 +1,24 @@
 //! What a consumer group has lost and what holds it up, and the remedies.
 
+pub(crate) mod asking;
+pub(crate) mod blockers;
+pub(crate) mod standstills;
+
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use self::blockers::Blocker;
 use crate::engine::admin::Admin;
-use crate::engine::admin::groups::survey::{GroupState, MemberInfos};
+use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::protocol::bodies::survey::{Loss, LossCause};
 use crate::engine::protocol::headers::own::{AcknowledgeLossesHeader, MessageOfGroupHeader};
-use crate::engine::protocol::names::{
-    BrokerName, ClientId, GroupName, MessageQueue, QueueOffset, TopicName,
-};
+use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
-
-/// From this time on, a queue counts as blocked. Members of a healthy group rebalance, wait for messages and
-/// commit within less.
-pub(crate) const BLOCKED_MS: i64 = 40_000;
 
 /// Messages of a topic that a consumer group has not got.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
@@ -39,30 +38,6 @@ pub(crate) struct LossRow {
     pub(crate) last: TimestampMs,
     /// Whether an operator has asked for the loss, or acknowledged it.
     pub(crate) acknowledged: bool,
-}
-
-/// The oldest unfinished message of a queue.
-#[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Blocker {
-    #[serde(flatten)]
-    pub(crate) queue: MessageQueue,
-    /// Offset of the message.
-    pub(crate) offset: QueueOffset,
-    /// Its id; null if the account may not read it.
-    pub(crate) msg_id: Option<String>,
-    /// For how long it has held up the online members, in ms.
-    pub(crate) blocked_ms: i64,
-    /// The member that holds it; null if none is known to.
-    pub(crate) client_id: Option<ClientId>,
-    /// Whether later messages wait for it.
-    pub(crate) in_order: bool,
-}
-
-impl Blocker {
-    pub(crate) fn place(&self) -> String {
-        format!("{} queue {} offset {}", self.queue.topic, self.queue.queue_id, self.offset)
-    }
 }
 
 impl GroupState {
@@ -89,33 +64,6 @@ impl GroupState {
             }
         }
         rows.into_values().collect()
-    }
-
-    /// The oldest message of each queue with a lag, if it has held up the group for `least_ms`.
-    pub(crate) fn blockers(&self, members: &MemberInfos, least_ms: i64) -> Vec<Blocker> {
-        let now = TimestampMs::now();
-        let blockers = self.queues().filter(|(.., own)| own.lag() > 0).map(|(queue, own)| {
-            let holder = members.iter().find_map(|(client, info)| {
-                let info = info.as_ref().ok()?;
-                let held = info.mq_table.get(&queue).filter(|held| !held.dropped)?;
-                (held.cached_msg_count > 0 || held.transaction_msg_count > 0)
-                    .then_some((client, held))
-            });
-            // Apache does not watch the progress.
-            let estimate = holder.map_or(0, |(_, held)| now.since(held.last_consume_timestamp));
-            Blocker {
-                offset: own.next,
-                msg_id: None,
-                blocked_ms: own
-                    .blocked_ms
-                    .unwrap_or(estimate.min(own.behind_ms.unwrap_or(0)))
-                    .max(0),
-                client_id: own.holder.as_ref().or(holder.map(|(client, ..)| client)).cloned(),
-                in_order: own.in_order || holder.is_some_and(|(.., held)| held.locked),
-                queue,
-            }
-        });
-        blockers.filter(|blocker| blocker.blocked_ms >= least_ms).collect()
     }
 
     pub(crate) fn broker(&self, name: &str) -> Option<&BrokerAt> {
@@ -148,17 +96,15 @@ impl Admin {
             .await
     }
 
-    /// Acknowledges the losses of `group` that have not grown after `until`.
+    /// Acknowledges the losses that `selection` names.
     pub(crate) async fn acknowledge_losses(
         &self,
         broker: &BrokerAt,
-        group: &GroupName,
-        until: TimestampMs,
+        selection: AcknowledgeLossesHeader,
     ) -> Vec<Outcome> {
-        let header = AcknowledgeLossesHeader { group: group.clone(), until };
         self.on_each(
             std::slice::from_ref(broker),
-            Request::new(RequestCode::AcknowledgeLosses, &header),
+            Request::new(RequestCode::AcknowledgeLosses, &selection),
         )
         .await
     }

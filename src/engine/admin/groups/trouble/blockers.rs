@@ -1,0 +1,240 @@
+//! Finds the messages that a consumer group does not get past, and the cause for each.
+//!
+//! A broker of rmq names a cause for each queue. For other brokers, the answers of the members take its
+//! place. A member has one pool of threads for all its queues, so its queues are then compared.
+
+use serde::Serialize;
+
+use crate::engine::admin::groups::survey::GroupState;
+use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
+use crate::engine::protocol::bodies::groups::running_info::{ConsumerRunningInfo, property};
+use crate::engine::protocol::bodies::survey::{ConsumedQueue, StallCause};
+use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
+use crate::engine::protocol::names::{ClientId, MessageQueue, QueueOffset};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
+
+/// From this time on, a queue counts as blocked. Members of a healthy group rebalance, wait for messages and
+/// commit within less.
+pub(crate) const BLOCKED_MS: i64 = 40_000;
+/// The same for the lock of an absent client, which expires after a minute at most.
+const LOCKED_MS: i64 = 10_000;
+/// Longest time for which other work of a member explains why a queue stands still.
+const LONGEST_TURN_MS: i64 = 600_000;
+/// A message that has stood still since it was this old was delivered at once, and not from a backlog.
+const FRESH_MS: i64 = 15_000;
+
+/// The oldest unfinished message of a queue.
+#[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Blocker {
+    #[serde(flatten)]
+    pub(crate) queue: MessageQueue,
+    /// Offset of the message.
+    pub(crate) offset: QueueOffset,
+    /// Its id; null if the account may not read it.
+    pub(crate) msg_id: Option<String>,
+    /// For how long it has held up the online members, in ms.
+    pub(crate) blocked_ms: i64,
+    /// The client that holds it or has locked its queue; null if none is known to.
+    pub(crate) client_id: Option<ClientId>,
+    /// Whether later messages wait for it.
+    pub(crate) in_order: bool,
+    /// Why the group does not get past it. Only with `listener`, the message itself may be at fault.
+    pub(crate) cause: StallCause,
+    /// Age of the message.
+    #[serde(skip)]
+    behind_ms: i64,
+}
+
+impl Blocker {
+    pub(crate) fn place(&self) -> String {
+        format!("{} queue {} offset {}", self.queue.topic, self.queue.queue_id, self.offset)
+    }
+
+    /// Whether the queue has stood still for longer than in a healthy group.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.blocked_ms >= if self.cause == StallCause::Lock { LOCKED_MS } else { BLOCKED_MS }
+    }
+
+    /// The cause, as the end of a sentence about the message.
+    pub(crate) fn reason(&self) -> &'static str {
+        match self.cause {
+            StallCause::Listener => "a listener hangs in it, or fails again and again",
+            StallCause::OtherMessage => "its member hangs, possibly in another message",
+            StallCause::Busy => "the members are working on other queues",
+            StallCause::RateLimit => "a rate limit holds it back",
+            StallCause::Lock => "a client that is not online has locked its queue",
+            StallCause::NoOwner => "no member asks for its queue",
+            StallCause::NoPoll => "the application does not poll for it",
+            StallCause::NoCommit => "the application has fetched it, and has not committed it",
+            StallCause::Unknown => "the cause is not known",
+        }
+    }
+}
+
+impl GroupState {
+    /// The messages of the queues that stand still.
+    pub(crate) fn blockers(&self) -> Vec<Blocker> {
+        let mut blockers = self.oldest_messages();
+        blockers.retain(Blocker::is_stalled);
+        blockers
+    }
+
+    /// The oldest message of each queue with a lag.
+    pub(crate) fn oldest_messages(&self) -> Vec<Blocker> {
+        let profiles = self.profiles();
+        let has_push_member = profiles.iter().any(|own| own.consume_type == ConsumeType::Passively);
+        let pulls = |client: &ClientId| {
+            let mut own = profiles.iter().filter(|profile| profile.clients.contains(client));
+            own.all(|profile| profile.consume_type == ConsumeType::Actively)
+        };
+        let mut all = Vec::new();
+        for (queue, own) in self.queues().filter(|(_, own)| own.lag() > 0) {
+            let mut blocker = Blocker {
+                offset: own.first_selected.unwrap_or(own.next),
+                msg_id: None,
+                blocked_ms: own.blocked_ms.unwrap_or(0),
+                client_id: own.holder.clone(),
+                in_order: own.in_order,
+                cause: own.cause.unwrap_or(StallCause::Unknown),
+                behind_ms: own.behind_ms.unwrap_or(0),
+                queue,
+            };
+            if own.cause.is_none() {
+                self.add_answers(own, &mut blocker, TimestampMs::now());
+            }
+            // Nobody adds a pull consumer to a group of listeners in order to commit rarely.
+            if blocker.cause == StallCause::NoCommit
+                && has_push_member
+                && blocker.client_id.as_ref().is_some_and(pulls)
+            {
+                blocker.cause = StallCause::NoPoll;
+            }
+            all.push(blocker);
+        }
+        all.order_by(|a, b| a.client_id.cmp(&b.client_id));
+        all.chunk_by_mut(|a, b| a.client_id == b.client_id).for_each(compare_queues);
+        all.order_by(|a, b| a.queue.cmp(&b.queue));
+        all
+    }
+
+    /// Adds what the members have told about a queue whose broker names no cause.
+    fn add_answers(&self, own: &ConsumedQueue, blocker: &mut Blocker, now: TimestampMs) {
+        let Some((online, _)) = self.online() else { return };
+        let has = |info: &ConsumerRunningInfo, name: &str, value: &str| {
+            info.properties.get(name).is_some_and(|own| own == value)
+        };
+        let is_ordered = |info: &ConsumerRunningInfo| has(info, property::CONSUME_ORDERLY, "true");
+        let holder = self.told().find_map(|(client, info)| {
+            let held = info.mq_table.get(&blocker.queue).filter(|held| !held.dropped)?;
+            (held.cached_msg_count > 0 || held.transaction_msg_count > 0)
+                .then_some((client, info, held))
+        });
+        let standing_ms = if let Some((client, info, held)) = holder {
+            blocker.client_id = Some(client.clone());
+            blocker.in_order |= held.locked;
+            blocker.cause = if has(info, property::CONSUME_TYPE, ConsumeType::Actively.name()) {
+                StallCause::NoPoll
+            } else if is_ordered(info) && !held.locked {
+                StallCause::Lock
+            } else {
+                StallCause::Listener
+            };
+            now.since(held.last_consume_timestamp)
+        } else if self.is_unassigned(&blocker.queue) {
+            // A member that consumes in order does not list a queue whose lock it cannot get.
+            let may_be_locked = self.told().any(|(_, info)| is_ordered(info));
+            blocker.cause = if may_be_locked { StallCause::Unknown } else { StallCause::NoOwner };
+            let starts = self.told().filter_map(|(_, info)| {
+                info.properties.get(property::CONSUMER_START_TIMESTAMP)?.parse().ok()
+            });
+            now.since(TimestampMs(starts.max().unwrap_or(0)))
+        } else {
+            // An application that pulls may commit rarely, for example with each checkpoint.
+            if online.consume_type == ConsumeType::Actively {
+                blocker.cause = StallCause::NoCommit;
+            }
+            0
+        };
+        blocker.blocked_ms = own.blocked_ms.unwrap_or(standing_ms.min(blocker.behind_ms)).max(0);
+    }
+
+    /// Whether the group subscribes to the topic of `queue`, all members have answered, and none has it.
+    fn is_unassigned(&self, queue: &MessageQueue) -> bool {
+        let Some((online, _)) = self.online() else { return false };
+        let whole_broker = MessageQueue { queue_id: ALL_QUEUES, ..queue.clone() };
+        let lacks_it = |client: &ClientId| match self.answers.get(client) {
+            Some(Ok(info)) => {
+                !info.properties.contains_key(property::SHARES_QUEUES)
+                    && !info.mq_table.contains_key(queue)
+                    && !info.mq_table.contains_key(&whole_broker)
+            }
+            Some(Err(_)) | None => false,
+        };
+        online.consume_type == ConsumeType::Passively
+            && online.subscription_table.contains_key(&queue.topic)
+            && online.connection_set.iter().all(|member| lacks_it(&member.client_id))
+    }
+}
+
+/// Corrects the causes in the queues of one member. A message that the member has received can still be
+/// waiting for one of its threads.
+fn compare_queues(queues: &mut [Blocker]) {
+    let works_off_backlog = queues.iter().any(|own| {
+        matches!(own.cause, StallCause::Listener | StallCause::Unknown)
+            && !own.is_stalled()
+            && own.behind_ms >= BLOCKED_MS
+    });
+    let is_held = |own: &&Blocker| own.is_stalled() && own.cause == StallCause::Listener;
+    let held = queues.iter().filter(is_held).count();
+    // Threads take messages in the order of their delivery, so the first one has been begun.
+    let oldest = queues.iter().filter(is_held).max_by_key(|own| own.behind_ms);
+    let begun = oldest.filter(|own| held == 1 || own.behind_ms - own.blocked_ms <= FRESH_MS);
+    let begun = begun.map(|own| own.queue.clone());
+    for own in queues.iter_mut().filter(|own| own.is_stalled()) {
+        own.cause = match own.cause {
+            // Without a member, the broker has seen the message fail.
+            StallCause::Listener if own.client_id.is_none() => StallCause::Listener,
+            StallCause::Listener | StallCause::Unknown if works_off_backlog => StallCause::Busy,
+            StallCause::Listener if begun.as_ref() != Some(&own.queue) => StallCause::OtherMessage,
+            cause => cause,
+        };
+        if own.cause == StallCause::Busy && own.blocked_ms >= LONGEST_TURN_MS {
+            own.cause = StallCause::Unknown;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::StallCause::{Busy, Listener, OtherMessage, Unknown};
+    use super::{Blocker, MessageQueue, QueueOffset, StallCause, compare_queues};
+    use crate::engine::protocol::names::QueueId;
+
+    /// The causes in the queues of one listener. Each has the seconds of its standstill and of its age.
+    fn causes(queues: &[[i64; 2]]) -> Vec<StallCause> {
+        let blockers = (0..).zip(queues).map(|(id, [blocked, behind])| Blocker {
+            queue: MessageQueue { queue_id: QueueId(id), ..MessageQueue::default() },
+            offset: QueueOffset(0),
+            msg_id: None,
+            blocked_ms: blocked * 1000,
+            client_id: Some("one".into()),
+            in_order: false,
+            cause: Listener,
+            behind_ms: behind * 1000,
+        });
+        let mut blockers = Vec::from_iter(blockers);
+        compare_queues(&mut blockers);
+        blockers.iter().filter(|own| own.is_stalled()).map(|own| own.cause).collect()
+    }
+
+    #[test]
+    fn a_message_is_blamed_only_if_its_listener_has_begun_it() {
+        assert_eq!(causes(&[[50, 900], [0, 2]]), [Listener], "the other queue keeps up");
+        assert_eq!(causes(&[[50, 900], [5, 900]]), [Busy], "the member works off a backlog");
+        assert_eq!(causes(&[[700, 900], [5, 900]]), [Unknown], "that does not take so long");
+        assert_eq!(causes(&[[45, 46], [50, 52]]), [OtherMessage, Listener]);
+        assert_eq!(causes(&[[50, 800], [50, 900]]), [OtherMessage; 2], "both came at once");
+    }
+}

@@ -1,0 +1,53 @@
+//! Measures for how long queues stand still, for brokers that do not measure it themselves.
+//!
+//! The console keeps this state in memory between its examinations of a cluster.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::engine::admin::groups::survey::GroupState;
+use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
+
+/// A queue is forgotten if no examination has seen a lag in it for this time.
+const MEMORY: Duration = Duration::from_secs(300);
+
+struct Standstill {
+    offset: QueueOffset,
+    since: Instant,
+    seen: Instant,
+}
+
+#[derive(Default)]
+pub(crate) struct Standstills(Mutex<HashMap<(GroupName, MessageQueue), Standstill>>);
+
+impl Standstills {
+    /// Notes where `groups` stand at `now`, and sets the `blocked_ms` that their brokers have left out.
+    pub(crate) fn measure(&self, groups: &mut BTreeMap<GroupName, GroupState>, now: Instant) {
+        let mut known = self.0.lock();
+        known.retain(|(group, _), own| {
+            let is_offline = groups.get(group).is_some_and(|state| state.online().is_none());
+            !is_offline && now.duration_since(own.seen) < MEMORY
+        });
+        for (group, state) in groups.iter_mut().filter(|(_, state)| state.online().is_some()) {
+            for (broker, part) in &mut state.parts {
+                for topic in &mut part.topics {
+                    let unmeasured = topic.queues.iter_mut().filter(|own| own.blocked_ms.is_none());
+                    for own in unmeasured.filter(|own| own.lag() > 0) {
+                        let queue = MessageQueue {
+                            broker_name: broker.name.clone(),
+                            queue_id: own.id,
+                            topic: topic.topic.clone(),
+                        };
+                        let key = (group.clone(), queue);
+                        let unmoved = known.get(&key).filter(|earlier| earlier.offset == own.next);
+                        let since = unmoved.map_or(now, |earlier| earlier.since);
+                        own.blocked_ms = Some(now.duration_since(since).as_millis() as i64);
+                        known.insert(key, Standstill { offset: own.next, since, seen: now });
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,289 @@
+//! Finds out what the oldest unfinished message of a queue waits for.
+//!
+//! The evidence is what the broker sees anyway: heartbeats, pulls, cursors, locks and limits. No
+//! member is asked, because a request can stall an application.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::waiting_offsets;
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::pop::Progress;
+use crate::engine::broker::parts::pop::cursor::Cursor;
+use crate::engine::broker::stats::paces::{Front, QueueMark, Stage};
+use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
+use crate::engine::protocol::bodies::survey::StallCause;
+use crate::engine::protocol::bodies::topic_config::PERM_READ;
+use crate::engine::protocol::names::{
+    ClientId, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
+};
+
+/// A queue that was not pulled for this time is not being pulled. Clients let a pull wait for up to 30 s.
+const PULL_PAUSE: Duration = Duration::from_secs(35);
+
+/// What the broker sees of the oldest unfinished message of a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Evidence {
+    /// A push consumer that is still online has received it.
+    InListener,
+    /// It has held back later messages through more than one delivery.
+    FailsRepeatedly,
+    /// An application that pulls has fetched it, and has fetched or still fetches the later ones.
+    Fetched,
+    /// An application that pulls has stopped fetching, although messages are left.
+    FetchingStopped,
+    /// A client that is not online has locked the queue.
+    LockedByAbsent,
+    /// Pulls arrive, and do not get the message.
+    Requested,
+    /// No pull has arrived for a long time, and the queue is not locked.
+    NotRequested,
+    /// The members share all queues, and none has received it. `members_poll` if the applications
+    /// have to ask for messages.
+    Shared { members_poll: bool },
+    /// It is invisible after its first delivery, or a member has locked the queue and does not pull.
+    Inconclusive,
+}
+
+/// What the broker knows about the whole group.
+#[derive(Clone, Copy)]
+pub struct Circumstances {
+    /// A limit for receiving was reached in the last minute.
+    pub is_limited: bool,
+    /// The group has finished messages of the topic in the last minute.
+    pub is_advancing: bool,
+}
+
+impl Evidence {
+    pub fn cause(self, Circumstances { is_limited, is_advancing }: Circumstances) -> StallCause {
+        match self {
+            Self::InListener | Self::FailsRepeatedly => StallCause::Listener,
+            Self::Fetched => StallCause::NoCommit,
+            Self::FetchingStopped => StallCause::NoPoll,
+            Self::LockedByAbsent => StallCause::Lock,
+            Self::NotRequested => StallCause::NoOwner,
+            Self::Requested | Self::Shared { .. } if is_limited => StallCause::RateLimit,
+            Self::Shared { .. } if is_advancing => StallCause::Busy,
+            Self::Shared { members_poll: true } => StallCause::NoPoll,
+            Self::Requested | Self::Shared { .. } | Self::Inconclusive => StallCause::Unknown,
+        }
+    }
+}
+
+/// The state of a group in one queue.
+pub struct Observation {
+    pub waiting: Range<QueueOffset>,
+    pub mark: QueueMark,
+    pub evidence: Evidence,
+    /// The client that has received the oldest message, or has locked the queue.
+    pub holder: Option<ClientId>,
+    /// The member that has pulled the queue last.
+    pub puller: Option<ClientId>,
+    /// Whether later messages wait for the oldest one.
+    pub in_order: bool,
+}
+
+/// The member that has pulled a queue last.
+struct Puller {
+    client: ClientId,
+    kind: ConsumeType,
+    connection: u64,
+    next: QueueOffset,
+}
+
+/// Looks at the queues of one topic for one group.
+pub struct Observer<'b> {
+    broker: &'b Broker,
+    group: &'b GroupName,
+    topic: &'b TopicName,
+    now: Instant,
+    queues: i32,
+    /// Whether members are online that may consume the topic.
+    is_served: bool,
+    cursors: Option<Arc<Progress>>,
+}
+
+impl<'b> Observer<'b> {
+    /// `None` if the topic does not exist.
+    pub fn new(
+        broker: &'b Broker,
+        group: &'b GroupName,
+        topic: &'b TopicName,
+        now: Instant,
+    ) -> Option<Self> {
+        let settings = broker.topics.get(topic)?;
+        // An operator pauses consumers by withdrawing one of these.
+        let may_consume = settings.perm & broker.config().broker_permission & PERM_READ != 0
+            && broker.groups.get(group).is_some_and(|own| {
+                own.consume_enable && !own.forbidden_topics.contains(topic.as_str())
+            });
+        let is_served = may_consume
+            && broker.consumers.subscription(group, topic).is_some_and(|own| !own.broadcasting);
+        let cursors = broker.pops.get(topic, group);
+        Some(Self {
+            broker,
+            group,
+            topic,
+            now,
+            queues: settings.read_queue_nums,
+            is_served,
+            cursors,
+        })
+    }
+
+    pub fn queue_ids(&self) -> impl Iterator<Item = QueueId> + use<> {
+        (0..self.queues).map(QueueId)
+    }
+
+    pub fn observe(&self, id: QueueId) -> Observation {
+        let Broker { offsets, store, .. } = self.broker;
+        let waiting = waiting_offsets(offsets, store, (self.group, self.topic, id));
+        let mark = QueueMark {
+            first: store.min_offset(self.topic, id),
+            finished: waiting.start,
+            backlog: Some(waiting.end.since(waiting.start).max(0)),
+            front: None,
+        };
+        let puller = self.puller(id);
+        let mut seen = Observation {
+            waiting,
+            mark,
+            evidence: Evidence::Inconclusive,
+            holder: None,
+            puller: puller.as_ref().map(|own| own.client.clone()),
+            in_order: false,
+        };
+        let is_of_cursor = self.cursors.as_ref().and_then(|cursors| {
+            cursors.inspect(offsets, id, |cursor| {
+                let is_overtaken = puller.as_ref().is_some_and(|own| own.next > cursor.next());
+                if !is_overtaken {
+                    self.add_cursor(cursor, &mut seen);
+                }
+                !is_overtaken
+            })
+        });
+        if is_of_cursor != Some(true) && self.is_served && !seen.waiting.is_empty() {
+            self.add_pulls(id, puller, &mut seen);
+        }
+        seen.mark.backlog = seen.mark.backlog.filter(|_| self.is_served);
+        seen.mark.front =
+            seen.mark.front.filter(|front| self.is_served && front.offset < seen.waiting.end);
+        seen
+    }
+
+    fn puller(&self, id: QueueId) -> Option<Puller> {
+        let pull = self.broker.stats.by_topic.last_pull(self.group, self.topic, id)?;
+        let (client, kind) = self.broker.consumers.member_on(self.group, pull.connection)?;
+        Some(Puller { client, kind, connection: pull.connection, next: pull.next })
+    }
+
+    fn shared(&self) -> Evidence {
+        let consumers = &self.broker.consumers;
+        let is_pushed =
+            consumers.has_member(self.group, |own| own.consume_type == ConsumeType::Passively);
+        Evidence::Shared { members_poll: !is_pushed }
+    }
+
+    /// Adds what the cursor of a group shows whose members acknowledge each message.
+    fn add_cursor(&self, cursor: &Cursor, seen: &mut Observation) {
+        let oldest = seen.waiting.start;
+        let owner = cursor.first_owner();
+        let owner = owner.filter(|owner| self.broker.consumers.is_present(self.group, owner));
+        seen.in_order = cursor.holds_back();
+        seen.evidence = match owner {
+            Some(_) => Evidence::InListener,
+            // A message that waits for its retry holds nobody up, unless the order demands it.
+            None if !seen.in_order => self.shared(),
+            None if cursor.deliveries(oldest) > 1 => Evidence::FailsRepeatedly,
+            None => Evidence::Inconclusive,
+        };
+        // The name of a connection is the client id and two further words.
+        seen.holder = owner.and_then(|name| name.rsplitn(3, ' ').last().map(ClientId::from));
+        seen.mark.finished = cursor.next().plus(-(cursor.open().len() as i64));
+        seen.mark.backlog = Some(seen.waiting.end.since(seen.mark.finished.max(oldest)).max(0));
+        seen.mark.front = Some(match seen.evidence {
+            Evidence::Shared { .. } => {
+                Front { offset: cursor.next().max(seen.mark.first), stage: Stage::Undelivered }
+            }
+            _ => Front { offset: oldest, stage: Stage::Open },
+        });
+    }
+
+    /// Adds what the pulls and the lock of a queue with a lag show.
+    fn add_pulls(&self, id: QueueId, puller: Option<Puller>, seen: &mut Observation) {
+        let Broker { consumers, stats, .. } = self.broker;
+        let Range { start: oldest, end } = seen.waiting;
+        let last_pull = stats.by_topic.last_pull(self.group, self.topic, id);
+        let is_pulled =
+            last_pull.is_some_and(|pull| self.now.duration_since(pull.time) < PULL_PAUSE);
+        let locker = self.locker(id);
+        let is_locker_online =
+            locker.as_ref().map(|own| consumers.member(self.group, own).is_some());
+        let receiver = puller.as_ref().filter(|puller| puller.next > oldest);
+        seen.evidence = match (receiver, &puller) {
+            (Some(Puller { kind: ConsumeType::Passively, .. }), _) => Evidence::InListener,
+            (Some(receiver), _) if is_pulled || receiver.next >= end => Evidence::Fetched,
+            (_, Some(Puller { kind: ConsumeType::Actively, .. })) if !is_pulled => {
+                Evidence::FetchingStopped
+            }
+            _ if is_locker_online == Some(false) => Evidence::LockedByAbsent,
+            _ if is_pulled => Evidence::Requested,
+            _ if is_locker_online == Some(true) => Evidence::Inconclusive,
+            _ if consumers.has_member(self.group, |own| own.is_grpc) => self.shared(),
+            _ => Evidence::NotRequested,
+        };
+        let stage = match receiver {
+            Some(receiver) => Stage::Pulled(receiver.connection),
+            None if seen.evidence == Evidence::LockedByAbsent => Stage::Locked,
+            None => Stage::Undelivered,
+        };
+        seen.mark.front = Some(Front { offset: oldest, stage });
+        // An application that pulls may commit rarely, for example with each checkpoint.
+        if let Some(Puller { kind: ConsumeType::Actively, next, .. }) = receiver {
+            seen.mark.backlog = Some(end.since(*next).max(0));
+        }
+        seen.in_order = locker.is_some();
+        seen.holder = match seen.evidence {
+            Evidence::InListener | Evidence::Fetched | Evidence::FetchingStopped => {
+                puller.map(|puller| puller.client)
+            }
+            _ => locker,
+        };
+    }
+
+    fn locker(&self, queue_id: QueueId) -> Option<ClientId> {
+        let broker_name = self.broker.config().broker_name.as_str().into();
+        let queue = MessageQueue { broker_name, queue_id, topic: self.topic.clone() };
+        self.broker.order_locks.owner(self.group, &queue, self.now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Circumstances, Evidence, StallCause};
+
+    #[test]
+    fn a_limit_explains_only_messages_that_were_not_delivered() {
+        use StallCause::{Busy, Listener, Lock, NoCommit, NoOwner, NoPoll, RateLimit, Unknown};
+        // The causes in a group that stands still, in one that advances, and in one at its limit.
+        for (evidence, expected) in [
+            (Evidence::InListener, [Listener; 3]),
+            (Evidence::FailsRepeatedly, [Listener; 3]),
+            (Evidence::Fetched, [NoCommit; 3]),
+            (Evidence::FetchingStopped, [NoPoll; 3]),
+            (Evidence::LockedByAbsent, [Lock; 3]),
+            (Evidence::NotRequested, [NoOwner; 3]),
+            (Evidence::Requested, [Unknown, Unknown, RateLimit]),
+            (Evidence::Shared { members_poll: true }, [NoPoll, Busy, RateLimit]),
+            (Evidence::Shared { members_poll: false }, [Unknown, Busy, RateLimit]),
+            (Evidence::Inconclusive, [Unknown; 3]),
+        ] {
+            let causes =
+                [(false, false), (true, false), (true, true)].map(|(is_advancing, is_limited)| {
+                    evidence.cause(Circumstances { is_limited, is_advancing })
+                });
+            assert_eq!(causes, expected, "{evidence:?}");
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Checks whether the members of each consumer group have different ids, and consume in the same way.
+
+use super::{group_hit, listed};
+use crate::engine::admin::groups::survey::GroupState;
+use crate::engine::admin::groups::trouble::asking::is_of_grpc_sdk;
+use crate::engine::doctor::facts::{Facts, Further};
+use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::bodies::groups::connections::Connection;
+use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, SubscriptionData, tags_of};
+use crate::engine::protocol::bodies::survey::MemberProfile;
+use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
+use crate::engine::util::generics::SortIndirect;
+
+pub(in crate::engine::doctor) fn shared_ids(_: &Facts, further: &Further) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for (group, state) in &further.groups {
+        let (severity, mut connections) = suspects(state);
+        connections.order_by(|a, b| a.client_id.cmp(&b.client_id));
+        for same in
+            connections.chunk_by(|a, b| a.client_id == b.client_id).filter(|same| same.len() > 1)
+        {
+            let addresses = Vec::from_iter(same.iter().map(|own| own.client_addr.clone()));
+            let client = &same[0].client_id;
+            let found = format!(
+                "{} connections have the same client id {client}: {}",
+                same.len(),
+                listed(&addresses)
+            );
+            hits.push(group_hit(severity, group, found));
+        }
+    }
+    hits
+}
+
+/// The connections among which an id may be repeated, and how sure that would be.
+fn suspects(state: &GroupState) -> (Severity, Vec<&Connection>) {
+    let observed = state.parts.iter().map(|(_, part)| part).filter(|part| part.profiles.is_some());
+    if let Some(part) = observed.max_by_key(|part| part.shared_ids.len()) {
+        return (Severity::Error, part.shared_ids.iter().collect());
+    }
+    // Other brokers also list the dead connection of a client that has reconnected, for two minutes.
+    let all = state.online().into_iter().flat_map(|(online, _)| &online.connection_set);
+    (Severity::Warning, all.filter(|own| !is_of_grpc_sdk(&own.client_id)).collect())
+}
+
+pub(in crate::engine::doctor) fn subscriptions_differ(_: &Facts, further: &Further) -> Vec<Hit> {
+    differences(further, Severity::Error, |profile| {
+        let own =
+            profile.subscriptions.iter().filter(|own| !own.topic.starts_with(RETRY_TOPIC_PREFIX));
+        let topics = Vec::from_iter(own.map(wanted));
+        // An application that chooses its queues, or has not subscribed yet, has no subscription.
+        (!topics.is_empty()).then_some(topics)
+    })
+}
+
+pub(in crate::engine::doctor) fn models_differ(_: &Facts, further: &Further) -> Vec<Hit> {
+    differences(further, Severity::Error, |profile| {
+        Some(vec![profile.message_model.name().to_owned()])
+    })
+}
+
+pub(in crate::engine::doctor) fn kinds_differ(_: &Facts, further: &Further) -> Vec<Hit> {
+    differences(further, Severity::Warning, |profile| {
+        let kind = match (profile.is_grpc, profile.consume_type) {
+            // The broker chooses the receiver for both kinds of gRPC consumer.
+            (true, _) => "gRPC consumer",
+            (false, ConsumeType::Passively) => "push consumer",
+            (false, ConsumeType::Actively) => "pull consumer",
+        };
+        Some(vec![kind.to_owned()])
+    })
+}
+
+/// The members that have one description.
+struct Party {
+    description: Vec<String>,
+    clients: Vec<String>,
+}
+
+/// A hit for each group whose members `describe` describes differently.
+fn differences(
+    further: &Further,
+    severity: Severity,
+    describe: fn(&MemberProfile) -> Option<Vec<String>>,
+) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for (group, state) in &further.groups {
+        let mut parties: Vec<Party> = Vec::new();
+        for profile in state.profiles() {
+            let Some(description) = describe(&profile) else { continue };
+            let clients = profile.clients.iter().map(ToString::to_string);
+            match parties.iter_mut().find(|party| party.description == description) {
+                Some(party) => party.clients.extend(clients),
+                None => parties.push(Party { description, clients: clients.collect() }),
+            }
+        }
+        if parties.len() > 1 {
+            let shown = |party: &Party| {
+                format!("{} ({})", listed(&party.description), listed(&party.clients))
+            };
+            hits.push(group_hit(
+                severity,
+                group,
+                Vec::from_iter(parties.iter().map(shown)).join("; "),
+            ));
+        }
+    }
+    hits
+}
+
+/// Describes a subscription. The order of the tags does not matter.
+fn wanted(data: &SubscriptionData) -> String {
+    if !data.is_tag() {
+        return format!("{} with `{}`", data.topic, data.sub_string);
+    }
+    let mut tags = Vec::from_iter(tags_of(&data.sub_string));
+    tags.order();
+    tags.dedup();
+    match tags.as_slice() {
+        [] | ["*"] => data.topic.to_string(),
+        tags => format!("{} with tag {}", data.topic, tags.join(" || ")),
+    }
+}
+
+pub(in crate::engine::doctor) fn not_asked(_: &Facts, further: &Further) -> Vec<Hit> {
+    let groups = further.groups.iter().filter(|(_, state)| !state.spared.is_empty());
+    let hits = groups.map(|(group, state)| {
+        let clients = Vec::from_iter(state.spared.iter().map(ToString::to_string));
+        group_hit(
+            Severity::Note,
+            group,
+            format!("subscriptions and queues are not known of {}", listed(&clients)),
+        )
+    });
+    hits.collect()
+}

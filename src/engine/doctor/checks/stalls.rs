@@ -1,0 +1,186 @@
+//! Reports the queues that stand still. Each cause has its own rule, and only a message in which a
+//! listener hangs is proposed for the dead letters.
+
+use super::{group_hit, listed, queue_name, span};
+use crate::engine::admin::groups::survey::GroupState;
+use crate::engine::admin::groups::trouble::blockers::{BLOCKED_MS, Blocker};
+use crate::engine::doctor::facts::{Facts, Further};
+use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::bodies::survey::StallCause;
+use crate::engine::protocol::names::ClientId;
+use crate::engine::util::generics::SortIndirect;
+
+/// Within this time, a lock expires, and members learn of new queues and take them.
+const SELF_HEALING_MS: i64 = 60_000;
+
+/// The fix where the message cannot be moved, or is not known.
+const RESTART: &str = "`rmq group running-info <GROUP> --client <CLIENT> --stacks` shows what its threads are doing; correct the listener, and restart the member";
+/// The fix where the member is not known.
+const INSPECT: &str = "`rmq message by-offset <TOPIC> <BROKER> <QUEUE> <OFFSET>` shows the message; `rmq group unblock <GROUP> --topic <TOPIC> --broker <BROKER> --queue <QUEUE> --offset <OFFSET>` moves the message to the dead letters";
+
+/// The queues of one group that stand still for one cause, and because of one client.
+struct Stall<'s> {
+    group: &'s str,
+    client: Option<ClientId>,
+    queues: String,
+    longest_ms: i64,
+}
+
+impl Stall<'_> {
+    fn hit(&self, severity: Severity, found: String) -> Hit {
+        let hit = group_hit(severity, self.group, found);
+        self.client.iter().fold(hit, |hit, client| hit.with("CLIENT", client))
+    }
+
+    /// A note while the stall can still end by itself.
+    fn severity(&self) -> Severity {
+        if self.longest_ms < SELF_HEALING_MS { Severity::Note } else { Severity::Warning }
+    }
+}
+
+fn stalls_of<'s>(group: &'s str, blockers: &[Blocker], cause: StallCause) -> Vec<Stall<'s>> {
+    let mut own = Vec::from_iter(blockers.iter().filter(|blocker| blocker.cause == cause));
+    own.order_by(|a, b| a.client_id.cmp(&b.client_id));
+    let stalls = own.chunk_by(|a, b| a.client_id == b.client_id).map(|same| Stall {
+        group,
+        client: same[0].client_id.clone(),
+        queues: listed(&Vec::from_iter(same.iter().map(|blocker| queue_name(&blocker.queue)))),
+        longest_ms: same.iter().map(|blocker| blocker.blocked_ms).max().unwrap_or(0),
+    });
+    stalls.collect()
+}
+
+fn hits(further: &Further, cause: StallCause, describe: fn(&Stall<'_>) -> Hit) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for (group, state) in &further.groups {
+        hits.extend(stalls_of(group, &state.blockers(), cause).iter().map(describe));
+    }
+    hits
+}
+
+pub(in crate::engine::doctor) fn blocked(_: &Facts, further: &Further) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for (group, state) in &further.groups {
+        let blockers = state.blockers();
+        let in_listener =
+            Vec::from_iter(blockers.iter().filter(|own| own.cause == StallCause::Listener));
+        hits.extend(in_listener.iter().map(|blocker| hanging_message(group, state, blocker)));
+        for stall in stalls_of(group, &blockers, StallCause::OtherMessage) {
+            let is_named = in_listener.iter().any(|blocker| blocker.client_id == stall.client);
+            let Some(client) = stall.client.as_ref().filter(|_| !is_named) else { continue };
+            let found = format!(
+                "{client} has finished no message of {} for {}; it is not known in which one it hangs",
+                stall.queues,
+                span(stall.longest_ms)
+            );
+            hits.push(stall.hit(Severity::Error, found).with_fix(RESTART));
+        }
+    }
+    hits
+}
+
+fn hanging_message(group: &str, state: &GroupState, blocker: &Blocker) -> Hit {
+    let Blocker { queue, offset, .. } = blocker;
+    let place = queue_name(queue);
+    let time = span(blocker.blocked_ms);
+    let hit = match &blocker.client_id {
+        Some(client) => {
+            let found = format!("{client} has not finished offset {offset} of {place} for {time}");
+            let hit = group_hit(Severity::Error, group, found).with("CLIENT", client);
+            if state.is_on_apache { hit.with_fix(RESTART) } else { hit }
+        }
+        None => {
+            let found = format!("no member has got past offset {offset} of {place} for {time}");
+            group_hit(Severity::Error, group, found).with_fix(INSPECT)
+        }
+    };
+    hit.with("TOPIC", &queue.topic)
+        .with("BROKER", &queue.broker_name)
+        .with("QUEUE", queue.queue_id)
+        .with("OFFSET", offset)
+}
+
+pub(in crate::engine::doctor) fn limited(_: &Facts, further: &Further) -> Vec<Hit> {
+    hits(further, StallCause::RateLimit, |stall| {
+        let found = format!(
+            "waiting for a rate limit for up to {}: {}",
+            span(stall.longest_ms),
+            stall.queues
+        );
+        stall.hit(Severity::Note, found)
+    })
+}
+
+pub(in crate::engine::doctor) fn locked(_: &Facts, further: &Further) -> Vec<Hit> {
+    hits(further, StallCause::Lock, |stall| {
+        let time = span(stall.longest_ms);
+        let client = stall.client.as_deref().unwrap_or("-");
+        stall.hit(
+            stall.severity(),
+            format!("waiting for {time} for the lock of {}; client: {client}", stall.queues),
+        )
+    })
+}
+
+pub(in crate::engine::doctor) fn unowned(_: &Facts, further: &Further) -> Vec<Hit> {
+    hits(further, StallCause::NoOwner, |stall| {
+        let found = format!(
+            "no member has asked for the messages of {} for {}",
+            stall.queues,
+            span(stall.longest_ms)
+        );
+        stall.hit(stall.severity(), found)
+    })
+}
+
+pub(in crate::engine::doctor) fn unpolled(_: &Facts, further: &Further) -> Vec<Hit> {
+    let unpolled = hits(further, StallCause::NoPoll, |stall| {
+        let time = span(stall.longest_ms);
+        let found = match &stall.client {
+            Some(client) => format!(
+                "the pull consumer {client} has consumed nothing of {} for {time}",
+                stall.queues
+            ),
+            None => format!("no member has polled for the messages of {} for {time}", stall.queues),
+        };
+        stall.hit(Severity::Warning, found)
+    });
+    let uncommitted = hits(further, StallCause::NoCommit, |stall| {
+        let found = format!(
+            "nothing of {} was committed for {}; it is not known whether the application polls and commits later",
+            stall.queues,
+            span(stall.longest_ms)
+        );
+        stall.hit(Severity::Note, found)
+    });
+    [unpolled, uncommitted].concat()
+}
+
+pub(in crate::engine::doctor) fn unexplained(_: &Facts, further: &Further) -> Vec<Hit> {
+    let mut hits = hits(further, StallCause::Unknown, |stall| {
+        let found = format!(
+            "no progress in {} for {}; the cause is not known",
+            stall.queues,
+            span(stall.longest_ms)
+        );
+        stall.hit(Severity::Warning, found)
+    });
+    for (group, state) in &further.groups {
+        let Some(age_ms) = unmeasured_stall(state) else { continue };
+        let found = format!(
+            "a message has waited for {}, and none was delivered in the last minute; it is not known whether the members have just started",
+            span(age_ms)
+        );
+        hits.push(group_hit(Severity::Note, group, found));
+    }
+    hits
+}
+
+/// The age of the oldest message of a group that seems to stand still, although nobody has measured that.
+fn unmeasured_stall(state: &GroupState) -> Option<i64> {
+    let is_unknown = state.online().is_some() && state.told().next().is_none();
+    let delivers_nothing = state.topics().all(|(_, topic)| topic.finished_tps <= 0.0);
+    let unmeasured = state.queues().filter(|(_, queue)| queue.blocked_ms.is_none());
+    let age_ms = unmeasured.filter_map(|(_, queue)| queue.behind_ms).max()?;
+    (is_unknown && delivers_nothing && age_ms >= BLOCKED_MS).then_some(age_ms)
+}
