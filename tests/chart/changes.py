@@ -16,6 +16,7 @@ CHART = Path(__file__).parents[2] / "deploy/helm/rmq"
 SLAVES = "brokers.mode=slaves"
 GROUPS = "brokers.mode=failover"
 TLS = "tls.existingSecret=server,tls.enforcing=true"
+READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 Resources = dict[str, dict[str, Any]]  # by kind and name
 
 
@@ -37,7 +38,7 @@ def release(*values: str, over: Resources | None = None) -> Resources:
     for resource in filter(None, yaml.safe_load_all(run.stdout)):
         found.setdefault(resource["kind"], {})[resource["metadata"]["name"]] = resource
     for name, resource in found["StatefulSet"].items():
-        found["Pod"] |= {f"{name}-{i}": {"metadata": {}} for i in range(resource["spec"]["replicas"])}
+        found["Pod"] |= {f"{name}-{i}": {"metadata": {}, "status": READY} for i in range(resource["spec"]["replicas"])}
     return found
 
 
@@ -102,6 +103,28 @@ class Changes(unittest.TestCase):
         self.refused("remove broker-0 n3.*remove broker-1 n4", GROUPS, over=old)
         allow_removal(old, *(f"rmq-broker-{g}-{n}" for g in (0, 1) for n in (3, 4)))
         self.assertEqual(release(GROUPS, over=old)["Job"], {})
+
+    def test_no_member_stops_while_its_group_needs_it(self) -> None:
+        def with_down(copies: int, *members: int) -> Resources:
+            old = release(GROUPS, f"brokers.copies={copies}")
+            for member in members:
+                old["Pod"][f"rmq-broker-1-{member}"]["status"] = {}
+            return old
+
+        old = with_down(3, 0)
+        self.refused("rmq-broker-1 would lose its majority.*rmq-broker-1-0 is not ready", GROUPS, over=old)
+        old["StatefulSet"]["rmq-broker-1"]["spec"]["updateStrategy"] = {"type": "OnDelete"}
+        release(GROUPS, over=old)
+        release(GROUPS, over=with_down(3, 2))  # it is replaced first
+        release(GROUPS, over=with_down(3, 0, 1, 2))
+        release(GROUPS, "brokers.copies=5", over=with_down(5, 0))
+        self.refused("lose its majority", GROUPS, "brokers.copies=5", over=with_down(5, 0, 3))
+
+    def test_the_alerts_of_a_release_see_only_its_console(self) -> None:
+        new = release("monitor.enabled=true,monitor.alerts=true")
+        instance = new["PodMonitor"]["rmq"]["spec"]["podMetricsEndpoints"][1]["relabelings"][0]["replacement"]
+        for rule in new["PrometheusRule"]["rmq"]["spec"]["groups"][0]["rules"]:
+            self.assertEqual(rule["expr"].count("rmq_doctor_"), rule["expr"].count(f'{{instance="{instance}"'), rule)
 
     def test_slaves_do_not_restart_with_their_masters(self) -> None:
         old = release(SLAVES)

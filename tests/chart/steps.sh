@@ -95,6 +95,41 @@ with_members() { # COPIES
   expect "all messages are there" 100 "$(messages Orders)"
 }
 
+# An upgrade while the first member of a group is down.
+majority() {
+  local others=(rmq-broker-0-1 rmq-broker-0-2) before
+  pod=rmq-broker-0-1
+  remove
+  change --set brokers.mode=failover,brokers.replicas=1 "$(topics Orders)"
+  k set image pod/rmq-broker-0-0 broker=missing:1
+  k wait --for=condition=Ready=false --timeout 2m pod/rmq-broker-0-0
+  before=$(k get pods "${others[@]}" -o 'jsonpath={.items[*].metadata.uid}')
+
+  local image=$image-next
+  refused "would lose its majority"
+  follow_steps
+  install --no-hooks
+  send Orders
+  expect "the other members keep running" "$before" "$(k get pods "${others[@]}" -o 'jsonpath={.items[*].metadata.uid}')"
+  grep '^    kubectl' "$work/refusal" | bash -e
+  settled
+  healthy 3
+  expect "all members are upgraded" "$image $image $image" "$(of_pods set=rmq-broker-0 'spec.containers[0].image')"
+  expect "all messages are there" 100 "$(messages Orders)"
+}
+
+# A console with a password from the values can save its history and its record of changes.
+console() {
+  local address jar=$work/cookies
+  pod=rmq-broker-0
+  remove
+  change --set brokers.replicas=1,console.adminPassword=made-up-password
+  address=$(k get service rmq-console -o 'jsonpath={.spec.clusterIP}')
+  local ask=(curl -s --noproxy '*' --connect-to "::$address:8080" -b "$jar" -c "$jar" -o /dev/null -w '%{http_code}')
+  expect "the password is accepted" 303 "$("${ask[@]}" -d name=admin -d secret=made-up-password http://rmq-console:8080/sign-in)"
+  expect "the console can write its files" saved "$(k exec deployment/rmq-console -- sh -c 'touch /tmp/rmq/probe /tmp/rmq/console/probe && echo saved')"
+}
+
 # Servers that verify the certificates of their clients.
 certificates() {
   local use key settings=() new=(openssl req -x509 -newkey rsa:2048 -nodes)

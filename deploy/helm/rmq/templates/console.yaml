@@ -93,6 +93,9 @@ spec:
           volumeMounts:
             {{- include "rmq.mounts" . | nindent 12 }}
             {{- if $hasPassword }}
+            # The container runtime would create the folders above the file for root.
+            - {name: state, mountPath: /tmp/rmq}
+            - {name: console, mountPath: /tmp/rmq/console}
             - name: passwords
               mountPath: /tmp/rmq/console/passwords.json
               subPath: passwords.json
@@ -100,6 +103,8 @@ spec:
       volumes:
         {{- include "rmq.volumes" . | nindent 8 }}
         {{- if $hasPassword }}
+        - {name: state, emptyDir: {}}
+        - {name: console, emptyDir: {}}
         - name: passwords
           secret: {secretName: {{ $name }}}
         {{- end }}

@@ -1,5 +1,5 @@
 {{- /*
-Refuses an upgrade that would strand messages, or that Kubernetes would reject halfway. Each guard compares
+Refuses an upgrade that would strand messages or stop a group, or that Kubernetes would reject halfway. Each guard compares
 the values with the cluster, and returns nothing or the reason with the steps.
 */}}
 
@@ -113,10 +113,42 @@ The slaves would restart together with their masters. Run this and repeat the up
 {{- end }}
 {{- end }}
 
+{{- /*
+The members of a group must start in parallel. Kubernetes then replaces them from the last to the first, and waits
+only for those that it has replaced: a member that is down does not keep it from stopping a later one.
+*/}}
+{{- define "rmq.guardMajority" -}}
+{{- $kubectl := printf "kubectl -n %s" .root.Release.Namespace -}}
+{{- range $set := .sets }}{{ if $set.settings.enableDLegerCommitLog -}}
+  {{- $live := (get $.StatefulSet $set.name | default dict).spec | default dict -}}
+  {{- $members := min $set.replicas ($live.replicas | default $set.replicas) -}}
+  {{- $down := list }}{{ $isAtRisk := false -}}
+  {{- range until (int $members) -}}
+    {{- $name := printf "%s-%d" $set.name . -}}
+    {{- $pod := get $.Pod $name | default dict -}}
+    {{- $isReady := false -}}
+    {{- range dig "status" "conditions" list $pod }}{{ if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = true }}{{ end }}{{ end -}}
+    {{- if or (not $isReady) (dig "metadata" "deletionTimestamp" "" $pod) -}}
+      {{- $down = append $down $name -}}
+    {{- else if ge (len $down) (div $members 2) -}}
+      {{- $isAtRisk = true -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if and $isAtRisk (ne (dig "updateStrategy" "type" "" $live) "OnDelete") }}
+The group {{ $set.name }} would lose its majority: Kubernetes would stop another member while {{ join ", " $down }} is not ready.
+Repeat the upgrade when all members are ready. If a member needs the new values to start, run this and repeat the upgrade:
+  {{ $kubectl }} patch statefulset {{ $set.name }} -p '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
+After that upgrade, this replaces that member first, and then the others:
+    {{ $kubectl }} delete pod {{ join " " $down }} && {{ $kubectl }} wait --for=condition=Ready --timeout=10m pod {{ join " " $down }} &&
+    {{ $kubectl }} patch statefulset {{ $set.name }} -p '{"spec":{"updateStrategy":{"type":"RollingUpdate"}}}'
+  {{- end -}}
+{{- end }}{{ end -}}
+{{- end }}
+
 {{- $brokers := dict "root" . "key" "brokers" "sets" (include "rmq.brokerSets" . | fromYamlArray) }}
 {{- $namesrv := dict "root" . "key" "namesrv" "sets" (list (dict "name" (printf "%s-namesrv" (include "rmq.name" .)))) }}
 {{- $installed := include "rmq.installed" . | fromJson }}
 {{- range list $brokers $namesrv }}{{ include "rmq.overlay" (list . $installed) }}{{ end }}
-{{- with print (include "rmq.guardBrokers" $brokers) (include "rmq.guardSlaves" $brokers) (include "rmq.guardVolumes" $brokers) (include "rmq.guardVolumes" $namesrv) }}
+{{- with print (include "rmq.guardBrokers" $brokers) (include "rmq.guardMajority" $brokers) (include "rmq.guardSlaves" $brokers) (include "rmq.guardVolumes" $brokers) (include "rmq.guardVolumes" $namesrv) }}
 {{- fail (print "nothing was changed." .) }}
 {{- end }}

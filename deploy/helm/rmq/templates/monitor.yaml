@@ -38,6 +38,10 @@ spec:
     - port: http
       path: /metrics
       interval: {{ .interval }}
+      {{- $instance := printf "%s/%s" $.Release.Namespace (include "rmq.name" $) }}
+      # The address of the pod would change with each restart.
+      relabelings:
+        - {action: replace, targetLabel: instance, replacement: {{ quote $instance }}}
       # The brokers report the lag themselves.
       metricRelabelings:
         - {action: keep, sourceLabels: [__name__], regex: rmq_doctor_.*}
@@ -52,7 +56,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- $.Files.Get "alerts.yaml" | fromYaml | toYaml | nindent 2 }}
+  {{- $.Files.Get "alerts.yaml" | replace "instance!=\"\"" (printf "instance=%q" $instance) | fromYaml | toYaml | nindent 2 }}
     {{- end }}
 {{- end }}
 {{- end }}
