@@ -85,7 +85,11 @@ fn the_fix_for_a_topic_on_one_broker_copies_its_settings_and_changes_nothing_els
     let before = exported();
     let finding =
         rows(&world, &format!("doctor --rule topic-one-broker -n {}", world.namesrv())).remove(0);
-    world.ok(finding["fix"].as_str().unwrap().trim_matches('`').strip_prefix("rmq ").unwrap());
+    let fix = finding["fix"].as_str().unwrap().trim_matches('`').strip_prefix("rmq ").unwrap();
+    let in_script = |namesrv: &str| fix.replace(" -- ", &format!(" --namesrv {namesrv} -- "));
+    assert_eq!(run(&world, &in_script("127.0.0.1:1")).0, 2, "two clusters are refused");
+    world.ok(&in_script(&format!("{} --dry-run", world.namesrv())));
+    world.ok(fix);
 
     let settings = |port: u16| {
         let answer =

@@ -49,16 +49,20 @@ pub(crate) fn added_to(command: Command) -> Command {
     })
 }
 
-/// Parses `arguments`. A group, key or topic that a command takes by position can also be an option.
+/// Parses `arguments`. A group, key or topic that a command takes by position can also be an option,
+/// and the same cluster can be named twice.
 pub(crate) fn parse(
     parser: impl Fn() -> Command,
     arguments: &[OsString],
 ) -> Result<ArgMatches, clap::Error> {
     let mut options = Vec::new();
     loop {
-        let parser = options.iter().copied().fold(parser(), as_option);
-        let error = match parser.try_get_matches_from(arguments) {
+        let command = options.iter().copied().fold(parser(), as_option);
+        let error = match command.try_get_matches_from(arguments) {
             Err(error) if error.kind() == ErrorKind::UnknownArgument => error,
+            Err(error) if error.kind() == ErrorKind::ArgumentConflict => {
+                return parse(parser, &without_repeated_cluster(arguments).ok_or(error)?);
+            }
             parsed => return parsed,
         };
         let unknown =
@@ -68,6 +72,25 @@ pub(crate) fn parse(
             .find(|(name, letter)| [format!("--{name}"), format!("-{letter}")].contains(&unknown));
         options.push(*meant.filter(|meant| !options.contains(*meant)).ok_or(error)?);
     }
+}
+
+/// Removes an option that names the cluster with the same value as an earlier one. Hints and fixes
+/// name their cluster, and so does a script that runs them.
+fn without_repeated_cluster(arguments: &[OsString]) -> Option<Vec<OsString>> {
+    let end = arguments.iter().position(|word| word == "--").unwrap_or(arguments.len());
+    let mut seen = Vec::new();
+    for (at, pair) in arguments[..end].windows(2).enumerate() {
+        let option = match pair[0].to_str() {
+            Some("-n" | "--namesrv") => "--namesrv",
+            Some("--context") => "--context",
+            _ => continue,
+        };
+        if seen.contains(&(option, &pair[1])) {
+            return Some([&arguments[..at], &arguments[at + 2..]].concat());
+        }
+        seen.push((option, &pair[1]));
+    }
+    None
 }
 
 fn as_option(command: Command, (name, letter): (&'static str, char)) -> Command {
