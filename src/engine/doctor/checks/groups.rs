@@ -6,6 +6,7 @@ use super::{NOTABLE_AGE_MS, group_hit, listed, queue_name, span};
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::doctor::facts::{Facts, Further, Group};
 use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::bodies::groups::connections::Connection;
 use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, SUBSCRIBE_ALL};
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
 use crate::engine::protocol::names::{ClientId, MessageQueue};
@@ -99,8 +100,21 @@ fn estimated_growth(state: &GroupState, age_ms: i64) -> Option<i64> {
         && online.subscription_table.values().all(|own| own.sub_string == SUBSCRIBE_ALL);
     let arriving: f64 = state.topics().map(|(_, topic)| topic.in_tps).sum();
     let delivered: f64 = state.topics().map(|(_, topic)| topic.finished_tps).sum();
-    let growth = (arriving - delivered) * (RATE_WINDOW_MS / 1000) as f64;
-    (is_comparable && delivered > 0.0 && arriving > delivered * SURPLUS).then_some(growth as i64)
+    let finished = rate_of_listeners(state).unwrap_or(delivered);
+    let growth = (arriving - finished) * (RATE_WINDOW_MS / 1000) as f64;
+    (is_comparable && finished > 0.0 && arriving > finished * SURPLUS).then_some(growth as i64)
+}
+
+/// Messages per second that the listeners finish, if every member has told a rate. It is below the rate of
+/// deliveries while the caches of the members fill.
+fn rate_of_listeners(state: &GroupState) -> Option<f64> {
+    let (online, _) = state.online()?;
+    let rate_of = |member: &Connection| {
+        let rates = state.answers.get(&member.client_id)?.as_ref().ok()?.status_table.values();
+        let rate: f64 = rates.map(|own| own.consume_ok_tps + own.consume_failed_tps).sum();
+        (rate > 0.0).then_some(rate)
+    };
+    online.connection_set.iter().map(rate_of).sum()
 }
 
 pub(in crate::engine::doctor) fn full(facts: &Facts) -> Vec<Hit> {

@@ -166,6 +166,26 @@ fn a_group_falls_behind_only_if_its_messages_become_old() {
 }
 
 #[test]
+fn on_apache_the_rates_of_the_listeners_count_while_their_caches_fill() {
+    let with_rates = |rates: [u32; 2]| {
+        let delivers_all = json!({"inTps": 30, "finishedTps": 30});
+        let mut state = group(json!({}), delivers_all, json!({"behindMs": 70_000}));
+        for (client, rate) in ["one", "two"].into_iter().zip(rates) {
+            let told = json!({
+                "properties": {"PROP_CONSUMER_START_TIMESTAMP": i64::MAX.to_string()},
+                "statusTable": {"T": {"consumeOKTPS": rate}},
+            });
+            let info = ConsumerRunningInfo::decode(told.to_string().as_bytes()).unwrap();
+            state.answers.insert(client.into(), Ok(info));
+        }
+        codes(state)
+    };
+    assert_eq!(with_rates([5, 5]), ["group-falling-behind"]);
+    assert_eq!(with_rates([15, 15]), NOTHING);
+    assert_eq!(with_rates([15, 0]), NOTHING, "the second member has no rate yet");
+}
+
+#[test]
 fn on_apache_the_answers_of_the_members_are_the_evidence() {
     let holds = |properties: &str, held: &str| {
         format!(
