@@ -2,6 +2,7 @@
 import argparse
 import json
 import re
+import shlex
 import signal
 import sys
 import time
@@ -9,7 +10,9 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 
 import nodes
+from drills.healthy import apache_healthy_applications, healthy_applications
 from drills.incidents import INCIDENTS, SECOND, SLAVE, certificate, kill
+from drills.mistakes import MISTAKES
 from drills.site import ALERTS, Site, application, get, query, start_prometheus
 from nodes import RMQ, until
 from remoting import Connection
@@ -38,7 +41,8 @@ def drill(site, steps):
 
     with ThreadPoolExecutor() as pool:
         list(pool.map(watch, [doctor, console, alert]))
-    assert found[alert]["annotations"]["description"] == found[doctor]["fix"], found
+    # Only the command knows how its user reaches the cluster.
+    assert found[alert]["annotations"]["description"] == found[doctor]["fix"].replace(f" -n {shlex.quote(site.names)}", ""), found
     try:
         steps.send(found[doctor])
     except StopIteration:
@@ -109,6 +113,18 @@ def alerts_without_a_finding(site):
     return " and ".join(sorted(wanted))
 
 
+def one_of_two_consoles_dies(site):
+    site.up()
+    other = f"127.0.0.1:{site.port + 6}"
+    console = site.spawn("other", RMQ, "console", "-n", site.names, "--port", str(site.port + 6))
+    site.scrape("other", [other])
+    assert until(60, lambda: query(f'rmq_doctor_up{{instance="{other}"}}'), 1)
+    kill(console)
+    alerts = until(LIMIT, site.alerts, 1)
+    assert [(own["labels"]["alertname"], own["labels"]["instance"]) for own in alerts] == [("RmqNotExamined", other)], alerts
+    return alerts[0]["annotations"]["summary"]
+
+
 def many_topics(site):
     """With a frozen broker, commands take one timeout of 5 s and at most 2 s more."""
     for broker in site.up({}, SECOND):
@@ -155,8 +171,8 @@ def main():
         return [case for case in cases if re.search(options.only, case.__name__)]
 
     with ThreadPoolExecutor(options.jobs) as pool:
-        results = list(pool.map(run, chosen(healthy_masters, healthy_pair, healthy_group, *INCIDENTS, alerts_without_a_finding)))
-    results += map(run, chosen(many_topics))
+        results = list(pool.map(run, chosen(healthy_masters, healthy_pair, healthy_group, *INCIDENTS, *MISTAKES, alerts_without_a_finding, one_of_two_consoles_dies)))
+    results += map(run, chosen(healthy_applications, apache_healthy_applications, many_topics))
     fired = {own["metric"]["alertname"] for own in query('count_over_time(ALERTS{alertstate="firing"}[1d])')}
     quiet = set(re.findall(r"alert: (\w+)", ALERTS.read_text())) - fired
     print(f"{sum(results)} of {len(results)} passed; rules that never fired: {sorted(quiet)}")

@@ -25,6 +25,12 @@
       </dependencies>
     </profile>
     <profile>
+      <id>spring</id>
+      <dependencies>
+        <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-spring-boot-starter</artifactId><version>${rocketmq}</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>tests</id>
       <dependencies>
         <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-test</artifactId><version>${rocketmq}</version></dependency>

@@ -112,14 +112,6 @@ def grpc_fifo_consumer_hangs(site):
     yield from unblock(site, "grpc", "hang", needs_restart=True)
 
 
-@incident
-def apache_consumer_hangs(site):
-    site.up()
-    app = stuck(site, "orderly", "hang")
-    assert "App.handle" in site.fix((yield "queue-blocked", "billing"))
-    kill(app)
-
-
 def differing_members(site, kind):
     site.up(queues=2)
     site.app(kind, "paid")

@@ -6,15 +6,19 @@ import os
 import re
 import shlex
 import subprocess
+import time
 import urllib.parse
 import urllib.request
+import uuid
 
 import nodes
 from nodes import RMQ, WORK, until
+from remoting import Connection
 
 PORTS = itertools.count(20000, 100)
 PROMETHEUS = "127.0.0.1:9090"
 ALERTS = nodes.ROOT / "deploy/helm/rmq/alerts.yaml"
+ONE_CPU = "-XX:ActiveProcessorCount=1"
 SMALL = {"mappedFileSizeCommitLog": 1 << 20, "maxHashSlotNum": 1000, "maxIndexNum": 50_000, "cleanResourceInterval": 1000}
 
 
@@ -36,8 +40,13 @@ def query(expression):
 
 
 @functools.cache
-def application():
-    return [*nodes.compiled(nodes.CACHE / f"clients-{nodes.FIVE}", nodes.HERE / "drills/App.java"), "-Xmx96m", "App"]
+def application(version=nodes.FIVE):
+    return [*nodes.compiled(nodes.CACHE / f"clients-{version}", nodes.HERE / "drills/App.java"), "-Xmx96m", ONE_CPU]
+
+
+@functools.cache
+def spring():
+    return [*nodes.compiled(nodes.CACHE / "spring-2.3.4", nodes.HERE / "drills/SpringApp.java"), "-Xmx128m", ONE_CPU]
 
 
 class Site:
@@ -45,9 +54,12 @@ class Site:
         self.name, self.program, self.port, self.folder = name, program, next(PORTS), WORK / name
         self.folder.mkdir()
         self.name_servers, self.brokers, self.others, self.processes = [], [], [], []
+        self.sender = None
+        # Findings that are right too, besides the one that a case expects.
+        self.also_true = []
         self.console = f"127.0.0.1:{self.port + 5}"
 
-    def up(self, *brokers, name_servers=1, queues=1):
+    def up(self, *brokers, name_servers=1, queues=1, has_console=True):
         """Starts a broker for each dictionary of settings, and creates the topic Orders."""
         self.name_servers = [nodes.name_server(self.port + n).start(self.program) for n in range(name_servers)]
         self.names = ";".join(map(str, self.name_servers))
@@ -55,6 +67,8 @@ class Site:
             self.brokers.append(nodes.broker(self.names, self.port + 10 * n + 15, **(SMALL if self.program == RMQ else {}) | keys).start(self.program))
         assert until(90, lambda: self.run("cluster health --brokers", len(self.brokers)).returncode == 0, 1), "the cluster is not healthy"
         self.rmq("topic create Orders --queues", queues)
+        if not has_console:
+            return self.brokers
         self.spawn("console", RMQ, "console", "-n", self.names, "--port", str(self.port + 5))
         self.scrape("console", [self.console])
         assert until(60, lambda: query(f'rmq_doctor_up{{site="{self.name}"}} == 1'), 1), "the console is not scraped"
@@ -77,9 +91,16 @@ class Site:
             self.processes.append(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out, stderr=out, env=os.environ | {"XDG_STATE_HOME": str(self.folder)}))
         return self.processes[-1]
 
-    def app(self, kind, tag="*", group="billing"):
+    def app(self, kind, tag="*", group="billing", options=()):
+        address = ";".join(map(str, self.brokers)) if kind == "grpc" else self.names
+        return self.start(*application(), *options, "App", kind, address, group, tag)
+
+    def spring_command(self, group, *properties):
+        return [*spring(), "drill.SpringApp", f"--rocketmq.name-server={self.names}", f"--group={group}", *properties]
+
+    def start(self, *command):
         before = self.handled("started")
-        app = self.spawn("apps", *application(), kind, ";".join(map(str, self.brokers)) if kind == "grpc" else self.names, group, tag)
+        app = self.spawn("apps", *command)
         self.expect("started", before + 1)
         return app
 
@@ -90,7 +111,8 @@ class Site:
         assert until(120, lambda: self.handled(body) >= times, 0.2), f"no application has printed `{body}`"
 
     def run(self, line, *more):
-        command = [RMQ, *shlex.split(line), *map(str, more), "-n", self.names, "--yes"]
+        cluster = [] if " -n " in line else ["-n", self.names]
+        command = [RMQ, *shlex.split(line), *map(str, more), *cluster, "--yes"]
         return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=120, env=os.environ | {"XDG_STATE_HOME": str(self.folder)})
 
     def rmq(self, line, *more):
@@ -106,6 +128,13 @@ class Site:
     def fix(self, finding, number=0):
         """Runs a command of the printed fix."""
         return self.rmq(re.findall("`rmq ([^`]+)`", finding["fix"])[number])
+
+    def send(self, queue, body):
+        """Sends to Orders on the first broker, without starting a process."""
+        self.sender = self.sender or Connection(self.brokers[0].address)
+        fields = {"producerGroup": "p", "topic": "Orders", "queueId": queue, "defaultTopic": "TBW102", "defaultTopicQueueNums": 1,
+                  "sysFlag": 0, "flag": 0, "bornTimestamp": int(time.time() * 1000), "properties": f"UNIQ_KEY\1{uuid.uuid4().hex.upper()}\2"}
+        assert self.sender.call(10, fields, body.encode()).code == 0
 
     def alerts(self):
         alerts = json.loads(get(PROMETHEUS, "/api/v1/alerts"))["data"]["alerts"]
