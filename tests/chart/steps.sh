@@ -125,9 +125,16 @@ console() {
   remove
   change --set brokers.replicas=1,console.adminPassword=made-up-password
   address=$(k get service rmq-console -o 'jsonpath={.spec.clusterIP}')
-  local ask=(curl -s --noproxy '*' --connect-to "::$address:8080" -b "$jar" -c "$jar" -o /dev/null -w '%{http_code}')
+  local ask=(curl -s --noproxy '*' --connect-to "::$address:8080" -b "$jar" -c "$jar" -H 'Origin: http://rmq-console:8080' -o /dev/null -w '%{http_code}')
+  local inside=(k exec deployment/rmq-console --)
   expect "the password is accepted" 303 "$("${ask[@]}" -d name=admin -d secret=made-up-password http://rmq-console:8080/sign-in)"
-  expect "the console can write its files" saved "$(k exec deployment/rmq-console -- sh -c 'touch /tmp/rmq/probe /tmp/rmq/console/probe && echo saved')"
+  expect "a topic is created" 200 "$("${ask[@]}" -d 'change=0&queues=3&topic=Made' http://rmq-console:8080/topics)"
+  expect "the change is recorded" 1 "$("${inside[@]}" rmq console changes -o jsonl | grep -c Made)"
+  # The console saves its history when it stops, and its folder outlives the container.
+  "${inside[@]}" sh -c 'kill 1'
+  k wait pod -l app.kubernetes.io/component=console '--for=jsonpath={.status.containerStatuses[0].restartCount}=1' --timeout 1m
+  k wait pod -l app.kubernetes.io/component=console --for=condition=Ready --timeout 1m
+  expect "the history is saved" 1 "$("${inside[@]}" ls -R /tmp/rmq | grep -c history)"
 }
 
 # Servers that verify the certificates of their clients.

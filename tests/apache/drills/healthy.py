@@ -31,7 +31,8 @@ def commands(site):
 
 class Application:
     def __init__(self, site, command):
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        with open(site.folder / "errors", "a") as errors:
+            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, text=True)
         site.processes.append(self.process)
         self.arrivals = {}
         threading.Thread(target=self.read, daemon=True).start()
@@ -49,7 +50,7 @@ def prepare(site, is_watched):
     """A new group meets an old topic, so that its members have no offsets at first."""
     site.up(queues=QUEUES, has_console=is_watched)
     if site.program == RMQ:
-        site.rmq("produce Orders --size 100000 --count 32")
+        site.rmq("produce Orders --size 2000 --count 1500")
         site.rmq("broker config set fileReservedTime=0")
         assert until(30, lambda: site.rmq("broker clean expired-log") and all(row["minOffset"] for row in site.rows("topic status Orders")), 1)
         site.rmq("broker config set fileReservedTime=72")
@@ -62,7 +63,9 @@ def prepare(site, is_watched):
 def live(site):
     """Returns for each application the longest delay of a message in a calm phase, and how many messages it has missed."""
     apps = {group: Application(site, command) for group, command in commands(site).items()}
-    assert until(240, lambda: all("started" in app.arrivals for app in apps.values()), 0.2), "an application does not start"
+    until(240, lambda: all("started" in app.arrivals or app.process.poll() for app in apps.values()), 0.2)
+    not_started = [group for group, app in apps.items() if "started" not in app.arrivals]
+    assert not not_started, f"{not_started} do not start: {(site.folder / 'errors').read_text()}"
     sent = {}
 
     def send(phase, count, pause, queues):
