@@ -36,6 +36,8 @@ class Application:
         site.processes.append(self.process)
         self.arrivals = {}
         threading.Thread(target=self.read, daemon=True).start()
+        until(120, lambda: "started" in self.arrivals or self.process.poll())
+        assert "started" in self.arrivals, f"{command[-3:]} does not start: {(site.folder / 'errors').read_text()}"
 
     def read(self):
         for line in self.process.stdout:
@@ -63,9 +65,6 @@ def prepare(site, is_watched):
 def live(site):
     """Returns for each application the longest delay of a message in a calm phase, and how many messages it has missed."""
     apps = {group: Application(site, command) for group, command in commands(site).items()}
-    until(240, lambda: all("started" in app.arrivals or app.process.poll() for app in apps.values()), 0.2)
-    not_started = [group for group, app in apps.items() if "started" not in app.arrivals]
-    assert not not_started, f"{not_started} do not start: {(site.folder / 'errors').read_text()}"
     sent = {}
 
     def send(phase, count, pause, queues):
