@@ -6,9 +6,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import nodes
-from nodes import RMQ, until
-
 from drills.site import Site, application
+from nodes import RMQ, until
 
 QUEUES = 8
 # Two runs differ by this many seconds even if nobody looks.

@@ -5,9 +5,8 @@ import threading
 import time
 
 import nodes
-from nodes import RMQ, until
-
 from drills.incidents import SECOND, kill
+from nodes import RMQ, until
 
 LIMIT = 130
 MISTAKES = []
@@ -64,6 +63,7 @@ def establish(site):
     settle(site)
     assert until(90, lambda: site.run("topic route %RETRY%billing").returncode == site.run("group running-info billing").returncode == 0, 2)
     member.terminate()
+    member.wait()
 
 
 @mistake()
@@ -109,6 +109,7 @@ def strategy_leaves_a_queue_out(site):
     site.up(queues=2)
     establish(site)
     site.app("first-queue")
+    assert until(60, lambda: site.run("group clients billing").returncode == 0, 1), "the member does not join"
     send_to_all(site, 2)
     yield "queue-unowned"
 
