@@ -52,13 +52,24 @@ pub(in crate::engine::doctor) fn offline(facts: &Facts) -> Vec<Hit> {
     hits
 }
 
-/// Whether `hit` of the rule `code` is about an offline group whose lag has only tags that it does not want.
+/// Whether `hit` of the rule `code` is about a group without known members that needs none, or has some.
 pub(in crate::engine::doctor) fn misses_nothing(code: &str, hit: &Hit, further: &Further) -> bool {
     let Some(state) = further.groups.get(hit.place.as_str()) else { return false };
+    code == "group-offline" && (wants_none_of_its_lag(state) || may_be_behind_proxy(state))
+}
+
+/// Apache's brokers do not know the members behind a proxy. They show in deliveries, or in a short wait.
+fn may_be_behind_proxy(state: &GroupState) -> bool {
+    let is_served = state.topics().any(|(_, topic)| topic.finished_tps > 0.0);
+    let age_ms = state.queues().filter_map(|(_, queue)| queue.behind_ms).max();
+    state.is_on_apache && (is_served || age_ms.is_some_and(|age_ms| age_ms < NOTABLE_AGE_MS))
+}
+
+fn wants_none_of_its_lag(state: &GroupState) -> bool {
     let topics = state.topics().map(|(_, topic)| topic);
     let mut lagging =
         topics.filter(|topic| topic.queues.iter().any(|own| own.next < own.end)).peekable();
-    code == "group-offline" && lagging.peek().is_some() && lagging.all(|topic| topic.wants_none)
+    lagging.peek().is_some() && lagging.all(|topic| topic.wants_none)
 }
 
 pub(in crate::engine::doctor) fn falling_behind(_: &Facts, further: &Further) -> Vec<Hit> {

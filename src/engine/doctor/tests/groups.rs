@@ -166,6 +166,21 @@ fn a_group_falls_behind_only_if_its_messages_become_old() {
 }
 
 #[test]
+fn on_apache_a_group_behind_a_proxy_is_not_offline() {
+    let is_offline = |part: Value, rate: u32, age_ms: u32| {
+        let part = merged(part, json!({"online": null}));
+        let state = group(part, json!({"finishedTps": rate}), json!({"behindMs": age_ms}));
+        let further = Further { groups: [("g".into(), state)].into(), ..Further::default() };
+        let facts = super::with_group(&[], "T:1:9");
+        findings(&facts, &further, |_| true).iter().any(|own| own.code == "group-offline")
+    };
+    assert!(is_offline(json!({}), 0, 50_000));
+    assert!(!is_offline(json!({}), 2, 50_000));
+    assert!(!is_offline(json!({}), 0, 3000));
+    assert!(is_offline(json!({"profiles": []}), 2, 3000), "rmq knows all members");
+}
+
+#[test]
 fn on_apache_the_rates_of_the_listeners_count_while_their_caches_fill() {
     let with_rates = |rates: [u32; 2]| {
         let delivers_all = json!({"inTps": 30, "finishedTps": 30});
