@@ -82,7 +82,7 @@ async fn what_cannot_be_taken_changes_nothing() {
         ("bindAddress=here\n", 1, "could not start with this: bindAddress must be an IP address"),
         // No machine has this address.
         ("bindAddress=192.0.2.1\n", 1, "could not start with this: cannot listen on 192.0.2.1"),
-        ("haListenPort=5\n", 1, "`haListenPort=5` has no effect"),
+        ("brokerId=3\n", 1, "`brokerId=3` has no effect"),
         ("brokerRole=SLAVE\n", 1, "could not start with this: brokerRole=SLAVE needs brokerId > 0"),
         ("maxmsgsnumbatch=1\n", 1, "unknown key: maxmsgsnumbatch (did you mean maxMsgsNumBatch?)"),
     ] {

@@ -1,5 +1,7 @@
 //! Tests the marks of groups and the retention of topics, with a simulated disk and clock.
 
+use std::sync::atomic::Ordering;
+
 use rmq::engine::protocol::names::QueueId;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
@@ -7,12 +9,16 @@ use rmq::engine::store::Moment;
 use rmq::engine::util::clock::TimestampMs;
 use serde_json::Value;
 
-use crate::broker::losses::{FIRST, Shop, expect};
+use crate::broker::failing_disk::send_back;
+use crate::broker::losses::{FIRST, SECOND, Shop, expect};
+use crate::broker::member_filters::Member;
 use crate::broker::model::machine::{Clock, Machine};
 use crate::broker::model::steps::Stop;
+use crate::broker::support::consumer;
 use crate::support::ports::free_ports;
 use crate::support::requests::{
-    commit, create_group, create_topic, pull, pulled, send, set_policy,
+    commit, committed, create_group, create_topic, field, pull, pulled, purge, request, send,
+    set_policy,
 };
 use crate::support::waiting::in_task::until;
 
@@ -123,4 +129,123 @@ async fn no_log_file_expires_while_the_marks_are_lost() {
         assert_eq!(store.min_physical_offset().0 == 0, is_lost);
     }
     shop.running.broker.stop().await;
+}
+
+/// Fills the disk for a moment, so that the broker deletes every file that it may.
+async fn clean(machine: &Machine) {
+    machine.set_full(true).await;
+    machine.set_full(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mark_covers_a_topic_that_is_created_again() {
+    let mut machine = with_marked_group(&Clock::new()).await;
+    all_succeed(&machine, [create_topic("U"), commit("g", ("U", 0), 0)]).await;
+    let delete = request(RequestCode::DeleteTopicInBroker, "topic=U");
+    all_succeed(&machine, [delete, create_topic("U"), send(("U", 0), 0, "kept".to_owned())]).await;
+    machine.restart(Stop::PowerCut).await;
+    fill(&machine, 4).await;
+    all_succeed(&machine, [consumed(4)]).await;
+    clean(&machine).await;
+    assert_eq!(machine.running.stored("U", 0).len(), 1);
+    // The Java client 5.0 asks in this way, and begins at the end without an answer.
+    let mut where_to_begin = committed("g", ("U", 0));
+    where_to_begin.fields.set("setZeroIfNotFound", "false");
+    machine.peer.heartbeat(&consumer("member", "g", &["U"])).await;
+    assert_eq!(field(&machine.peer.call(where_to_begin).await, "offset"), Some(0));
+    machine.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mark_outlasts_the_loss_of_tables() {
+    for lost in ["consumerOffset", "subscriptionGroup", ""] {
+        let mut machine = with_marked_group(&Clock::new()).await;
+        fill(&machine, 4).await;
+        machine.stop(Stop::Clean).await;
+        for file in std::fs::read_dir(machine.root.path().join("config")).unwrap() {
+            let file = file.unwrap();
+            if file.file_name().to_str().unwrap().starts_with(lost) && file.path().is_file() {
+                std::fs::remove_file(file.path()).unwrap();
+            }
+        }
+        machine.start_again().await.unwrap();
+        machine.restart(Stop::Clean).await;
+        clean(&machine).await;
+        assert_eq!(start(&machine), 0, "without {lost}*");
+        all_succeed(&machine, [set_policy("group g", "-rmq.keepUnread")]).await;
+        machine.restart(Stop::PowerCut).await;
+        clean(&machine).await;
+        assert!(start(&machine) > 0, "without {lost}*");
+        machine.running.broker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stranded_message_holds_the_log_until_it_is_given_up() {
+    let machine = with_marked_group(&Clock::new()).await;
+    let mut fewer = create_topic("T");
+    fewer.fields.set("readQueueNums", "1");
+    all_succeed(&machine, [send(SECOND, 0, "stranded".to_owned()), fewer]).await;
+    fill(&machine, 4).await;
+    all_succeed(&machine, [consumed(4)]).await;
+    expect(&machine.peer, &["1 stranded!"]).await;
+    clean(&machine).await;
+    assert_eq!(start(&machine), 0);
+    let give_up = request(51_124.into(), &format!("group=g,until={}", i64::MAX));
+    all_succeed(&machine, [give_up]).await;
+    clean(&machine).await;
+    assert!(start(&machine) > 0);
+    machine.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_messages_have_room_on_a_full_disk() {
+    let machine = with_marked_group(&Clock::new()).await;
+    fill(&machine, 3).await;
+    let failed = machine.running.stored("T", 0).remove(0);
+    let to_retry_topic = send(("%RETRY%g", 0), 0, "x".to_owned());
+    // The codes for a retry, for a retry that the consumer sends itself, and for a dead letter.
+    for (percent, expected) in [(91, [0, 0, 0]), (97, [1, 14, 0]), (100, [1, 14, 1])] {
+        machine.conditions.full_percent.store(percent, Ordering::SeqCst);
+        machine.set_full(true).await;
+        assert_eq!(machine.peer.call(send(FIRST, 0, "x".to_owned())).await.code, 14);
+        let mut codes = Vec::new();
+        for request in [send_back(&failed, 1), to_retry_topic.clone(), send_back(&failed, -1)] {
+            codes.push(machine.peer.call(request).await.code);
+        }
+        assert_eq!(codes, expected, "at {percent} %");
+    }
+    machine.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retention_spares_the_next_attempt_of_a_failed_message() {
+    let clock = Clock::new();
+    let [port] = free_ports();
+    let machine = Machine::start(&clock, port, String::new()).await;
+    all_succeed(&machine, [create_topic("T"), send(FIRST, 0, "failing".to_owned())]).await;
+    machine.running.dispatched();
+    let stored = machine.running.stored("T", 0).remove(0);
+    let mut member = Member::join(&machine.running, "member", "*").await;
+    let after = async |seconds: i64| {
+        for _ in 0..seconds / 10 {
+            clock.shift(10_000);
+            all_succeed(&machine, [set_policy("topic T", "+rmq.retention=10s")]).await;
+        }
+        machine.running.dispatched();
+    };
+    assert_eq!(member.receive().await, "failing");
+    after(70).await;
+    assert_eq!((start(&machine), member.receive().await), (0, "failing".to_owned()));
+    // No member comes for the third attempt, so the message moves to the retry topic.
+    after(100).await;
+    assert_eq!(start(&machine), 1);
+    assert_eq!(machine.running.stored("%RETRY%g", 0)[0].reconsume_times, 2);
+    assert_eq!(member.receive().await, "failing");
+    expect(&machine.peer, &[]).await;
+
+    // A member that pulls can have the message in its listener.
+    all_succeed(&machine, [send_back(&stored, -1), purge("topic=T"), send_back(&stored, -1)]).await;
+    assert_eq!(machine.running.stored("%DLQ%g", 0).len(), 1);
+    machine.running.broker.stop().await;
 }

@@ -2,12 +2,13 @@
 
 use crate::broker::support::Raw;
 use rmq::engine::protocol::grpc::definition::Code;
+use rmq::engine::protocol::names::QueueId;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 use serde_json::Value;
 
 use crate::broker::grpc_client::{Client, message};
-use crate::broker::losses::{FIRST, Shop, survey};
+use crate::broker::losses::{FIRST, SECOND, Shop, survey};
 use crate::support::requests::{create_topic, pull, pulled, request, send, set_policy};
 use crate::support::waiting::in_task::until;
 
@@ -16,7 +17,7 @@ fn large() -> Request {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn producers_are_refused_only_if_they_learn_of_it() {
+async fn producers_above_a_limit_are_refused_and_other_topics_go_on() {
     let shop = Shop::open("").await;
     for request in [create_topic("U"), set_policy("topic T", "+rmq.limit.sendBytes=1"), large()] {
         shop.ok(request).await;
@@ -29,12 +30,8 @@ async fn producers_are_refused_only_if_they_learn_of_it() {
     );
     assert_eq!((refusal.code, code), (2, Code::TooManyRequests));
     assert!(refusal.remark.unwrap().contains("topic T is limited to 1 bytes"));
-    let mut oneway = Raw::connect(&shop.running.address).await;
-    oneway.write(&large().encode(1, true)).await;
-    until("the send without an answer is stored", || shop.running.stored("T", 0).len() == 2).await;
-    let all: Value =
-        serde_json::from_slice(shop.ok(Request::bare(51_132.into())).await.body()).unwrap();
-    assert_eq!(all["entries"][0]["limits"][0]["refused"], 2);
+    assert_eq!(first_limit(&shop).await["refused"], 2);
+    assert_eq!(shop.running.stored("T", 0).len() + shop.running.stored("T", 1).len(), 1);
     shop.ok(set_policy("topic T", "-rmq.limit.sendBytes")).await;
     shop.ok(large()).await;
     shop.running.broker.stop().await;
@@ -67,5 +64,55 @@ async fn consumers_wait_where_they_are_and_other_groups_go_on() {
         shop.ok(set_policy("group g", "-rmq.limit.receiveBytes")).await;
     };
     assert_eq!(tokio::join!(ask(waiting("600000")), meanwhile).0, Some((2, 1)));
+    shop.running.broker.stop().await;
+}
+
+async fn first_limit(shop: &Shop) -> Value {
+    let all: Value =
+        serde_json::from_slice(shop.ok(Request::bare(51_132.into())).await.body()).unwrap();
+    all["entries"][0]["limits"][0].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oneway_sends_wait_in_order_and_hold_up_nothing_else_of_their_connection() {
+    let shop = Shop::open("").await;
+    for request in [create_topic("U"), set_policy("topic T", "+rmq.limit.sendBytes=1")] {
+        shop.ok(request).await;
+    }
+    let mut producer = Raw::connect(&shop.running.address).await;
+    for number in 0..300 {
+        producer.write(&send(FIRST, number, "x".repeat(1000)).encode(1, true)).await;
+    }
+    assert_eq!(producer.ask(&send(("U", 0), 0, "other".to_owned()), 2).await.code, 0);
+    producer.leave().await;
+    assert_eq!(shop.running.stored("T", 0).len(), 1);
+    assert_eq!(first_limit(&shop).await["slowed"], 299);
+    shop.ok(set_policy("topic T", "-rmq.limit.sendBytes")).await;
+    until("all are stored", || shop.running.stored("T", 0).len() == 300).await;
+    assert!(shop.running.stored("T", 0).iter().map(|message| message.flag).eq(0..300));
+    shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oneway_sends_beyond_the_memory_are_counted_and_a_stop_stores_the_others() {
+    const SMALL_FILES: &str = "mappedFileSizeCommitLog=16777216\n";
+    let shop = Shop::open(SMALL_FILES).await;
+    shop.ok(set_policy("topic T", "+rmq.limit.sendBytes=1")).await;
+    let mut flood = Raw::connect(&shop.running.address).await;
+    let huge = send(FIRST, 0, "x".repeat(4_000_000)).encode(1, true);
+    for _ in 0..20 {
+        flood.write(&huge).await;
+    }
+    let mut modest = Raw::connect(&shop.running.address).await;
+    for producer in [&mut flood, &mut modest] {
+        producer.ask(&Request::bare(RequestCode::GetSystemTopicListFromBroker), 2).await;
+    }
+    modest.write(&send(SECOND, 0, "x".repeat(4_000_000)).encode(1, true)).await;
+    modest.ask(&Request::bare(RequestCode::GetSystemTopicListFromBroker), 2).await;
+    // One is stored, and 16 fit into half of the memory.
+    assert_eq!(first_limit(&shop).await["dropped"], 3);
+    let shop = shop.restart(SMALL_FILES).await;
+    let ends = [0, 1].map(|id| shop.running.broker.store.max_offset("T", QueueId(id)).0);
+    assert_eq!(ends, [17, 1]);
     shop.running.broker.stop().await;
 }

@@ -33,6 +33,7 @@ mod laptop;
 mod limits;
 mod live_keys;
 mod losses;
+mod member_filters;
 mod messages;
 mod model;
 mod monitor;

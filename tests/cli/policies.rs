@@ -91,3 +91,52 @@ fn only_a_change_that_keeps_less_needs_confirmation() {
     world.ok("group keep billing --topic Other --topic Orders");
     world.ok("topic retention Orders 7h");
 }
+
+#[test]
+fn a_team_cannot_delete_what_has_a_policy() {
+    let world = World::with_users();
+    assert_eq!(apply(&world, FILE).0, 0);
+    world.ok("acl set shop --secret shop-secret --allow Topic:*=All --allow Group:*=All --allow Cluster:*=All");
+    let as_shop =
+        |line: &str| run(&world, &format!("{line} --access-key shop --secret-key shop-secret"));
+    for line in ["group delete billing --yes", "topic delete Orders --yes"] {
+        let (code, text) = as_shop(line);
+        assert!(code == 6 && text.contains("because it has rmq."), "{line}: {code} {text}");
+    }
+    assert!(apply(&world, FILE).1.contains("matches"));
+    world.ok("group create plain");
+    assert_eq!(as_shop("group delete plain --yes").0, 0);
+}
+
+#[test]
+fn a_mark_that_covers_nothing_is_reported() {
+    let world = World::with_cluster();
+    world.ok("group create billing");
+    for (line, words) in [
+        ("group keep billing", "it has consumed no topic"),
+        ("group keep billing --topic Ordres --yes", "Ordres, which does not exist"),
+    ] {
+        let (code, said) = run(&world, line);
+        assert_eq!(
+            (code, said.contains("topic Ordres does not exist")),
+            (0, line.contains("Ordres"))
+        );
+        assert!(run(&world, "doctor -o json").1.contains(words), "{line}");
+    }
+    world.ok("topic create Ordres");
+    assert!(!run(&world, "doctor").1.contains("mark-covers-nothing"));
+}
+
+#[test]
+fn purged_messages_are_no_omission_of_a_backup() {
+    let world = World::with_cluster();
+    let backup = |name: &str| world.path().join(name).display().to_string();
+    world.ok("topic create Orders --queues 1");
+    world.ok("produce Orders first");
+    world.ok(&format!("backup create {}", backup("monday")));
+    world.ok("produce Orders purged --count 3");
+    world.ok("topic purge Orders --yes");
+    let (code, said) =
+        run(&world, &format!("backup create {} --since {}", backup("tuesday"), backup("monday")));
+    assert!(code == 0 && said.contains("took before they were read: 3"), "{code} {said}");
+}

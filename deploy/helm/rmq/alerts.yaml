@@ -10,7 +10,7 @@ groups:
           summary: "{{ $labels.where }}: {{ $labels.title }} ({{ $labels.code }}, seen by {{ $labels.instance }})"
           description: "{{ $labels.fix }}"
       - alert: RmqMessagesLost
-        expr: rmq_doctor_findings{instance!="", code=~"group-lost|queue-stranded", severity!="note"}
+        expr: rmq_doctor_findings{instance!="", code=~"group-lost|group-filtered|queue-stranded", severity!="note"}
         annotations: *finding
       - alert: RmqMessagesExpiring
         expr: rmq_doctor_findings{instance!="", code=~"group-expiring", severity!="note"}
@@ -39,7 +39,7 @@ groups:
       - alert: RmqOtherFinding
         expr: >-
           rmq_doctor_findings{instance!="", severity!="note",
-          code!~"broker-vanished|broker-silent|broker-no-master|no-broker|group-lost|queue-stranded",
+          code!~"broker-vanished|broker-silent|broker-no-master|no-broker|group-lost|group-filtered|queue-stranded",
           code!~"group-expiring|queue-(blocked|locked|unowned|unpolled|stalled)|group-falling-behind",
           code!~"damage-.*|messages-lost|tables-damaged|disk",
           code!~"slave-.*|member-gone|member-abstains|group-no-.*|certificate-expires"}

@@ -210,6 +210,7 @@ impl SetupArgs {
     /// Reads the files. Returns `None` if there is nothing to set up.
     pub(crate) fn read(&self) -> CommandResult<Option<Setup>> {
         let mut wanted = Wanted::read(&self.files)?;
+        wanted.keeps_policies = true;
         for name in &self.new_topics {
             let invalid = |problem| {
                 CommandError::usage(format!("--topic `{name}` is invalid")).because(problem)
@@ -244,6 +245,9 @@ impl Setup {
         for target in clusters.into_keys().map(Target::Cluster) {
             let plan = Plan::new(admin, &target, &self.0, false).await?;
             plan.warnings.iter().for_each(|warning| cli.out.warn(warning));
+            for owner in &plan.expiring {
+                cli.out.warn(&format!("the file lets the messages of {owner} expire sooner"));
+            }
             refuse_fewer_queues(&plan)?;
             verify(admin, (&target, &self.0, false), &make(cli, admin, &plan).await).await?;
         }

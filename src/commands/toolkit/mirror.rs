@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::admin_of;
 use super::compare::check;
-use super::omissions::Omissions;
+use super::omissions::{Omissions, note_purged};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -218,6 +218,7 @@ impl Mirror {
         omissions.repeats(&done.carried, self.appends());
         omissions.unsettled(cli, &done.unsettled);
         omissions.expired(done.expired);
+        note_purged(cli, done.purged);
         omissions.too_late(done.too_late);
         omissions.end(cli, checked)
     }

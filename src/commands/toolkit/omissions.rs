@@ -6,6 +6,15 @@ use crate::engine::admin::toolkit::copy::catalog::Unsettled;
 use crate::engine::admin::toolkit::copy::offsets::Carried;
 use crate::engine::protocol::names::is_group_topic;
 
+/// Messages that an operator has let go are no omission.
+pub(super) fn note_purged(cli: &Cli, count: u64) {
+    if count > 0 {
+        cli.out.note(&format!(
+            "Messages that a retention or a purge took before they were read: {count}"
+        ));
+    }
+}
+
 /// Each omission with its cause and a way out.
 #[derive(Default)]
 pub(super) struct Omissions(Vec<(String, &'static str, &'static str)>);

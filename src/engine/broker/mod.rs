@@ -37,6 +37,7 @@ use self::parts::catalog::groups::Groups;
 use self::parts::catalog::new_topics::NewTopics;
 use self::parts::catalog::offsets::Offsets;
 use self::parts::failover::GroupPlace;
+use self::parts::marks::Marks;
 use self::parts::online::consumers::Consumers;
 use self::parts::online::order_locks::OrderLocks;
 use self::parts::online::producers::Producers;
@@ -49,6 +50,7 @@ use self::parts::timers::levels::Delay;
 use self::parts::transactions::Transactions;
 use self::parts::waiting::lanes::BlockingLanes;
 use self::parts::waiting::long_poll::LongPolls;
+use self::parts::waiting::oneway::OnewayBacklogs;
 use self::stats::Stats;
 use crate::engine::broker::parts::audit::Audit;
 use crate::engine::broker::parts::limiters::Limiters;
@@ -104,6 +106,8 @@ pub struct Broker {
     paces: Paces,
     /// A web console on the port of this broker, whose figures are served with those of the broker.
     pub(crate) console: OnceLock<Arc<dyn HttpService>>,
+    /// The marks of groups that keep their unread messages, as the log has them.
+    marks: Marks,
     /// How much of each rate limit is used.
     limiters: Limiters,
     /// Who has changed what, and who was refused.
@@ -123,6 +127,8 @@ pub struct Broker {
     relayed: Room,
     /// Memory for answers that wait for a rate limit.
     held_answers: Room,
+    /// One-way sends that wait for a rate limit.
+    oneway_backlogs: OnewayBacklogs,
     /// Requests that wait for a thread that may access files.
     blocking: BlockingLanes,
     /// Creates ids for the messages stored here. The ids contain the address of the broker.
@@ -142,7 +148,16 @@ enum Phase {
     Closing,
 }
 
+/// Longest time for which a stop waits until the one-way sends in memory are stored.
+const LAST_ONEWAY_SENDS: Duration = Duration::from_secs(10);
+
 impl Broker {
+    /// Begins the stop. Rate limits hold nothing back from now on.
+    async fn begin_to_leave(&self) {
+        self.phase.send_replace(Phase::Leaving);
+        self.oneway_backlogs.until_stored(LAST_ONEWAY_SENDS).await;
+    }
+
     /// Waits for `time`, or until the broker begins to stop.
     fn pause_while_serving(&self, time: Duration) -> impl Future<Output = ()> + use<> {
         let mut phase = self.phase.subscribe();

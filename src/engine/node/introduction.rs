@@ -83,7 +83,8 @@ fn ports(config: &BrokerConfig) -> Vec<String> {
         lines.push(format!("port {port} for clients of {address}: groupListenPort"));
     }
     if !config.is_slave() {
-        lines.push(format!("port {} for slaves: listenPort + 1", config.ha_listen_port));
+        let key = if config.ha_listen_port == port + 1 { "listenPort + 1" } else { "haListenPort" };
+        lines.push(format!("port {} for slaves: {key}", config.ha_listen_port));
     }
     lines
 }

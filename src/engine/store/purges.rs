@@ -82,11 +82,16 @@ pub fn topics_behind<'r>(record: &Record<'r>) -> [Option<&'r str>; 2] {
 
 impl Store {
     pub(crate) fn is_purged(&self, record: &Record<'_>) -> bool {
-        let (purged, at) = (&self.queues.purged, record.physical_offset);
-        let covers = |topic: &str| purged.waiting.read().get(topic).is_some_and(|end| at < *end);
-        at.0 < purged.end.load(Ordering::Acquire)
+        let at = record.physical_offset;
+        let covers = |topic: &str| self.has_purged_waiting(topic, at);
+        at.0 < self.queues.purged.end.load(Ordering::Acquire)
             && (record.queue_offset < self.purged_to(record.topic, record.queue_id)
                 || topics_behind(record).into_iter().flatten().any(covers))
+    }
+
+    /// Whether a purge has taken the hidden messages and retries of `topic` up to the log offset `at`.
+    pub(crate) fn has_purged_waiting(&self, topic: &str, at: PhysicalOffset) -> bool {
+        self.queues.purged.waiting.read().get(topic).is_some_and(|end| at < *end)
     }
 
     /// Like [`Store::record_at`], but `None` for a purged message.

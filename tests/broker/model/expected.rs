@@ -1,12 +1,12 @@
 //! The model: which group must, may, or must not get each message.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use rmq::engine::util::clock::TimestampMs;
 
 use super::Finding;
-use super::steps::{GROUPS, Group, WANTED_TAG};
+use super::steps::{GROUPS, Group, selects};
 use crate::broker::losses::has_loss;
 
 /// Whether a message belongs into its queue.
@@ -55,6 +55,10 @@ pub struct Message {
     /// The unacknowledged messages with its key that the ordered group got before it in the same answer.
     behind: Vec<usize>,
     claims: BTreeMap<Group, Claim>,
+    /// The groups that have received it. A retention leaves them its next attempt.
+    received_by: BTreeSet<Group>,
+    /// The groups that must still get that attempt, although the message has left its queue.
+    spared_for: BTreeSet<Group>,
     /// The groups that had not got it when it was cleaned or skipped, each with its offset.
     missed: BTreeMap<Group, QueueOffset>,
 }
@@ -67,7 +71,9 @@ impl Message {
         key: u8,
         fate: Fate,
     ) -> Self {
-        let wanting = GROUPS.into_iter().filter(|g| *g != Group::Filtered || tag == WANTED_TAG);
+        let wanting = GROUPS
+            .into_iter()
+            .filter(|group| group.filters(topic).iter().any(|own| selects(own, tag)));
         let claims = wanting.map(|group| (group, Claim::Owed)).collect();
         let copies = Vec::new();
         Self {
@@ -85,6 +91,8 @@ impl Message {
             behind: Vec::new(),
             missed: BTreeMap::new(),
             claims,
+            received_by: BTreeSet::new(),
+            spared_for: BTreeSet::new(),
         }
     }
 
@@ -118,6 +126,21 @@ impl Message {
         self.is_cleaned = true;
     }
 
+    /// Like [`Message::remove`], for a retention.
+    fn expire(&mut self) {
+        for group in GROUPS {
+            let is_held = matches!(self.claims.get(&group), Some(Claim::Held(_)));
+            // A pull can finish the message.
+            if is_held && self.is_owed(group) && group != Group::Mixed {
+                self.spared_for.insert(group);
+            }
+            if !self.received_by.contains(&group) {
+                self.miss(group);
+            }
+        }
+        self.is_cleaned = true;
+    }
+
     fn check_not_kept(&self) -> Result<(), Finding> {
         let keeper = self.kept_for.iter().find(|group| self.is_owed(**group));
         keeper.map_or(Ok(()), |group| {
@@ -130,18 +153,21 @@ impl Message {
     }
 }
 
-/// The messages by their numbers.
 #[derive(Default)]
-pub struct Expected(pub Vec<Message>);
+pub struct Expected {
+    /// By their numbers.
+    pub messages: Vec<Message>,
+    log_start: PhysicalOffset,
+}
 
 impl Expected {
     fn of(&mut self, topic: &str) -> impl Iterator<Item = &mut Message> {
-        self.0.iter_mut().filter(move |message| message.topic == topic)
+        self.messages.iter_mut().filter(move |message| message.topic == topic)
     }
 
     fn find(&self, what: &str, is_wrong: impl Fn(&Message) -> bool) -> Result<(), Finding> {
-        let wrong = self.0.iter().position(is_wrong);
-        wrong.map_or(Ok(()), |number| Err(format!("{what}: {number} {:?}", self.0[number])))
+        let wrong = self.messages.iter().position(is_wrong);
+        wrong.map_or(Ok(()), |number| Err(format!("{what}: {number} {:?}", self.messages[number])))
     }
 
     /// Notes what the queues contain now, and checks it. `latest` is the latest time that the clock
@@ -152,7 +178,11 @@ impl Expected {
         log_start: PhysicalOffset,
         latest: TimestampMs,
     ) -> Result<(), Finding> {
-        for (number, message) in self.0.iter_mut().enumerate() {
+        let has_cleaned = std::mem::replace(&mut self.log_start, log_start) != log_start;
+        for (number, message) in self.messages.iter_mut().enumerate() {
+            if has_cleaned {
+                message.spared_for.clear();
+            }
             if message.copies.iter().any(|(_, at)| *at < log_start) {
                 message.check_not_kept()?;
                 message.remove();
@@ -201,7 +231,9 @@ impl Expected {
 
     /// Checks that the group needs nothing more.
     pub fn all_consumed(&self, group: Group) -> Result<(), Finding> {
-        self.find(&format!("{group:?} never got"), |message| message.is_owed(group))
+        self.find(&format!("{group:?} never got"), |message| {
+            message.is_owed(group) || message.spared_for.contains(&group)
+        })
     }
 
     /// Checks that the `survey` of a group has each message in its ledger that the group has passed without getting it.
@@ -224,22 +256,25 @@ impl Expected {
     /// Checks and notes one answer to a consumer that acknowledges each message.
     pub fn received(
         &mut self,
-        group: Group,
+        (group, filter): (Group, &str),
         numbers: &[usize],
         (now, invisible_until): (i64, i64),
     ) -> Result<(), Finding> {
         for (index, &number) in numbers.iter().enumerate() {
-            let message = &self.0[number];
+            let message = &self.messages[number];
             let is_sure = matches!(message.fate, Fate::Due(..)) && message.copies.len() < 2;
             let wrong = match message.claims.get(&group) {
-                None => Some("which its filter rejects"),
-                Some(_) if message.is_purged => Some("which is purged"),
+                None => Some("which its filters reject"),
+                Some(_) if !selects(filter, message.tag) => Some("for another member"),
+                Some(_) if message.is_purged && !message.received_by.contains(&group) => {
+                    Some("which is purged")
+                }
                 Some(_) if !is_sure || message.is_cleaned => None,
                 Some(Claim::Done) => Some("again"),
                 Some(Claim::Held(until)) if *until > now => Some("while it is invisible"),
                 Some(Claim::Owed | Claim::Held(_)) if group == Group::Ordered => {
                     if let Some(earlier) = self.overtaken(message, &numbers[..index]) {
-                        let overtaken = &self.0[earlier];
+                        let overtaken = &self.messages[earlier];
                         return Err(format!("{numbers:?} overtake {earlier}: {overtaken:?}"));
                     }
                     None
@@ -253,12 +288,15 @@ impl Expected {
         for (index, &number) in numbers.iter().enumerate() {
             if group == Group::Ordered {
                 let earlier = numbers[..index].iter().copied();
-                self.0[number].behind =
-                    earlier.filter(|n| self.0[*n].is_ordered_with(&self.0[number])).collect();
+                self.messages[number].behind = earlier
+                    .filter(|n| self.messages[*n].is_ordered_with(&self.messages[number]))
+                    .collect();
             }
-            self.0[number].missed.remove(&group);
-            if self.0[number].is_owed(group) {
-                self.0[number].set(group, Claim::Held(invisible_until));
+            self.messages[number].missed.remove(&group);
+            self.messages[number].received_by.insert(group);
+            self.messages[number].spared_for.remove(&group);
+            if self.messages[number].is_owed(group) {
+                self.messages[number].set(group, Claim::Held(invisible_until));
             }
         }
         Ok(())
@@ -266,7 +304,7 @@ impl Expected {
 
     /// An earlier message with the same key that is neither finished nor in `before`.
     fn overtaken(&self, message: &Message, before: &[usize]) -> Option<usize> {
-        self.0.iter().enumerate().position(|(number, other)| {
+        self.messages.iter().enumerate().position(|(number, other)| {
             other.is_ordered_with(message)
                 && other.is_owed(Group::Ordered)
                 && !before.contains(&number)
@@ -276,11 +314,14 @@ impl Expected {
 
     pub fn acknowledged(&mut self, group: Group, number: usize) {
         if group == Group::Ordered {
-            self.0.iter_mut().for_each(|later| later.behind.retain(|earlier| *earlier != number));
+            self.messages
+                .iter_mut()
+                .for_each(|later| later.behind.retain(|earlier| *earlier != number));
         }
-        let message = &mut self.0[number];
+        let message = &mut self.messages[number];
         // It is repeated if one of the earlier messages is, so that the consumer handles them in order.
         message.missed.remove(&group);
+        message.spared_for.remove(&group);
         let waits = group == Group::Ordered && !message.behind.is_empty();
         // After a crash, another copy of a delayed message can still arrive.
         let claim = if waits || message.repeats > 0 { Claim::Free } else { Claim::Done };
@@ -293,14 +334,15 @@ impl Expected {
         for message in self.of(topic).filter(|message| message.queue == queue) {
             message.claims.entry(Group::Mixed).and_modify(Claim::forget);
         }
-        numbers.iter().for_each(|&number| self.0[number].set(Group::Mixed, Claim::Free));
-        numbers.iter().for_each(|&number| _ = self.0[number].missed.remove(&Group::Mixed));
+        numbers.iter().for_each(|&number| self.messages[number].set(Group::Mixed, Claim::Free));
+        numbers.iter().for_each(|&number| _ = self.messages[number].missed.remove(&Group::Mixed));
     }
 
     pub fn reset(&mut self, group: Group, topic: &str, to_end: bool) {
         // A follower may have deleted what the group had finished.
         self.unmarked(group);
         for message in self.of(topic).filter(|message| message.may_be_stored()) {
+            message.received_by.retain(|own| *own != group || message.is_cleaned);
             if to_end {
                 message.miss(group);
             }
@@ -314,6 +356,8 @@ impl Expected {
         for message in self.of(topic) {
             message.remove();
             message.is_purged = true;
+            message.received_by.clear();
+            message.spared_for.clear();
         }
     }
 
@@ -330,8 +374,11 @@ impl Expected {
         {
             if expired {
                 message.check_not_kept()?;
+                message.expire();
+            } else {
+                message.received_by.clear();
+                message.remove();
             }
-            message.remove();
             // After a crash, a deferred message can be delivered again.
             message.is_purged = !message.is_deferred;
         }
@@ -339,23 +386,26 @@ impl Expected {
     }
 
     pub fn unmarked(&mut self, group: Group) {
-        self.0.iter_mut().for_each(|message| message.kept_for.retain(|own| *own != group));
+        self.messages.iter_mut().for_each(|message| message.kept_for.retain(|own| *own != group));
     }
 
     pub fn topic_deleted(&mut self, topic: &str) {
-        self.of(topic).for_each(|message| message.fate = Fate::Never);
+        for message in self.of(topic) {
+            message.fate = Fate::Never;
+            message.spared_for.clear();
+        }
     }
 
     pub fn group_deleted(&mut self, group: Group) {
-        self.0.iter_mut().for_each(|message| _ = message.missed.remove(&group));
+        self.messages.iter_mut().for_each(|message| _ = message.missed.remove(&group));
         self.unmarked(group);
-        let stored = self.0.iter_mut().filter(|message| message.may_be_stored());
+        let stored = self.messages.iter_mut().filter(|message| message.may_be_stored());
         stored.for_each(|message| message.set(group, Claim::Free));
     }
 
     /// A leader whose clock is ahead of that of the last one ends invisible times earlier.
     pub fn shorten_holds(&mut self, ms: i64) {
-        for claim in self.0.iter_mut().flat_map(|message| message.claims.values_mut()) {
+        for claim in self.messages.iter_mut().flat_map(|message| message.claims.values_mut()) {
             if let Claim::Held(until) = claim {
                 *until -= ms;
             }
@@ -364,7 +414,7 @@ impl Expected {
 
     /// After a crash, anything may come again until it is acknowledged again.
     pub fn crashed(&mut self) {
-        for message in &mut self.0 {
+        for message in &mut self.messages {
             message.repeats += usize::from(message.is_deferred);
             message.claims.values_mut().for_each(Claim::forget);
         }

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use rand::{SeedableRng, rngs::StdRng};
@@ -70,6 +70,8 @@ pub struct Conditions {
     pub failing: Failing,
     clock: Arc<Clock>,
     is_full: AtomicBool,
+    /// How much of a full disk is used.
+    pub full_percent: AtomicU64,
 }
 
 impl Hook for Conditions {
@@ -78,7 +80,11 @@ impl Hook for Conditions {
     }
 
     fn space(&self) -> DiskSpace {
-        let used: u64 = if self.is_full.load(Ordering::SeqCst) { 99 } else { 5 };
+        let used: u64 = if self.is_full.load(Ordering::SeqCst) {
+            self.full_percent.load(Ordering::SeqCst)
+        } else {
+            5
+        };
         DiskSpace { used: used << 30, available: (100 - used) << 30 }
     }
 
@@ -122,7 +128,12 @@ async fn start(
 impl Machine {
     pub async fn start(clock: &Arc<Clock>, port: u16, role: String) -> Self {
         let (failing, is_full) = Default::default();
-        let conditions = Arc::new(Conditions { failing, clock: clock.clone(), is_full });
+        let conditions = Arc::new(Conditions {
+            failing,
+            clock: clock.clone(),
+            is_full,
+            full_percent: 99.into(),
+        });
         let (disk, root) = (MemDisk::new(false), tempfile::tempdir().unwrap());
         disk.set_hook(conditions.clone());
         let running = start(&disk, root.path(), port, &role).await.unwrap();

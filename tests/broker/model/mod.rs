@@ -90,7 +90,7 @@ fn no_failover_loses_a_message() {
 fn a_planned_leader_that_has_cleaned_its_log_repeats_nothing() {
     show_logs();
     let send = |topic| Step::Send { topic, queue: 0, tag: "C", key: 0, kind: Kind::Plain };
-    let receive = Step::Receive { group: Group::Mixed, topic: "T", max: 32 };
+    let receive = Step::Receive { group: Group::Mixed, topic: "T", max: 32, member: 0 };
     // The first notes of the cursors are in the log file that these messages fill.
     let mut steps = vec![send("U"); 14];
     steps.extend([send("T"), send("T"), receive, Step::Acknowledge { handle: 1 }]);

@@ -13,7 +13,7 @@ const STEP_DOWNS: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Group {
-    /// Acknowledges each message, and wants one tag.
+    /// Acknowledges each message, and wants only some tags.
     Filtered,
     /// Acknowledges each message, and gets the messages of a key in order.
     Ordered,
@@ -22,9 +22,23 @@ pub enum Group {
 }
 
 impl Group {
+    /// The tag expressions of the members. In the topic `T`, two groups have members that differ.
+    pub fn filters(self, topic: &str) -> &'static [&'static str] {
+        match (self, topic) {
+            (Self::Filtered, "T") => &[WANTED_TAG, "Aa || C"],
+            (Self::Filtered, _) => &[WANTED_TAG],
+            (Self::Ordered, "T") => &[WANTED_TAG, "BB || C"],
+            (Self::Ordered | Self::Mixed, _) => &["*"],
+        }
+    }
+
     pub fn name(self) -> String {
         format!("{self:?}")
     }
+}
+
+pub fn selects(filter: &str, tag: &str) -> bool {
+    filter == "*" || filter.split(" || ").any(|own| own == tag)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +64,7 @@ pub enum Stop {
     LostProgress,
 }
 
-/// Numbers that select a queue, a transaction or a handle count modulo the number of those that exist.
+/// Numbers that select a queue, a transaction, a member or a handle count modulo the number of those that exist.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     Send {
@@ -77,6 +91,7 @@ pub enum Step {
         group: Group,
         topic: &'static str,
         max: i32,
+        member: u8,
     },
     Acknowledge {
         handle: u8,
@@ -248,7 +263,7 @@ fn step(random: &mut StdRng) -> Step {
         34..40 => Step::Decide { transaction: number, commit: coin },
         40 | 41 => Step::Recall { timer: number },
         42 => Step::Vanish { group, topic },
-        43..57 => Step::Receive { group, topic, max: one_of(random, &[1, 3, 32]) },
+        43..57 => Step::Receive { group, topic, max: one_of(random, &[1, 3, 32]), member: number },
         57..72 => Step::Acknowledge { handle: number },
         72..75 => Step::Pull { topic, queue: number },
         75..77 => Step::Reset { group, topic, to_end: coin },

@@ -18,7 +18,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use self::side::{Place, Queue, Side, TOPICS, label};
 use self::verdict::{Carried, Verdict};
 use crate::support::node_process::{self, NodeProcess};
-use crate::support::requests::{commit, create_group, request};
+use crate::support::requests::{commit, create_group, purge, request, set_policy};
 use crate::support::runs::{Run, sized};
 use crate::support::waiting::until;
 
@@ -31,7 +31,7 @@ const TARGET: usize = 1;
 type Event = (&'static str, u32, fn(&mut History));
 
 /// Each history has the first two events, and about half of the others.
-const EVENTS: [Event; 15] = [
+const EVENTS: [Event; 18] = [
     ("send", 6, |h| h.send(SOURCE, "m", "")),
     ("consume", 5, |h| h.consume(SOURCE)),
     ("reset", 3, History::reset),
@@ -43,6 +43,9 @@ const EVENTS: [Event; 15] = [
     ("grow", 2, History::grow),
     ("delete", 1, |h| h.disturbed().delete()),
     ("clean", 2, |h| h.disturbed().clean()),
+    ("purge in the source", 2, |h| h.purge(SOURCE)),
+    ("purge in the target", 1, |h| h.disturbed().purge(TARGET)),
+    ("retention", 2, History::expire),
     ("kill", 1, History::kill),
     ("backup", 1, History::back_up),
     ("mirror", 2, History::mirror_for_a_while),
@@ -230,6 +233,31 @@ impl History {
         let (side, broker) = self.broker();
         side.waiting();
         side.clean(broker);
+    }
+
+    /// Purges a part of a queue. In the source, this is no reason for any command to fail.
+    fn purge(&mut self, side: usize) {
+        // A message that is copied and purged at once would never be seen in the target.
+        self.mirror.take_if(|_| side == TARGET);
+        self.sides[side].waiting();
+        let ((topic, broker, id), queue) = self.queue(side);
+        let offset = self.random.random_range(queue.min..=queue.max());
+        println!("  before {offset} of {:?}", (topic, broker, id));
+        let request = purge(&format!("topic={topic},queueId={id},offset={offset}"));
+        self.sides[side].noting_losses(|side| drop(side.ok(broker, &request)));
+    }
+
+    /// Gives a topic of the source the shortest retention, for a moment.
+    fn expire(&mut self) {
+        // It would create the topic with that retention.
+        self.mirror = None;
+        self.sides[SOURCE].waiting();
+        let ((topic, broker, _), _) = self.queue(SOURCE);
+        self.sides[SOURCE].noting_losses(|side| {
+            for change in ["+rmq.retention=10s", "-rmq.retention"] {
+                side.ok(broker, &set_policy(&format!("topic {topic}"), change));
+            }
+        });
     }
 
     fn kill(&mut self) {

@@ -58,7 +58,7 @@ pub struct Side {
     pub address: String,
     disk: Option<SmallDisk>,
     home: tempfile::TempDir,
-    /// Topics and labels of the messages that cleaning has deleted.
+    /// Topics and labels of the messages that were cleaned or purged.
     pub expired: BTreeSet<(&'static str, String)>,
 }
 
@@ -158,7 +158,18 @@ impl Side {
 
     /// Makes the broker begin a new log file, and deletes the files before the last two.
     pub fn clean(&mut self, broker: usize) {
+        self.noting_losses(|side| side.delete_old_files(broker));
+    }
+
+    /// Adds the messages that `action` removes to `expired`.
+    pub fn noting_losses(&mut self, action: impl FnOnce(&mut Self)) {
         let before = self.labels();
+        action(self);
+        let after = self.labels();
+        self.expired.extend(before.into_iter().filter(|own| !after.contains(own)));
+    }
+
+    fn delete_old_files(&mut self, broker: usize) {
         self.create(("Filler", broker, 1));
         (0..2).for_each(|_| self.send(("Filler", broker, 0), "", &[0; LOG_FILE_LEN / 2]));
         self.delete("Filler");
@@ -172,8 +183,6 @@ impl Side {
                     .is_err()
             });
         }
-        let after = self.labels();
-        self.expired.extend(before.into_iter().filter(|own| !after.contains(own)));
     }
 
     fn labels(&self) -> Vec<(&'static str, String)> {

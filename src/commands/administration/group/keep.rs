@@ -6,6 +6,7 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way};
+use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::policy::{KEEP_UNREAD, OwnerKind, mark_for};
 
 /// Keep the messages that a consumer group has not read
@@ -50,9 +51,28 @@ impl Command for GroupKeep {
         );
         let on_apache = "raise fileReservedTime there, and set cleanFileForciblyEnable=false";
         change(cli, mark, &self.target, way, on_apache)?;
+        for topic in missing(cli, &self.topics)? {
+            cli.out.warn(&format!(
+                "topic {topic} does not exist; the mark covers it once it is created"
+            ));
+        }
         if self.topics.is_empty() && !self.off {
             cli.out.note("The mark covers a topic once the group has consumed it; --topic covers one at once");
         }
         Ok(())
     }
+}
+
+/// Those of `topics` for which the name server has no route.
+fn missing<'t>(cli: &Cli, topics: &'t [String]) -> CommandResult<Vec<&'t str>> {
+    cli.with_admin(async |admin| {
+        let mut missing = Vec::new();
+        for topic in topics {
+            match admin.topic_route(&topic.as_str().into()).await {
+                Err(ClientError::NoRoute { .. }) => missing.push(topic.as_str()),
+                route => drop(route?),
+            }
+        }
+        Ok(missing)
+    })
 }

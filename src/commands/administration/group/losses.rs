@@ -18,7 +18,8 @@ use crate::engine::util::generics::join_all;
 
 /// List the messages that consumer groups have not got, and why
 ///
-/// CAUSE is expired (the broker deleted them), stranded (in a queue that consumers do not read) or damaged; or,
+/// CAUSE is expired (the broker deleted them), stranded (in a queue that consumers do not read), damaged
+/// or filtered (a member wanted them, but the one that read them did not); or,
 /// by an operator, skipped, purged, deleted (with their topic) or unblocked (now dead letters). Apache keeps no
 /// ledger: it shows expired messages only until the group moves on.
 #[derive(Debug, clap::Args)]
@@ -105,7 +106,7 @@ pub(crate) struct GroupAcknowledge {
     #[arg(short, long, value_name = "NAME")]
     broker: Option<String>,
     /// Only with this cause
-    #[arg(long, value_name = "CAUSE", value_parser = ["expired", "stranded", "damaged", "other"])]
+    #[arg(long, value_name = "CAUSE", value_parser = ["expired", "stranded", "damaged", "filtered", "other"])]
     cause: Option<String>,
     /// Show what would change, and change nothing
     #[arg(long)]

@@ -54,6 +54,7 @@ impl Command for OffsetClone {
                 return Err(CommandError::not_found(headline).hint("rmq group list"));
             }
             let plan = Plan {
+                backward_only: false,
                 group: &to,
                 topics: std::slice::from_ref(&topic),
                 goal: None,

@@ -61,6 +61,17 @@ impl OffsetMove {
         Self { topic, broker_name, queue_id, before, after, by, result: "failed", error, failure }
     }
 
+    /// Cancels a planned change that would skip messages.
+    pub fn keep_from_skipping(&mut self) {
+        let skips =
+            self.after.is_some() && self.before.is_none_or(|before| Some(before) < self.after);
+        if skips {
+            self.after = self.before;
+            self.by = self.before.map(|_| 0);
+            self.result = UNCHANGED;
+        }
+    }
+
     pub fn queue(&self) -> MessageQueue {
         let (topic, broker_name) = (self.topic.clone(), self.broker_name.clone());
         MessageQueue { topic, broker_name, queue_id: self.queue_id }
@@ -113,6 +124,8 @@ pub struct Plan<'p> {
     /// The position to move to. `None` for offsets that were copied from another group, or that
     /// change in some queues only.
     pub goal: Option<Goal>,
+    /// Whether queues in which the group has not reached `goal` stay as they are.
+    pub backward_only: bool,
     /// Whether to show the plan and change nothing.
     pub dry_run: bool,
     /// The queues, with their old and new offsets.
@@ -184,7 +197,11 @@ impl Plan<'_> {
             None => return Ok(()),
         };
         for topic in self.topics {
-            for outcome in admin.tell_members(self.group, topic, goal).await? {
+            let outcomes = match self.backward_only {
+                true => admin.tell_members_backward(self.group, topic, goal).await?,
+                false => admin.tell_members(self.group, topic, goal).await?,
+            };
+            for outcome in outcomes {
                 let there = |row: &&mut OffsetMove| {
                     row.topic == *topic && Some(&row.broker_name) == outcome.broker_name.as_ref()
                 };

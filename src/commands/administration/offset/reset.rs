@@ -54,6 +54,9 @@ pub struct OffsetReset {
     /// Move by this number of messages in each queue; backwards if negative
     #[arg(long, value_name = "N", group = "goal", allow_negative_numbers = true)]
     shift_by: Option<i64>,
+    /// Skip no message: leave the queues in which the group has not reached the place yet
+    #[arg(long, conflicts_with = "new", hide_short_help = true)]
+    backward_only: bool,
     /// Allow a consumer group that has no offsets in this topic yet
     #[arg(long)]
     new: bool,
@@ -83,6 +86,9 @@ impl Command for OffsetReset {
             for topic in &topics {
                 moves.extend(to_goal(&admin, &group, topic, goal, self.new).await?);
             }
+            if self.backward_only {
+                moves.iter_mut().for_each(OffsetMove::keep_from_skipping);
+            }
             let all = moves.len();
             moves.retain(|row| {
                 self.queue.is_none_or(|id| row.queue().queue_id.0 == id)
@@ -94,7 +100,14 @@ impl Command for OffsetReset {
             }
             // Brokers of version 4 can only ask members to move in all queues.
             let goal = (moves.len() == all).then_some(goal);
-            let plan = Plan { group: &group, topics: &topics, goal, dry_run: self.dry_run, moves };
+            let plan = Plan {
+                group: &group,
+                topics: &topics,
+                goal,
+                backward_only: self.backward_only,
+                dry_run: self.dry_run,
+                moves,
+            };
             plan.carry_out(cli, &admin).await
         })
     }

@@ -35,7 +35,14 @@ impl Command for OffsetSkip {
         cli.with_admin(async |admin| {
             let moves = to_goal(&admin, &group, &topic, Goal::Latest, false).await?;
             let goal = Some(Goal::Latest);
-            let plan = Plan { group: &group, topics: &[topic], goal, dry_run: self.dry_run, moves };
+            let plan = Plan {
+                group: &group,
+                topics: &[topic],
+                goal,
+                backward_only: false,
+                dry_run: self.dry_run,
+                moves,
+            };
             plan.carry_out(cli, &admin).await
         })
     }

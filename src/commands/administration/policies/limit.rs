@@ -18,8 +18,8 @@ use crate::engine::protocol::names::BrokerName;
 /// A limit is for each second and each broker, and all clients share it. Bytes are those of the bodies. The value
 /// `none` removes a limit; limits that you do not specify stay.
 ///
-/// Consumers above a limit wait. Producers get their answers up to a second later. If that does not slow them down
-/// enough, their sends are refused as busy.
+/// Consumers above a limit wait. Producers get their answers up to 0.7 s later. If that does not slow them down
+/// enough, their sends are refused as busy. One-way sends wait in the broker, and are dropped if too many wait.
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
 #[command(override_usage = "rmq limit set [OPTIONS] <KIND> <NAME>")]
@@ -78,8 +78,8 @@ impl Command for LimitSet {
 
 /// List the rate limits, and show which are reached
 ///
-/// REACHED says whether a request was slowed or refused in the last minute. SLOWED and REFUSED count since the
-/// limit was set or the broker has started.
+/// REACHED says whether a request was slowed or refused in the last minute. SLOWED, REFUSED and DROPPED count
+/// since the limit was set or the broker has started. Only one-way sends are dropped.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LimitList {
     #[command(flatten)]
@@ -124,7 +124,7 @@ pub(crate) struct LimitRow {
 }
 
 impl View for LimitRow {
-    const SPARE: &'static [&'static str] = &["SLOWED", "REFUSED"];
+    const SPARE: &'static [&'static str] = &["SLOWED", "REFUSED", "DROPPED"];
 
     fn columns() -> Vec<Column<Self>> {
         vec![
@@ -136,6 +136,7 @@ impl View for LimitRow {
             Column::text("REACHED", |r| if r.state.reached { "yes" } else { "no" }.to_owned()),
             Column::number("SLOWED", |r| r.state.slowed.to_string()),
             Column::number("REFUSED", |r| r.state.refused.to_string()),
+            Column::number("DROPPED", |r| r.state.dropped.to_string()),
         ]
     }
 

@@ -179,6 +179,7 @@ fn losses(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
                 LossCause::Deleted => "Deleted with the topic",
                 LossCause::Unblocked => "Became a dead letter",
                 LossCause::Purged => "Purged by an operator",
+                LossCause::Filtered => "Rejected by the filter of another member",
                 LossCause::Other => "State unknown",
             }),
         )

@@ -55,6 +55,7 @@ pub fn limits(s: &Scene, kind: OwnerKind) -> Markup {
             .number("Limit", |row| row.state.amount())
             .column("Last minute", state)
             .number("Refused sends", |row| count(row.state.refused as i64))
+            .number("Dropped sends", |row| count(row.state.dropped as i64))
             .top(rows),
     })
 }

@@ -199,6 +199,7 @@ mod tests {
                 // as a number.
                 let words = command.split(' ').map(|word| match word.find('<') {
                     Some(_) if word == "<CAUSE>" => "expired".to_owned(),
+                    Some(_) if word == "<TIME>" => "first".to_owned(),
                     Some(at) => format!("{}7", &word[..at]),
                     None => word.to_owned(),
                 });

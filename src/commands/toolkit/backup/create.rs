@@ -14,9 +14,8 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::stopping::Stopping;
 use crate::commands::cli::values::time;
 use crate::commands::output::{self, progress::Bar};
-use crate::commands::toolkit::omissions::Omissions;
-use crate::engine::admin::toolkit::backup::Summary;
-use crate::engine::admin::toolkit::backup::create::{Scope, Snapshot};
+use crate::commands::toolkit::omissions::{Omissions, note_purged};
+use crate::engine::admin::toolkit::backup::create::{Scope, Snapshot, Written};
 use crate::engine::admin::toolkit::copy::Meter;
 use crate::engine::admin::toolkit::transfer::error::CopyError;
 use crate::engine::util::clock::TimestampMs;
@@ -67,11 +66,13 @@ impl Command for BackupCreate {
     fn run(self, cli: &Cli) -> CommandResult {
         self.check(cli)?;
         let written = cli.run_to_end(async { Stopping::listen()?.or(self.write(cli)).await });
-        let (summary, mut omissions) = written.map_err(|error| match error.kind {
-            Kind::Interrupted => error.hint("no backup was written; run the command again"),
-            _ => error,
-        })?;
-        omissions.expired(summary.expired());
+        let (Written { summary, expired, purged }, mut omissions) =
+            written.map_err(|error| match error.kind {
+                Kind::Interrupted => error.hint("no backup was written; run the command again"),
+                _ => error,
+            })?;
+        omissions.expired(expired);
+        note_purged(cli, purged);
         let view = BackupView::new(&summary);
         if is_pipe(&self.file) || cli.out.is_table() {
             cli.out.note(&format!("Wrote {}", view.contents()));
@@ -103,7 +104,7 @@ impl BackupCreate {
         }
     }
 
-    async fn write(&self, cli: &Cli) -> CommandResult<(Summary, Omissions)> {
+    async fn write(&self, cli: &Cli) -> CommandResult<(Written, Omissions)> {
         let earlier = match &self.since {
             Some(path) => Some(verify(cli, path).await?),
             None => None,
@@ -133,14 +134,14 @@ impl BackupCreate {
         let (out, partial) = destination(&self.file).map_err(failed)?;
         let meter = Arc::new(Meter::default());
         let bar = |total| Bar::new(&cli.out, Some(total), true);
-        let summary = with_bar(&meter, bar, snapshot.write(out, &meter)).await.map_err(
+        let written = with_bar(&meter, bar, snapshot.write(out, &meter)).await.map_err(
             |error| match error {
                 CopyError::File(error) => failed(error),
                 other => other.into(),
             },
         )?;
         partial.map(|partial| partial.rename(&self.file)).transpose().map_err(failed)?;
-        Ok((summary, omissions))
+        Ok((written, omissions))
     }
 }
 

@@ -211,6 +211,18 @@ impl Admin {
         let masters = self.masters_of_topic(topic).await?;
         Ok(self.on_each(&masters, reset_request(group, topic, moment, true)).await)
     }
+
+    /// Like [`Admin::tell_members`], but queues in which the group has not reached `goal` stay as they are.
+    pub(crate) async fn tell_members_backward(
+        &self,
+        group: &GroupName,
+        topic: &TopicName,
+        goal: Goal,
+    ) -> Result<Vec<Outcome>> {
+        let Some(moment) = goal.moment() else { return Ok(Vec::new()) };
+        let masters = self.masters_of_topic(topic).await?;
+        Ok(self.on_each(&masters, reset_request(group, topic, moment, false)).await)
+    }
 }
 
 #[cfg(test)]

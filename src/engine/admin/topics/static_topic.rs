@@ -14,8 +14,6 @@ use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
-const UPDATE_STATIC_TOPIC: RequestCode = RequestCode::Unknown(513);
-
 impl Admin {
     /// Returns what all masters know about `topic`.
     pub(crate) async fn static_topic(&self, topic: &TopicName) -> Result<StaticTopic> {
@@ -104,7 +102,8 @@ impl Admin {
         let (hosted, address) =
             found.ok_or_else(|| ClientError::NoBroker { broker: name.clone() })?;
         let header = TopicSpec::of(&hosted.config).header(hosted.config.topic_filter_type);
-        let request = with_field(Request::new(UPDATE_STATIC_TOPIC, &header), "force", force);
+        let request =
+            with_field(Request::new(RequestCode::UpdateStaticTopic, &header), "force", force);
         let request = request.with_body(hosted.mapping_detail.encode());
         self.session().ask(address, Some(name), &request).await.map(drop)
     }

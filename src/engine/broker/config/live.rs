@@ -158,13 +158,15 @@ impl LiveConfig {
         if let Some(key) = at_start.filter(|_| self.file.is_none()) {
             return Err(ChangeError::NoFile(key.clone()));
         }
-        let overruled = change.next_start.settle()?;
+        let has_ha_port = change.entries.iter().any(|(key, _)| key == "haListenPort")
+            || change.current.ha_listen_port != change.current.listen_port + 1;
+        let overruled = change.next_start.settle_with(has_ha_port)?;
         let is_given =
             |finding: &Overruled| change.entries.iter().any(|(key, _)| key == finding.key);
         if let Some(finding) = overruled.into_iter().find(is_given) {
             return Err(ChangeError::Overruled(finding));
         }
-        change.current.settle()?;
+        change.current.settle_with(true)?;
         if at_start.is_some() {
             check_start(&change.next_start)?;
         }

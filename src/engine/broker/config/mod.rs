@@ -80,7 +80,7 @@ config_keys! {
     "grpcServerPort" grpc_server_port: u16 = 0, Port, Start, "A further port for gRPC clients, as of Apache's proxy; 0 for none. `mqbroker --enable-proxy` makes it 8081.";
     "remotingListenPort" remoting_listen_port: u16 = 0, Port, Start, "A port on which a proxy serves remoting clients; 0 for none. `mqbroker --enable-proxy` makes it 8080.";
     "remotingAccessAddr" remoting_access_addr: Option<String> = None, None, Start, "HOST or HOST:PORT in the routes for clients of that port. Default: the address at which the client has arrived.";
-    "haListenPort" ha_listen_port: i32 = 10912, Port, Start, "Always listenPort + 1, whatever is written.";
+    "haListenPort" ha_listen_port: i32 = 10912, Port, Start, "Port on which a master serves its slaves. Unless it is set, listenPort + 1.";
     "namesrvAddr" namesrv_addr: Option<String> = env("NAMESRV_ADDR"), None, Live, "Name servers, separated by `;`.";
     "fetchNamesrvAddrByAddressServer" fetch_namesrv_addr_by_address_server: bool = false, None, Live, "Ask an address server for the name servers.";
     "rmqAddressServerDomain" rmq_address_server_domain: Option<String> = None, None, Live, "Domain of the address server.";
@@ -348,7 +348,7 @@ impl BrokerConfig {
         self.listen_port.saturating_sub(2)
     }
 
-    /// `brokerIP2:(listenPort + 1)`: the address that slaves replicate from.
+    /// `brokerIP2:haListenPort`: the address that slaves replicate from.
     pub fn ha_address(&self) -> String {
         format!("{}:{}", self.broker_ip2, self.ha_listen_port)
     }

@@ -135,21 +135,19 @@ impl BrokerConfig {
     /// Applies the rules between keys. Call it after all keys are set. Returns the values that have
     /// no effect.
     pub fn settle(&mut self) -> Result<Vec<Overruled>, ConfigError> {
+        self.settle_with(self.ha_listen_port != Self::default().ha_listen_port)
+    }
+
+    /// Like [`BrokerConfig::settle`], for a caller that knows whether `haListenPort` was set.
+    pub(crate) fn settle_with(&mut self, has_ha_port: bool) -> Result<Vec<Overruled>, ConfigError> {
         let mut findings = Vec::new();
         let port = self.listen_port;
         if !(LOWEST_PORT..=HIGHEST_PORT).contains(&port) {
             return Err(ConfigError::ListenPort { found: port });
         }
-        let (ha_default, ha_port) = (Self::default().ha_listen_port, port + 1);
-        if self.ha_listen_port != ha_default && self.ha_listen_port != ha_port {
-            findings.push(Overruled {
-                key: "haListenPort",
-                found: self.ha_listen_port.to_string(),
-                used: ha_port.to_string(),
-                reason: "replication always listens on listenPort + 1",
-            });
+        if !has_ha_port || self.ha_listen_port <= 0 {
+            self.ha_listen_port = port + 1;
         }
-        self.ha_listen_port = ha_port;
         match self.broker_role {
             BrokerRole::Slave if self.broker_id <= 0 => {
                 return Err(ConfigError::SlaveWithoutId { found: self.broker_id });
@@ -340,6 +338,15 @@ mod tests {
         let (slave, _) = settled("brokerRole=SLAVE\nbrokerId=1").expect("starts");
         assert!(slave.is_slave());
         assert!(settled("listenPort=1").is_err());
+    }
+
+    #[test]
+    fn the_port_for_slaves_can_be_chosen() {
+        for (text, port) in [("haListenPort=7000", 7000), ("listenPort=7000\nhaListenPort=0", 7001)]
+        {
+            let (config, findings) = settled(text).expect("starts");
+            assert_eq!((config.ha_listen_port, findings.len()), (port, 0));
+        }
     }
 
     #[test]

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use super::Expression;
-use super::filters::Filters;
+use super::filters::{Filters, compile};
 use super::subscription::Subscription;
-use crate::engine::protocol::bodies::groups::heartbeat::{SUBSCRIBE_ALL, tags_of};
+use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SUBSCRIBE_ALL, tags_of};
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
@@ -27,6 +27,19 @@ enum By {
     Expression(Arc<Expression>),
     /// The filter for the original topic of each message, which is looked up in these filters.
     RealTopic(Arc<Filters>),
+    /// A message is also selected if one of the other filters selects it.
+    Either {
+        own: Arc<MessageFilter>,
+        others: Arc<[MessageFilter]>,
+    },
+}
+
+/// A filter as a client has written it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::engine::broker) struct FilterText<'a> {
+    /// `TAG` or `SQL92`.
+    pub kind: &'a str,
+    pub expression: &'a str,
 }
 
 impl MessageFilter {
@@ -35,6 +48,57 @@ impl MessageFilter {
         let is_tag = subscription.data.is_tag();
         let by = expression.filter(|_| !is_tag).map_or(By::Nothing, By::Expression);
         Self { subscription, by }
+    }
+
+    /// Compiles a filter for `topic`; `None` if it is invalid.
+    pub(in crate::engine::broker) fn of_text(topic: &str, text: FilterText<'_>) -> Option<Self> {
+        let subscription = Subscription::from_header(topic, text.kind, Some(text.expression), 0)?;
+        let expression = match subscription.data.is_tag() {
+            true => None,
+            false => Some(compile(text.kind, text.expression).ok()?),
+        };
+        Some(Self::new(Arc::new(subscription), expression))
+    }
+
+    /// A filter that selects what this one or one of `others` selects.
+    pub(in crate::engine::broker) fn or(&self, others: Arc<[Self]>) -> Self {
+        let by = By::Either { own: Arc::new(self.clone()), others };
+        Self { subscription: self.subscription.clone(), by }
+    }
+
+    pub(in crate::engine::broker) fn text(&self) -> FilterText<'_> {
+        let data = &self.subscription.data;
+        let kind = if data.is_tag() { EXPRESSION_TAG } else { &data.expression_type };
+        FilterText { kind, expression: &data.sub_string }
+    }
+
+    pub(in crate::engine::broker) fn is_same(&self, other: &Self) -> bool {
+        self.text() == other.text()
+    }
+
+    /// Whether a heartbeat on `connection` has brought the filter.
+    pub(in crate::engine::broker) fn is_from(&self, connection: u64) -> bool {
+        self.subscription.connection == Some(connection)
+    }
+
+    /// Whether the expression is the name of a Java class, which the broker does not evaluate.
+    pub(in crate::engine::broker) fn is_by_class(&self) -> bool {
+        self.subscription.data.class_filter_mode
+    }
+
+    /// Whether `test` holds for one of the filters that [`MessageFilter::or`] has joined. `None` for
+    /// a single filter.
+    fn any_joined(&self, test: &dyn Fn(&Self) -> bool) -> Option<bool> {
+        let By::Either { own, others } = &self.by else { return None };
+        Some(test(own) || others.iter().any(test))
+    }
+
+    /// Whether a record is selected, by its exact tag and its properties.
+    pub(in crate::engine::broker) fn selects(&self, record: &[u8]) -> bool {
+        self.any_joined(&|one| one.selects(record)).unwrap_or_else(|| {
+            let properties = Record::decode(record).map_or("", |record| record.properties);
+            self.wants_tag(property_value(properties, property::TAGS)) && self.wants_record(record)
+        })
     }
 
     /// On a retry topic, checks each message with the filter for its original topic instead
@@ -48,11 +112,16 @@ impl MessageFilter {
 
     /// Whether a message with this tags code may be selected.
     pub fn wants_code(&self, tags_code: i64) -> bool {
-        !self.subscription.data.is_tag() || self.subscription.wants_code(tags_code)
+        match &self.by {
+            By::Either { own, others } => {
+                own.wants_code(tags_code) || others.iter().any(|one| one.wants_code(tags_code))
+            }
+            _ => !self.subscription.data.is_tag() || self.subscription.wants_code(tags_code),
+        }
     }
 
-    /// Whether a message with `tag` may be selected. Unlike the tags code, this tells tags with the
-    /// same hash apart.
+    /// Whether this single filter may select a message with `tag`. Unlike the tags code, this tells
+    /// tags with the same hash apart.
     pub(in crate::engine::broker) fn wants_tag(&self, tag: Option<&str>) -> bool {
         let Subscription { data, .. } = &*self.subscription;
         !data.is_tag()
@@ -63,7 +132,7 @@ impl MessageFilter {
     /// The tag expression, if it alone decides which messages are selected.
     pub(in crate::engine::broker) fn tags(&self) -> Option<&str> {
         match &*self.subscription {
-            _ if self.needs_record() => None,
+            _ if self.needs_record() || matches!(self.by, By::Either { .. }) => None,
             subscription if subscription.wants_all() => Some(SUBSCRIBE_ALL),
             Subscription { data, .. } => data.is_tag().then_some(&data.sub_string),
         }
@@ -71,7 +140,8 @@ impl MessageFilter {
 
     /// Whether the record must be checked too.
     pub fn needs_record(&self) -> bool {
-        !matches!(self.by, By::Nothing) && !self.subscription.data.class_filter_mode
+        self.any_joined(&Self::needs_record)
+            .unwrap_or(!matches!(self.by, By::Nothing) && !self.is_by_class())
     }
 
     /// Whether a record is selected. A record that cannot be decoded counts as one without
@@ -80,10 +150,10 @@ impl MessageFilter {
         if !self.needs_record() {
             return true;
         }
-        let record = Record::decode(record);
-        let properties = record.as_ref().map_or("", |record| record.properties);
+        let properties = Record::decode(record).map_or("", |record| record.properties);
         match &self.by {
             By::Nothing => true,
+            By::Either { .. } => self.selects(record),
             By::Expression(expression) => expression.selects(properties),
             By::RealTopic(filters) => {
                 let group = self.subscription.data.topic.strip_prefix(RETRY_TOPIC_PREFIX);

@@ -17,6 +17,8 @@ pub struct Subscription {
     pub data: SubscriptionData,
     /// Java hash codes of the subscribed tags, sorted.
     pub codes: Vec<i32>,
+    /// Id of the connection whose heartbeat had the subscription.
+    pub(in crate::engine::broker) connection: Option<u64>,
     /// Memory reserved for all subscriptions of the same heartbeat. `None` for the subscription of a
     /// single pull.
     pub(in crate::engine::broker) _room: Option<Arc<OwnedSemaphorePermit>>,
@@ -28,7 +30,7 @@ impl Subscription {
         let mut codes = data.code_set.clone();
         codes.order();
         codes.dedup();
-        Self { data, codes, _room: None }
+        Self { data, codes, connection: None, _room: None }
     }
 
     /// The subscription that a pull carries in its header. `kind` is `TAG` or another expression

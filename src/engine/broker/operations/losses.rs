@@ -63,7 +63,7 @@ impl Wanted for CountingFilter<'_> {
     }
 
     fn misses(&self, offset: QueueOffset) {
-        self.bookkeeper.count(self.place, LossCause::Damaged, offset..offset.plus(1));
+        self.bookkeeper.count_damaged(self.place, offset);
         let (_, topic, queue) = self.place;
         if let Some(owner) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
             self.bookkeeper.count_dead_letter((owner, topic, queue), offset);
@@ -107,12 +107,40 @@ impl<'b> Bookkeeper<'b> {
         }
     }
 
+    /// Counts the messages at the sorted `offsets`, which a member has wanted and which the group
+    /// passes because of a filter. Does not block, and locks no cursor.
+    pub fn count_filtered(
+        self,
+        place @ (group, topic, queue): GroupQueue<'_>,
+        offsets: &[QueueOffset],
+    ) {
+        let (Some(first), Some(last)) = (offsets.first(), offsets.last()) else { return };
+        if !self.keeps_book_of(group) {
+            return;
+        }
+        let (cause, losses) = (LossCause::Filtered, &self.0.offsets.losses);
+        let is_known = losses.has_unacknowledged(place, cause);
+        let time = self.0.store.now();
+        let loss =
+            Loss { cause, offsets: *first..last.plus(1), messages: 0, time, acknowledged: false };
+        let count =
+            |part: Range<QueueOffset>| offsets.iter().filter(|at| part.contains(at)).count() as i64;
+        // Every read can lose some, so only the beginning is logged.
+        if losses.add(place, &loss, count) > 0 && !is_known {
+            tracing::warn!(group, topic, %queue, cause = cause.name(), "a consumer group does not get messages");
+        }
+    }
+
+    pub fn count_damaged(self, place: GroupQueue<'_>, offset: QueueOffset) {
+        self.count(place, LossCause::Damaged, offset..offset.plus(1));
+    }
+
     /// Counts a damaged dead letter for the group that owns it, which does not read its dead letters itself.
     fn count_dead_letter(self, place @ (_, topic, queue): GroupQueue<'_>, offset: QueueOffset) {
         // The letters before this offset were resent or discarded.
         let handled_to = self.0.offsets.get(TOOLS_GROUP, topic, queue);
         if handled_to.is_none_or(|handled_to| handled_to <= offset) {
-            self.count(place, LossCause::Damaged, offset..offset.plus(1));
+            self.count_damaged(place, offset);
         }
     }
 
@@ -262,7 +290,8 @@ impl<'b> Bookkeeper<'b> {
     pub fn before_move(self, place @ (group, topic, queue): GroupQueue<'_>, to: QueueOffset) {
         let Broker { offsets, store, paces, .. } = self.0;
         let min = store.min_offset(topic, queue);
-        offsets.losses.take_back(place, &[LossCause::Skipped, LossCause::Unblocked], to.max(min));
+        let causes = [LossCause::Skipped, LossCause::Unblocked, LossCause::Filtered];
+        offsets.losses.take_back(place, &causes, to.max(min));
         // Without an offset, and with no member that waits for messages, the move says where the group begins.
         if offsets.get(group, topic, queue).is_some()
             || self.0.consumers.subscription(group, topic).is_some()

@@ -9,6 +9,7 @@ use crate::engine::broker::acl::Actions;
 use crate::engine::broker::parts::appends::{NotPut, Outcome};
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::policy::retention_of;
 use crate::engine::protocol::message::properties::{property, property_value, with_properties};
 use crate::engine::protocol::message::record::{
     MAX_PROPERTIES_LEN, MAX_TOPIC_LEN, Record, RecordLimit,
@@ -17,18 +18,37 @@ use crate::engine::protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, PhysicalOffset, QueueId, topic_of_pop_retries,
 };
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::store::Kind;
+use crate::engine::store::{Kind, RefusedReason, Store};
+
+/// Whether a purge has ended the attempts with a message. A retention does not: it can take a message
+/// that is in a listener, and spares retries and dead letters.
+pub fn is_withdrawn(broker: &Broker, record: &Record<'_>) -> bool {
+    let has_retention = || {
+        broker.topics.get(record.topic).is_some_and(|own| retention_of(&own.attributes).is_some())
+    };
+    broker.store.is_purged(record)
+        && (!has_retention()
+            || broker.store.has_purged_waiting(record.topic, record.physical_offset))
+}
+
+/// Whether a failed message for the retry or dead-letter topic `topic` is stored although the disk is
+/// full. Otherwise the group that has filled the disk could not get past the message. Retries leave
+/// half of the remaining space to dead letters and to the files of the broker.
+pub fn may_use_reserve(store: &Store, topic: &str) -> bool {
+    if store.refusal() != Some(RefusedReason::DiskFull) {
+        return false;
+    }
+    let full = store.config().disk_warning_ratio;
+    let share = if topic.starts_with(DEAD_LETTER_TOPIC_PREFIX) { 0.9 } else { 0.5 };
+    store.log_space_below(full + (1.0 - full) * share).is_ok_and(|bytes| bytes > 0)
+}
 
 /// Stores `record` in the dead-letter topic of `group`. Blocks.
-pub fn bury(
-    broker: &Arc<Broker>,
-    group: &SubscriptionGroupConfig,
-    record: &[u8],
-) -> Result<(), NotPut> {
+pub fn bury(broker: &Broker, group: &SubscriptionGroupConfig, record: &[u8]) -> Result<(), NotPut> {
     let topic = broker.announcer().dead_letters(&group.group_name).ok_or(NotPut::Unknown)?;
     // The bytes are mapped, and can be damaged after they were read. The next read counts that loss.
     let record = Record::decode(record).map_err(|_| NotPut::Unknown)?;
-    if broker.store.is_purged(&record) {
+    if is_withdrawn(broker, &record) {
         return Ok(());
     }
     // A resent dead letter goes to the consumers of the topic that the record names.
@@ -89,7 +109,8 @@ pub fn put_again(
         }
         None => (place.0, place.1, &*properties),
     };
-    let mut puts = broker.appender.flushed().for_client(Class::Send.patience(&broker.config()));
+    let puts = broker.appender.flushed().with_reserve(may_use_reserve(&broker.store, place.0));
+    let mut puts = puts.for_client(Class::Send.patience(&broker.config()));
     puts.add(&Record {
         topic,
         queue_id,

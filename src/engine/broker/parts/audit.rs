@@ -44,6 +44,7 @@ pub fn is_change(code: RequestCode) -> bool {
         R::UpdateAndCreateTopic
             | R::UpdateAndCreateTopicList
             | R::DeleteTopicInBroker
+            | R::UpdateStaticTopic
             | R::DeleteTopicList
             | R::UpdateAndCreateSubscriptionGroup
             | R::UpdateAndCreateGroupList

@@ -8,6 +8,7 @@ pub mod pop;
 pub mod timers;
 
 pub mod limiters;
+pub mod marks;
 pub mod online;
 pub mod registration;
 

@@ -11,7 +11,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::doors::clients;
 use crate::engine::broker::doors::failover::shared;
 use crate::engine::broker::operations::policies::limits;
-use crate::engine::broker::operations::policies::purge;
+use crate::engine::broker::operations::policies::{mark_notes, purge};
 use crate::engine::broker::operations::progress::sample_paces;
 use crate::engine::util::generics::spawn_blocking;
 
@@ -107,6 +107,7 @@ fn keep_books(broker: &Broker, now: Instant) {
         broker.bookkeeper().check_queues();
         broker.offsets.losses.remove_old(broker.store.now());
     }
+    mark_notes::save(broker);
     broker.bookkeeper().publish();
     broker.audit.write();
 }

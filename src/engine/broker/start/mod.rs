@@ -44,6 +44,7 @@ use crate::engine::broker::doors::{failover, grpc, pull};
 use crate::engine::broker::filter::filters::Filters;
 use crate::engine::broker::operations::lifecycle::{self, tables};
 use crate::engine::broker::operations::policies::keeping;
+use crate::engine::broker::operations::policies::mark_notes;
 use crate::engine::broker::operations::policies::purge;
 use crate::engine::broker::operations::{pop::receive_modes, timers};
 use crate::engine::broker::parts::appends::Appender;
@@ -54,6 +55,7 @@ use crate::engine::broker::parts::catalog::new_topics::NewTopics;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::catalog::wake::Wake;
 use crate::engine::broker::parts::limiters::Limiters;
+use crate::engine::broker::parts::marks::Marks;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::order_locks::OrderLocks;
 use crate::engine::broker::parts::online::producers::Producers;
@@ -66,6 +68,7 @@ use crate::engine::broker::parts::timers::levels::Delay;
 use crate::engine::broker::parts::transactions::Transactions;
 use crate::engine::broker::parts::waiting::lanes::BlockingLanes;
 use crate::engine::broker::parts::waiting::long_poll::{HeldPull, LongPolls, Wakeups};
+use crate::engine::broker::parts::waiting::oneway::OnewayBacklogs;
 use crate::engine::broker::stats::Stats;
 use crate::engine::broker::stats::paces::Paces;
 use crate::engine::broker::{Broker, Phase, acl};
@@ -84,7 +87,7 @@ use crate::engine::store::{
     Arrival, ArrivalListener, Arrivals, Disk, OsDisk, Store, check_format, check_supported,
 };
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{boxed, join_all};
+use crate::engine::util::generics::{boxed, join_all, spawn_blocking};
 
 pub use super::config::startable::check;
 
@@ -294,6 +297,7 @@ impl Broker {
             stats,
             paces: Paces::default(),
             console: OnceLock::new(),
+            marks: Marks::default(),
             limiters: Limiters::default(),
             audit: Audit::new(config.root()),
             tls: server_tls,
@@ -303,6 +307,7 @@ impl Broker {
             long_polls,
             relayed: Room::new(limits::RELAYED),
             held_answers: Room::new(limits::HELD_ANSWERS),
+            oneway_backlogs: OnewayBacklogs::new(limits::HELD_ONEWAY_SENDS),
             blocking: BlockingLanes::new(),
             message_ids: OffsetMessageIds::of(store_host),
             group: OnceLock::new(),
@@ -440,7 +445,10 @@ impl Broker {
     async fn stop_serving(self: Arc<Self>, serving: Serving) {
         let Serving { servers, stable, replication_port, mut tasks, mut finishing, role, stop } =
             serving;
-        self.phase.send_replace(Phase::Leaving);
+        self.begin_to_leave().await;
+        let saver = self.clone();
+        // A panic is already reported.
+        drop(spawn_blocking(move || mark_notes::save(&saver)).await);
         if let Some(group) = self.group.get() {
             group.hand_over().await;
         }

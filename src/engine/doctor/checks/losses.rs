@@ -1,5 +1,7 @@
 //! Finds the messages that consumer groups have lost, or will lose.
 
+use std::collections::BTreeMap;
+
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::groups::trouble::LossRow;
 use crate::engine::doctor::checks::{MS_AN_HOUR, NOTABLE_AGE_MS, group_hit, policies, span};
@@ -16,7 +18,7 @@ pub(in crate::engine::doctor) fn lost(_: &Facts, further: &Further) -> Vec<Hit> 
     let hits = rows.filter_map(
         |LossRow { group, topic, broker_name: broker, cause, messages, .. }| {
             let found = match cause {
-                LossCause::Stranded => return None,
+                LossCause::Stranded | LossCause::Filtered => return None,
                 LossCause::Damaged => {
                     format!("{messages} messages of {topic} on {broker} were damaged")
                 }
@@ -27,6 +29,32 @@ pub(in crate::engine::doctor) fn lost(_: &Facts, further: &Further) -> Vec<Hit> 
         },
     );
     hits.collect()
+}
+
+/// One finding for each topic of a group, because one reset replays the messages of all brokers.
+pub(in crate::engine::doctor) fn filtered(_: &Facts, further: &Further) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for (group, state) in &further.groups {
+        let mut by_topic = BTreeMap::new();
+        for row in state.losses() {
+            if row.cause == LossCause::Filtered && !row.acknowledged {
+                *by_topic.entry(row.topic).or_insert(0) += row.messages;
+            }
+        }
+        for (topic, messages) in by_topic {
+            let times = state.parts.iter().filter_map(|(_, part)| part.filtered_since.get(&topic));
+            // Members that are online move to the message that is nearest to the time.
+            let before_first = times.min().map_or(0, |first| (first.0 - 1).max(0));
+            let place =
+                if before_first == 0 { "first".to_owned() } else { before_first.to_string() };
+            let found =
+                format!("{messages} messages of {topic} have reached no member that wanted them");
+            hits.push(
+                group_hit(Severity::Error, group, found).with("TOPIC", topic).with("TIME", place),
+            );
+        }
+    }
+    hits
 }
 
 pub(in crate::engine::doctor) fn stranded(_: &Facts, further: &Further) -> Vec<Hit> {

@@ -1,10 +1,15 @@
 //! Finds the groups that hold a disk, the rate limits that are reached, and policies without effect.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{MS_AN_HOUR, NOTABLE_AGE_MS, bytes, damage, span};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::doctor::facts::{Facts, Further};
 use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::policy::{Hold, Limit, OwnerKind, PoliciesOnBroker, check};
+use crate::engine::protocol::bodies::policy::{
+    Hold, KEEP_UNREAD, Limit, OwnerKind, PoliciesOnBroker, check, kept_by_name,
+};
+use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
 
 /// A disk that is full within this time is reported, so that a weekend can pass before somebody looks.
 const WARNING_MS: i64 = 72 * MS_AN_HOUR;
@@ -44,21 +49,59 @@ pub(in crate::engine::doctor) fn holds(facts: &Facts, further: &Further) -> Vec<
     hits.collect()
 }
 
+/// A topic counts as covered if any broker has it.
+pub(in crate::engine::doctor) fn empty_marks(_: &Facts, further: &Further) -> Vec<Hit> {
+    let mut by_group: BTreeMap<&str, Vec<&PoliciesOnBroker>> = BTreeMap::new();
+    for (_, own) in
+        further.policies.iter().filter(|(_, own)| own.policies.contains_key(KEEP_UNREAD))
+    {
+        by_group.entry(&own.owner.name).or_default().push(own);
+    }
+    let mut hits = Vec::new();
+    for (group, parts) in by_group {
+        let Some(covered) =
+            parts.iter().map(|own| own.covered.as_ref()).collect::<Option<Vec<_>>>()
+        else {
+            continue;
+        };
+        let covered = Vec::from_iter(covered.into_iter().flatten().map(TopicName::as_str));
+        let named = BTreeSet::from_iter(parts.iter().flat_map(|own| kept_by_name(&own.policies)));
+        let mut found = Vec::new();
+        for topic in named.iter().filter(|topic| !covered.contains(topic)) {
+            found.push(format!("its mark names the topic {topic}, which does not exist"));
+        }
+        if named.is_empty() && covered.iter().all(|topic| topic.starts_with(RETRY_TOPIC_PREFIX)) {
+            found.push("it has consumed no topic that exists".to_owned());
+        }
+        hits.extend(
+            found
+                .into_iter()
+                .map(|found| Hit::new(Severity::Warning, group, found).with("GROUP", group)),
+        );
+    }
+    hits
+}
+
 pub(in crate::engine::doctor) fn limits(_: &Facts, further: &Further) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (at, own) in &further.policies {
-        for limit @ Limit { owner, rate, refused, .. } in
-            own.limits.iter().filter(|limit| limit.reached)
-        {
-            let found = format!("{}={} is reached on {}", rate.name(), limit.amount(), at.name);
-            hits.push(match refused {
-                0 => Hit::new(Severity::Note, owner, found),
-                _ => Hit::new(
-                    Severity::Warning,
-                    owner,
-                    format!("{found}; {refused} sends were refused"),
-                ),
-            });
+        for limit @ Limit { owner, rate, refused, dropped, reached, .. } in &own.limits {
+            let name = format!("{}={}", rate.name(), limit.amount());
+            let is_reached = format!("{name} is reached on {}", at.name);
+            let has_dropped = format!("{dropped} one-way sends were dropped");
+            let (severity, found) = match (reached, refused, dropped) {
+                (false, _, 0) => continue,
+                // Their producers cannot know of the loss, so it is also reported later.
+                (false, _, 1..) => {
+                    (Severity::Warning, format!("{name} on {}: {has_dropped}", at.name))
+                }
+                (true, _, 1..) => (Severity::Error, format!("{is_reached}; {has_dropped}")),
+                (true, 1.., 0) => {
+                    (Severity::Warning, format!("{is_reached}; {refused} sends were refused"))
+                }
+                (true, 0, 0) => (Severity::Note, is_reached),
+            };
+            hits.push(Hit::new(severity, owner, found));
         }
     }
     hits

@@ -509,6 +509,21 @@ fn losses_are_announced_and_stay_errors_until_they_are_acknowledged() {
 }
 
 #[test]
+fn filtered_messages_come_with_the_command_that_replays_them() {
+    let (facts, mut further) =
+        (healthy(), surveyed("", &[("filtered", false), ("filtered", true)]));
+    let part = &mut further.groups.values_mut().next().unwrap().parts[0].1;
+    part.filtered_since.insert("T".into(), TimestampMs(1_700_000_000_001));
+    assert!(details(&facts, &further, "group-lost").is_empty());
+    assert_eq!(
+        details(&facts, &further, "group-filtered"),
+        ["error g: 7 messages of T have reached no member that wanted them"]
+    );
+    let fix = &findings(&facts, &further, |rule| rule.code == "group-filtered")[0].fix;
+    assert!(fix.contains("`rmq offset reset g T --to 1700000000000 --backward-only`"), "{fix}");
+}
+
+#[test]
 fn a_stopped_master_is_a_warning_and_a_vanished_one_an_error() {
     let mut facts = healthy();
     let BrokerAt { cluster, name, id, address } = facts.brokers.remove(0).at;
@@ -539,9 +554,38 @@ fn a_stopped_master_is_a_warning_and_a_vanished_one_an_error() {
 
 fn with_policies(rule: &str, limits: Vec<Limit>, holds: Vec<Hold>) -> String {
     let (owner, at) = (OwnerKind::Group.named("g"), healthy().brokers.remove(0).at);
-    let own = PoliciesOnBroker { owner, policies: Default::default(), limits, holds };
+    let own =
+        PoliciesOnBroker { owner, policies: Default::default(), limits, holds, covered: None };
     let further = Further { policies: [(at, own)].into(), ..Further::default() };
     details(&healthy(), &further, rule).concat()
+}
+
+#[test]
+fn a_mark_is_reported_if_no_broker_has_its_topic() {
+    let reported = |mark: &str, on_brokers: [&[&str]; 2]| {
+        let parts = on_brokers.map(|topics| {
+            let own = PoliciesOnBroker {
+                owner: OwnerKind::Group.named("g"),
+                policies: [("rmq.keepUnread".to_owned(), mark.to_owned())].into(),
+                limits: Vec::new(),
+                holds: Vec::new(),
+                covered: Some(topics.iter().map(|topic| (*topic).into()).collect()),
+            };
+            (healthy().brokers.remove(0).at, own)
+        });
+        let further = Further { policies: parts.into(), ..Further::default() };
+        details(&healthy(), &further, "mark-covers-nothing").concat()
+    };
+    assert_eq!(reported("A B", [&["A"], &["B"]]), "");
+    assert_eq!(
+        reported("A B", [&["A"], &[]]),
+        "warning g: its mark names the topic B, which does not exist"
+    );
+    assert_eq!(reported("*", [&[], &["A"]]), "");
+    assert_eq!(
+        reported("*", [&["%RETRY%g"], &[]]),
+        "warning g: it has consumed no topic that exists"
+    );
 }
 
 #[test]
@@ -558,15 +602,17 @@ fn a_marked_group_is_named_before_it_fills_the_disk() {
 }
 
 #[test]
-fn a_limit_is_a_warning_only_if_it_refuses_sends() {
-    let limited = |reached, refused| {
+fn a_limit_is_a_warning_only_if_it_refuses_or_drops_sends() {
+    let limited = |reached, refused, dropped| {
         let (owner, rate) = (OwnerKind::Topic.named("T"), Rate::SendMessages);
-        let limit = Limit { owner, rate, limit: 5, slowed: 1, refused, reached };
+        let limit = Limit { owner, rate, limit: 5, slowed: 1, refused, dropped, reached };
         with_policies("limit-reached", vec![limit], Vec::new())
     };
-    assert_eq!(limited(false, 3), "");
-    assert!(limited(true, 0).starts_with("note topic T"));
-    assert!(limited(true, 3).starts_with("warning topic T"));
+    assert_eq!(limited(false, 3, 0), "");
+    assert!(limited(true, 0, 0).starts_with("note topic T"));
+    assert!(limited(true, 3, 0).starts_with("warning topic T"));
+    assert!(limited(true, 0, 4).starts_with("error topic T"));
+    assert!(limited(false, 0, 4).ends_with("4 one-way sends were dropped"));
 }
 
 #[test]
@@ -575,7 +621,8 @@ fn an_invalid_policy_and_an_unreadable_purge_are_reported() {
     let policies = [("rmq.retention", "72"), ("rmq.limit.sendBytes", "72")]
         .map(|(name, value)| (name.into(), value.into()))
         .into();
-    let own = PoliciesOnBroker { owner, policies, limits: Vec::new(), holds: Vec::new() };
+    let own =
+        PoliciesOnBroker { owner, policies, limits: Vec::new(), holds: Vec::new(), covered: None };
     let further =
         Further { policies: [(facts.brokers[0].at.clone(), own)].into(), ..Further::default() };
     figure(&mut facts, 0, "purgesMissed", "true");

@@ -122,8 +122,10 @@ impl BrokerOptions {
             &apache::BROKER,
             |key, value| config.set(key, value),
         )?;
+        let has_ha_port = applied.iter().any(|given| given.key == "haListenPort");
         let provenance = Provenance::new(applied, &config);
-        let findings = config.settle().map_err(|error| StartError::Role(error.into()))?;
+        let findings =
+            config.settle_with(has_ha_port).map_err(|error| StartError::Role(error.into()))?;
         let mut warnings: Vec<_> = literal
             .into_iter()
             .chain(warnings)

@@ -1,5 +1,6 @@
 //! What servers of rmq tell about consumer groups, topics and absent brokers (`format.md`, "Surveys").
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,8 @@ pub enum LossCause {
     Unblocked,
     /// An operator has purged them.
     Purged,
+    /// A member wanted them, but the filter of the member that read them did not.
+    Filtered,
     /// A cause that a later release has recorded.
     #[serde(other)]
     Other,
@@ -56,6 +59,7 @@ impl LossCause {
             Self::Deleted => "deleted",
             Self::Unblocked => "unblocked",
             Self::Purged => "purged",
+            Self::Filtered => "filtered",
             Self::Other => "other",
         }
     }
@@ -91,6 +95,9 @@ pub struct GroupOnBroker {
     pub online: Option<ConsumerConnection>,
     pub topics: Vec<ConsumedTopic>,
     pub losses: Vec<(TopicName, QueueId, Loss)>,
+    /// For each topic with filtered messages that nobody has acknowledged: when the first one was stored.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub filtered_since: BTreeMap<TopicName, TimestampMs>,
     /// The limits for receiving of the group and of its topics.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<Limit>,

@@ -12,7 +12,7 @@ header! {
         broker_addr: String = "brokerAddr",
         /// Cluster.
         cluster_name: ClusterName = "clusterName",
-        /// Where slaves replicate from: `brokerIP2:(listenPort+1)`.
+        /// Where slaves replicate from: `brokerIP2:haListenPort`.
         ha_server_addr: String = "haServerAddr",
         /// Broker id; 0 for the master.
         broker_id: i64 = "brokerId",

@@ -4,7 +4,6 @@
 pub(crate) fn way_out(code: i32) -> Option<&'static str> {
     Some(match code {
         354 | 355 | 5001 | 200_056 => "rmq keeps nothing in RocksDB",
-        513 => "rmq has no static topics; use an ordinary topic",
         902 | 903 => "rmq has no broker containers; start a process for each broker",
         905 | 906 | 908 | 1001..=1013 => {
             "rmq has no controller mode; enableDLegerCommitLog=true gives automatic failover"

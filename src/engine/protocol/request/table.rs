@@ -162,6 +162,7 @@ macro_rules! and_added {
         $callback! {
             [$($head)*]
             $($frozen)*
+            513 UpdateStaticTopic "UPDATE_AND_CREATE_STATIC_TOPIC" admin namesrv [-] broker [admin::topics::update_static] client [-];
             5002 DeleteTopicList "DELETE_TOPIC_IN_BROKER_LIST" admin namesrv [-] broker [admin::topics::delete_all] client [-];
             5003 DeleteGroupList "DELETE_SUBSCRIPTION_GROUP_LIST" admin namesrv [-] broker [admin::groups::delete_all] client [-];
             51110 ReadLog "READ_LOG" query namesrv [-] broker [repair::requests::read_log] client [-];

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep, interval_at};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::{CloseReason, Connection, Ended, Router, Side};
 use crate::engine::remoting::frame::{Frame, FrameError};
@@ -54,7 +54,6 @@ impl Connection {
             frames: Vec::new(),
             has_more_frames: false,
             has_yielded: false,
-            pause: None,
             writing: Writing::new(&self.unread),
             unflushed: false,
             tick,
@@ -77,7 +76,6 @@ struct Driver<'c, S> {
     /// Whether `input` may contain more complete frames.
     has_more_frames: bool,
     has_yielded: bool,
-    pause: Option<Pin<Box<Sleep>>>,
     writing: Writing,
     /// Whether written data may still be in a buffer of the stream, as with TLS.
     unflushed: bool,
@@ -158,7 +156,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<'_, S> {
                 return Poll::Ready(Err(CloseReason::AnswersNotTaken));
             }
             let may_write_more = self.poll_write(cx)?;
-            let has_read = if self.may_read() && !self.is_paused(cx) {
+            let has_read = if self.may_read() {
                 match self.poll_read(cx) {
                     Poll::Ready(Ok(true)) => true,
                     Poll::Ready(Ok(false)) => return Poll::Ready(Ok(())),
@@ -186,17 +184,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<'_, S> {
                 return Poll::Pending;
             }
         }
-    }
-
-    fn is_paused(&mut self, cx: &mut Context<'_>) -> bool {
-        if self.connection.pause_ms.load(Ordering::Relaxed) > 0 {
-            let time = Duration::from_millis(self.connection.pause_ms.swap(0, Ordering::Relaxed));
-            self.pause = Some(Box::pin(tokio::time::sleep(time)));
-        }
-        let is_closing = || self.connection.closing.load(Ordering::Acquire);
-        self.pause.take_if(|pause| pause.as_mut().poll(cx).is_ready() || is_closing());
-        self.active |= self.pause.is_some();
-        self.pause.is_some()
     }
 
     fn may_read(&self) -> bool {

@@ -163,8 +163,6 @@ pub struct Connection {
     resets: AtomicBool,
     closed: AtomicBool,
     is_marked: AtomicBool,
-    /// Milliseconds of a pause in reading that has not begun yet.
-    pause_ms: AtomicU64,
     next_opaque: AtomicI32,
     pending: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
     /// Calls that have not returned, including those whose answer has arrived.
@@ -235,7 +233,6 @@ impl Connection {
             resets: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             is_marked: AtomicBool::new(false),
-            pause_ms: AtomicU64::new(0),
             next_opaque: AtomicI32::new(1),
             pending: Mutex::default(),
             calls: AtomicUsize::new(0),
@@ -448,11 +445,6 @@ impl Connection {
 
     fn is_too_much(&self, waiting: usize) -> bool {
         waiting >= STEP && waiting >= self.unread.share()
-    }
-
-    /// Reads no further requests for `time`, so that TCP slows down the peer.
-    pub(crate) fn pause_reading(&self, time: Duration) {
-        self.pause_ms.store(time.as_millis() as u64, Ordering::Relaxed);
     }
 
     /// Closes the connection after its queued data has been written.

@@ -14,6 +14,8 @@ pub const SUBSCRIPTIONS: usize = 512 << 20;
 pub const RELAYED: usize = 128 << 20;
 /// Bytes of the answers to producers that wait for a rate limit.
 pub const HELD_ANSWERS: usize = 128 << 20;
+/// One-way sends that wait for a rate limit. Further ones are dropped.
+pub const HELD_ONEWAY_SENDS: usize = 128 << 20;
 /// Requests that a proxy has not passed on yet.
 pub const PROXIED: usize = 256 << 20;
 

@@ -1,6 +1,7 @@
 //! Plays the steps of a history as requests to the broker, and tells the model what happened.
 
 mod policies;
+mod receivers;
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -34,6 +35,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::util::clock::TimestampMs;
 
+use self::receivers::Receivers;
 use super::Finding;
 use super::expected::{Expected, Fate, Message, queue_of_key};
 use super::machine::{Clock, Machine};
@@ -77,6 +79,7 @@ pub struct History {
     handles: Vec<(Group, usize, AckMessageHeader)>,
     /// The groups that keep their unread messages.
     marked: Vec<Group>,
+    receivers: Receivers,
     patience: Duration,
     /// Whether the leader is stepping down, and may therefore refuse a send.
     steps_down: bool,
@@ -95,14 +98,18 @@ fn number_of(message: &ReceivedMessage) -> usize {
     number
 }
 
-fn pop_header(group: Group, topic: &str, max: i32) -> PopMessageHeader<'_> {
+fn pop_header<'a>(
+    group: Group,
+    (topic, filter): (&'a str, &'a str),
+    max: i32,
+) -> PopMessageHeader<'a> {
     PopMessageHeader {
         consumer_group: group.name().into(),
         topic: topic.into(),
         queue_id: QueueId(-1),
         max_msg_nums: max,
         invisible_time: MINUTE,
-        expression: (group == Group::Filtered).then_some(WANTED_TAG.into()),
+        expression: (filter != "*").then_some(filter.into()),
         order: Some(group == Group::Ordered),
         ..PopMessageHeader::default()
     }
@@ -135,6 +142,7 @@ impl History {
             seen: BTreeMap::new(),
             cleanable: 0,
             marked: Vec::new(),
+            receivers: Receivers::default(),
             transactions,
             timers,
             handles,
@@ -244,7 +252,7 @@ impl History {
         let began = Instant::now();
         loop {
             for topic in TOPICS {
-                while self.receive(group, topic, 32).await? > 0 {
+                while self.receive_with_each(group, topic, 32).await? > 0 {
                     while !self.handles.is_empty() {
                         self.acknowledge(0).await?;
                     }
@@ -305,7 +313,9 @@ impl History {
                 self.send(message, kind).await?;
             }
             Step::Decide { transaction, commit } => self.decide(transaction, commit).await,
-            Step::Receive { group, topic, max } => drop(self.receive(group, topic, max).await?),
+            Step::Receive { group, topic, max, member } => {
+                self.receive(group, topic, max, member.into()).await?;
+            }
             Step::Recall { timer } => self.recall(timer).await?,
             Step::Vanish { group, topic } => self.vanish(group, topic).await?,
             Step::Acknowledge { handle } => self.acknowledge(handle).await?,
@@ -368,7 +378,7 @@ impl History {
                     let seen = self.seen.insert((topic, queue), end).unwrap_or_default();
                     self.expected.cleaned_unseen((topic, queue), first.0 - seen.0);
                     for message in stored {
-                        let sent = &self.expected.0[number_of(&message)];
+                        let sent = &self.expected.messages[number_of(&message)];
                         if (sent.topic, sent.queue, Some(sent.tag))
                             != (*topic, queue, message.tags())
                         {
@@ -441,7 +451,8 @@ impl History {
     }
 
     async fn send(&mut self, mut message: Message, kind: Kind) -> Result<(), Finding> {
-        let (number, now, mut text) = (self.expected.0.len(), self.clock.now(), String::new());
+        let (number, now, mut text) =
+            (self.expected.messages.len(), self.clock.now(), String::new());
         let mut add = |name: &str, value: &str| push_property(&mut text, name, value);
         add("TAGS", message.tag);
         add("UNIQ_KEY", &number.to_string());
@@ -499,12 +510,12 @@ impl History {
             Err(_) if self.machine.is_full() || self.steps_down => {}
             Err(refusal) => return Err(refusal),
         }
-        self.expected.0.push(message);
+        self.expected.messages.push(message);
         Ok(())
     }
 
     async fn send_grpc(&mut self, mut message: Message) -> Result<(), Finding> {
-        let (number, key) = (self.expected.0.len(), message.key.to_string());
+        let (number, key) = (self.expected.messages.len(), message.key.to_string());
         message.queue = queue_of_key(message.key, self.queues[message.topic]);
         let mut sent = grpc_client::message(message.topic);
         sent.body = body_of(number).into();
@@ -516,7 +527,7 @@ impl History {
             _ if self.machine.is_full() => {}
             code => return Err(format!("refused with {code:?}")),
         }
-        self.expected.0.push(message);
+        self.expected.messages.push(message);
         Ok(())
     }
 
@@ -525,13 +536,13 @@ impl History {
         // After the clock was set back, the broker confirms the recall of a delivered message.
         let waiting = index.map(|index| self.timers[index]).filter(|(_, due)| *due > self.latest);
         let Some((number, due)) = waiting else { return Ok(()) };
-        let topic = self.expected.0[number].topic;
+        let topic = self.expected.messages[number].topic;
         let recall_handle =
             RecallHandle::new(topic, "broker-a", due, &number.to_string()).to_string();
         let header =
             RecallMessageHeader { producer_group: "P".into(), topic: topic.into(), recall_handle };
         match self.confirmed(Request::new(RequestCode::RecallMessage, &header)).await {
-            Ok(_) => self.expected.0[number].fate = Fate::Never,
+            Ok(_) => self.expected.messages[number].fate = Fate::Never,
             Err(_) if self.machine.is_full() => {}
             Err(refusal) => return Err(refusal),
         }
@@ -540,8 +551,11 @@ impl History {
 
     /// Whatever the consumer has received before it left is still owed to its group.
     async fn vanish(&mut self, group: Group, topic: &str) -> Result<(), Finding> {
-        while self.receive(group, topic, 32).await? > 0 {}
-        let header = PopMessageHeader { poll_time: MINUTE, ..pop_header(group, topic, 32) };
+        while self.receive_with_each(group, topic, 32).await? > 0 {}
+        let header = PopMessageHeader {
+            poll_time: MINUTE,
+            ..pop_header(group, (topic, group.filters(topic)[0]), 32)
+        };
         let mut consumer = Raw::connect(&self.machine.running.address).await;
         consumer.send(&Request::new(RequestCode::PopMessage, &header), 1).await;
         consumer.leave().await;
@@ -555,7 +569,7 @@ impl History {
         let (number, end) = self.transactions[index].clone();
         let end = EndTransactionHeader { commit_or_rollback: if commit { 8 } else { 12 }, ..end };
         let answer = self.confirmed(Request::new(RequestCode::EndTransaction, &end)).await;
-        let fate = &mut self.expected.0[number].fate;
+        let fate = &mut self.expected.messages[number].fate;
         if *fate == Fate::Undecided {
             *fate = match (answer.is_err() && self.machine.is_full(), commit) {
                 (true, _) => Fate::Undecided,
@@ -565,10 +579,36 @@ impl History {
         }
     }
 
+    /// Returns the number of messages that the members have received together.
+    async fn receive_with_each(
+        &mut self,
+        group: Group,
+        topic: &str,
+        max: i32,
+    ) -> Result<usize, Finding> {
+        let mut count = 0;
+        for member in 0..group.filters(topic).len() {
+            count += self.receive(group, topic, max, member).await?;
+        }
+        Ok(count)
+    }
+
     /// Returns the number of received messages.
-    async fn receive(&mut self, group: Group, topic: &str, max: i32) -> Result<usize, Finding> {
-        let header = pop_header(group, topic, max);
-        let answer = self.machine.peer.call(Request::new(RequestCode::PopMessage, &header)).await;
+    async fn receive(
+        &mut self,
+        group: Group,
+        topic: &str,
+        max: i32,
+        member: usize,
+    ) -> Result<usize, Finding> {
+        let filters = group.filters(topic);
+        let member = member % filters.len();
+        let header = pop_header(group, (topic, filters[member]), max);
+        let peer = match filters.len() {
+            1 => &self.machine.peer,
+            _ => &self.receivers.online(&self.machine.running, group, topic).await[member],
+        };
+        let answer = peer.call(Request::new(RequestCode::PopMessage, &header)).await;
         if ![0, 210].contains(&answer.code) {
             return Err(format!("refused with code {}: {:?}", answer.code, answer.remark));
         }
@@ -576,7 +616,7 @@ impl History {
         let messages = decode_records(answer.body_bytes()).0;
         let numbers: Vec<usize> = messages.iter().map(number_of).collect();
         let now = self.clock.passed();
-        self.expected.received(group, &numbers, (now, now + MINUTE))?;
+        self.expected.received((group, filters[member]), &numbers, (now, now + MINUTE))?;
         for message in &messages {
             let header = AckMessageHeader {
                 consumer_group: group.name().into(),
@@ -664,7 +704,7 @@ impl History {
     async fn subscribe(&mut self, groups: &[Group], topics: &[&str]) -> Result<(), Finding> {
         for &group in groups {
             for topic in topics {
-                self.receive(group, topic, 1).await?;
+                self.receive_with_each(group, topic, 1).await?;
             }
         }
         Ok(())

@@ -134,6 +134,16 @@ impl Topic {
         keeps_less(&old.all_attributes(), &self.all_attributes())
     }
 
+    /// Takes over the policies of `old` that this topic does not name. Returns their names in a file.
+    pub(super) fn inherit_policies(&mut self, old: &Self) -> Vec<String> {
+        let mut inherited = self.limits.inherit(&old.limits);
+        if self.retention.is_none() && old.retention.is_some() {
+            self.retention.clone_from(&old.retention);
+            inherited.push("retention".to_owned());
+        }
+        inherited
+    }
+
     fn perm_bits(&self) -> i32 {
         PERMS.iter().find(|(perm, _)| *perm == self.perm).map_or(0, |(_, bits)| *bits)
     }
@@ -236,7 +246,8 @@ pub(crate) struct Group {
     /// Pauses between the attempts of gRPC push consumers.
     retry_policy: Option<GroupRetryPolicy>,
     /// Whether the unread messages of the group are kept from expiring.
-    keep_unread: bool,
+    #[serde(default)]
+    keep_unread: Option<bool>,
     /// The only topics in which they are kept; by default all that the group has consumed.
     keep_topics: Vec<String>,
     /// Rate limits for each second and each broker.
@@ -267,7 +278,7 @@ impl Group {
                 .clone()
                 .filter(|own| *own != GroupRetryPolicy::default()),
             keep_topics: kept_by_name(&attributes).map(str::to_owned).collect(),
-            keep_unread: attributes.remove(KEEP_UNREAD).is_some(),
+            keep_unread: Some(attributes.remove(KEEP_UNREAD).is_some()),
             limits: Limits::take_from(&mut attributes),
             attributes,
         }
@@ -283,14 +294,42 @@ impl Group {
 
     fn all_attributes(&self) -> BTreeMap<String, String> {
         let mut attributes = self.attributes.clone();
-        attributes.extend(self.limits.attributes().chain(
-            self.keep_unread.then(|| (KEEP_UNREAD.to_owned(), mark_for(&self.keep_topics))),
-        ));
+        attributes.extend(
+            self.limits.attributes().chain(
+                (self.keep_unread == Some(true))
+                    .then(|| (KEEP_UNREAD.to_owned(), mark_for(&self.keep_topics))),
+            ),
+        );
         attributes
     }
 
     pub(super) fn keeps_less_than(&self, old: &Self) -> bool {
         keeps_less(&old.all_attributes(), &self.all_attributes())
+    }
+
+    /// Takes over the policies of `old` that this group does not name. Returns their names in a file.
+    pub(super) fn inherit_policies(&mut self, old: &Self) -> Vec<String> {
+        let mut inherited = self.limits.inherit(&old.limits);
+        match self.keep_unread {
+            Some(false) => {}
+            _ if !self.keeps_less_than(old) => {}
+            // A list of topics does not name the others that the mark covers.
+            Some(true) if !self.keep_topics.is_empty() && !old.keep_topics.is_empty() => {
+                let others =
+                    old.keep_topics.iter().filter(|topic| !self.keep_topics.contains(topic));
+                let others = Vec::from_iter(others.cloned());
+                self.keep_topics.extend(others);
+                inherited.push("keepTopics".to_owned());
+            }
+            // No mark covers both the named and the consumed topics, so the file decides.
+            Some(true) => {}
+            None => {
+                self.keep_unread = old.keep_unread;
+                self.keep_topics.clone_from(&old.keep_topics);
+                inherited.push("keepUnread".to_owned());
+            }
+        }
+        inherited
     }
 
     /// The request that turns `old` into this group. It keeps the settings that a file cannot have.
@@ -322,7 +361,7 @@ impl Group {
             .iter()
             .try_for_each(|topic| check_topic(topic))
             .map_err(|error| ("keepTopics", error.to_string()))?;
-        if !self.keep_unread && !self.keep_topics.is_empty() {
+        if self.keep_unread != Some(true) && !self.keep_topics.is_empty() {
             return Err(("keepTopics", "add `keepUnread: true`".to_owned()));
         }
         match (self.retries, self.retry_queues) {
@@ -335,7 +374,27 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
-    use super::{Topic, TopicConfig};
+    use super::{Group, Topic, TopicConfig};
+
+    #[test]
+    fn a_start_keeps_the_policies_that_its_file_does_not_name() {
+        let group = |json: &str| serde_json::from_str::<Group>(json).expect("a group");
+        let old =
+            group(r#"{"keepUnread":true,"keepTopics":["A","B"],"limits":{"receiveBytes":"5"}}"#);
+        for (file, mark, kept) in [
+            ("{}", Some("A B"), "limits.receiveBytes keepUnread"),
+            (
+                r#"{"keepUnread":true,"keepTopics":["B","C"]}"#,
+                Some("B C A"),
+                "limits.receiveBytes keepTopics",
+            ),
+            (r#"{"keepUnread":false,"limits":{"receiveBytes":"9"}}"#, None, ""),
+        ] {
+            let mut new = group(file);
+            assert_eq!(new.inherit_policies(&old).join(" "), kept);
+            assert_eq!(new.all_attributes().get("rmq.keepUnread").map(String::as_str), mark);
+        }
+    }
 
     #[test]
     fn attributes_of_the_broker_are_not_removed() {

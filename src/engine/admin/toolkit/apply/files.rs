@@ -39,6 +39,9 @@ pub(crate) struct Wanted {
     pub(super) required_topics: Vec<String>,
     /// Masters that have just joined. They get the required topics with the settings of another master.
     pub(crate) new_masters: Vec<String>,
+    /// Whether marks, retentions and limits stay unless the files name them. For a start, at which
+    /// nobody can be asked.
+    pub(crate) keeps_policies: bool,
     /// Subfolders with files that were not given.
     pub(crate) unread: Vec<PathBuf>,
 }

@@ -31,6 +31,18 @@ impl Limits {
         self.0.iter().map(|(name, value)| (format!("{LIMIT_PREFIX}{name}"), value.clone()))
     }
 
+    /// Adds the limits of `old` for the rates that have none. Returns their names in a file.
+    pub(super) fn inherit(&mut self, old: &Self) -> Vec<String> {
+        let mut inherited = Vec::new();
+        for (rate, limit) in &old.0 {
+            if !self.0.contains_key(rate) {
+                self.0.insert(rate.clone(), limit.clone());
+                inherited.push(format!("limits.{rate}"));
+            }
+        }
+        inherited
+    }
+
     /// The changes after which an owner has exactly these limits.
     pub(super) fn changes(&self) -> PolicyChanges {
         Rate::ALL.map(|rate| (rate.attribute(), self.0.get(rate.name()).cloned())).into()

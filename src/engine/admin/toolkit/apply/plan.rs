@@ -234,10 +234,16 @@ impl Plan {
                 });
             }
             for (master, old) in masters.iter().zip(&olds) {
-                let new = match wanted.summed_topics.contains(name) {
+                let mut new = match wanted.summed_topics.contains(name) {
                     true => share(topic, *old, &olds),
                     false => topic.on(&master.name),
                 };
+                if let Some((new, old)) = new.as_mut().zip(*old).filter(|_| wanted.keeps_policies) {
+                    self.warn_of_kept(
+                        OwnerKind::Topic.named(name),
+                        new.inherit_policies(&Topic::of(old)),
+                    );
+                }
                 if let Some(new) = &new {
                     let before = old.map(|old| (old.read_queue_nums, old.perm));
                     self.stranding.add(admin, master, before, &new.spec(name, *old)).await;
@@ -258,6 +264,17 @@ impl Plan {
             delete,
         );
         Ok(())
+    }
+
+    /// Reports the `policies` that stay although the files lack them.
+    fn warn_of_kept(&mut self, owner: Owner, policies: Vec<String>) {
+        let policies = policies.join(", ");
+        let warning = format!(
+            "{owner} keeps its {policies}, which the file lacks; `rmq apply` would remove that"
+        );
+        if !policies.is_empty() && !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
     }
 
     fn put_topic(
@@ -294,7 +311,14 @@ impl Plan {
         let there = admin.user_groups(&master.address).await?.subscription_group_table;
         let mut comparison = Comparison { plan: self, kind: "group", broker: Some(master) };
         for (name, group) in groups {
-            let (old, mut new) = (there.get(name.as_str()), group.normalized());
+            let (old, mut new) = (there.get(name.as_str()), group.clone());
+            if let Some(old) = old.filter(|_| wanted.keeps_policies) {
+                comparison.plan.warn_of_kept(
+                    OwnerKind::Group.named(name),
+                    new.inherit_policies(&Group::of(old)),
+                );
+            }
+            let mut new = new.normalized();
             if wanted.summed_groups.contains(name) {
                 new.retry_queues = part(new.retry_queues, masters);
             }

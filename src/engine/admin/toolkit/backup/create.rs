@@ -55,6 +55,15 @@ pub(crate) struct Snapshot {
     times: (Option<TimestampMs>, Option<TimestampMs>),
 }
 
+/// A complete backup, and the messages that were gone before it could read them.
+pub(crate) struct Written {
+    pub(crate) summary: Summary,
+    /// Deleted with their log files, or damaged.
+    pub(crate) expired: u64,
+    /// Taken by a purge or a retention.
+    pub(crate) purged: u64,
+}
+
 impl Snapshot {
     pub(crate) async fn take(site: Site, scope: Scope) -> Result<Self> {
         let (id, created) = (format!("{:016x}", rand::random::<u64>()), TimestampMs::now());
@@ -99,7 +108,7 @@ impl Snapshot {
         mut self,
         out: Box<dyn Write + Send>,
         meter: &Arc<Meter>,
-    ) -> Result<Summary> {
+    ) -> Result<Written> {
         meter.start(self.header.spans.iter().map(Span::len).sum());
         // `None` says that the backup is complete.
         let (blocks, mut received) = mpsc::channel::<Option<Block>>(BLOCKS_AHEAD);
@@ -113,49 +122,40 @@ impl Snapshot {
                 }
             }
         });
+        let mut purged = 0;
         let written = tokio::select! {
             written = &mut writing => written,
             read = self.read(&blocks, meter) => {
-                read?;
+                purged = read?;
                 drop(blocks.send(None).await);
                 writing.await
             }
         };
-        Ok(written.map_err(io::Error::other)??)
+        let summary = written.map_err(io::Error::other)??;
+        Ok(Written { expired: summary.unread().saturating_sub(purged), purged, summary })
     }
 
-    /// Sends all blocks. A closed channel is no error here: the writer reports why it has ended.
+    /// Sends all blocks, and returns the number of purged messages that they lack. A closed channel is no
+    /// error here: the writer reports why it has ended.
     async fn read(
         &mut self,
         blocks: &mpsc::Sender<Option<Block>>,
         meter: &Arc<Meter>,
-    ) -> Result<()> {
+    ) -> Result<u64> {
+        let has_work = |span: &Span| span.len() > 0 || !span.gap().is_empty();
         let mut spans =
-            self.header.spans.iter().cloned().enumerate().filter(|(_, span)| span.len() > 0);
-        let mut tasks = JoinSet::<Result<()>>::new();
+            self.header.spans.iter().cloned().enumerate().filter(|(_, span)| has_work(span));
+        let mut tasks = JoinSet::<Result<u64>>::new();
+        let mut purged = 0;
         loop {
             for (number, span) in spans.by_ref().take(QUEUES_AT_ONCE - tasks.len()) {
                 let (site, blocks, meter) = (self.site.clone(), blocks.clone(), meter.clone());
                 tasks.spawn(boxed(async move {
-                    let mut walk = Walk::new(&site, &span.queue, (span.from, span.to));
-                    let (mut first, mut chunks) = (None, 0);
-                    while let Some(chunk) = walk.next().await? {
-                        first = first
-                            .or_else(|| records(&chunk).next().map(|own| Landmark::of(&own.0)));
-                        chunks += 1;
-                        meter.add(records(&chunk).count() as u64);
-                        drop(blocks.send(Some(Block::Messages(number, chunk))).await);
-                    }
-                    match first.filter(|_| chunks > 1) {
-                        Some(first) if first.confirm(&site, &span.queue).await?.is_none() => {
-                            Err(CopyError::Replaced(span.queue))
-                        }
-                        _ => Ok(()),
-                    }
+                    read_span(&site, (number, span), &blocks, &meter).await
                 }));
             }
             let Some(ended) = tasks.join_next().await else { break };
-            ended.map_err(|error| CopyError::File(io::Error::other(error)))??;
+            purged += ended.map_err(|error| CopyError::File(io::Error::other(error)))??;
         }
         let (from, until) = self.times;
         let is_wanted = |message: &Waiting| {
@@ -170,7 +170,37 @@ impl Snapshot {
                 drop(blocks.send(Some(Block::Delayed(number, messages))).await);
             }
         }
-        Ok(())
+        Ok(purged)
+    }
+}
+
+/// Sends the blocks of the span with `number`. Returns the number of purged messages that they lack.
+async fn read_span(
+    site: &Site,
+    (number, span): (usize, Span),
+    blocks: &mpsc::Sender<Option<Block>>,
+    meter: &Meter,
+) -> Result<u64> {
+    let mut walk = Walk::new(site, &span.queue, (span.from, span.to));
+    let (mut first, mut chunks) = (None, 0);
+    let mut gaps = vec![span.gap()];
+    let mut expected = span.from;
+    while let Some(chunk) = walk.next().await? {
+        for (record, _) in records(&chunk) {
+            first = first.or_else(|| Some(Landmark::of(&record)));
+            gaps.extend(Some(expected..record.queue_offset).filter(|gap| !gap.is_empty()));
+            expected = record.queue_offset.plus(1);
+        }
+        chunks += 1;
+        meter.add(records(&chunk).count() as u64);
+        drop(blocks.send(Some(Block::Messages(number, chunk))).await);
+    }
+    gaps.push(expected..span.to);
+    match first.filter(|_| chunks > 1) {
+        Some(first) if first.confirm(site, &span.queue).await?.is_none() => {
+            Err(CopyError::Replaced(span.queue))
+        }
+        _ => Ok(site.count_purged(&span.queue, &gaps).await?),
     }
 }
 

@@ -4,6 +4,8 @@ pub(crate) mod create;
 pub(crate) mod format;
 pub(crate) mod restore;
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use super::copy::catalog::Catalog;
@@ -77,16 +79,21 @@ impl Span {
     fn len(&self) -> u64 {
         self.to.since(self.from).max(0) as u64
     }
+
+    /// The offsets between the earlier backups and this one.
+    fn gap(&self) -> Range<QueueOffset> {
+        self.after.map_or(self.from, |after| after.offset.plus(1))..self.from
+    }
 }
 
 impl Summary {
-    /// Messages that expired before they could be read: since the earlier backup, or during this one.
-    pub(crate) fn expired(&self) -> u64 {
+    /// Messages that were gone before they could be read: since the earlier backup, or during this one.
+    fn unread(&self) -> u64 {
         let parts = self.header.spans.iter().zip(&self.trailer.counts);
-        let expired = parts.map(|(span, count)| {
-            let gap = span.after.map_or(0, |after| span.from.since(after.offset.plus(1)).max(0));
+        let unread = parts.map(|(span, count)| {
+            let gap = span.from.since(span.gap().start).max(0);
             span.len().saturating_sub(count.messages).saturating_add(gap as u64)
         });
-        expired.fold(0, u64::saturating_add)
+        unread.fold(0, u64::saturating_add)
     }
 }

@@ -8,6 +8,7 @@
 
 mod fingerprint;
 mod report;
+mod retention;
 mod runs;
 mod settings;
 mod side;

@@ -58,6 +58,8 @@ pub(crate) struct Counts {
     pub(crate) rescheduled: u64,
     /// Oldest messages of a queue that the target lacks after it has deleted its own oldest ones.
     pub(crate) expired: u64,
+    /// Like `expired`, if the topic has a retention in the target and this has taken them.
+    pub(crate) outlived: u64,
     /// Repetitions in the source that the target does not have.
     pub(crate) merged: u64,
     /// Messages that only the target has.
@@ -128,6 +130,7 @@ impl Row {
             (self.counts.reordered, (Verdict::Differs, "out of order")),
             (self.counts.rescheduled, (Verdict::Differs, "due at another time")),
             (self.counts.expired, (Verdict::Differs, "older than the oldest of the target")),
+            (self.counts.outlived, (Verdict::Agrees, "past the retention in the target")),
             (self.counts.merged, (Verdict::Differs, "repeated only in the source")),
             (self.counts.extra, (Verdict::Ahead, "only in the target")),
         ] {

@@ -87,6 +87,9 @@ pub(super) struct Tally {
     /// Messages that only the target has, by its queues.
     pub(super) extra: Vec<u64>,
     pub(super) readers: Vec<Reader>,
+    /// By the queues of the source: the offset before which its retention takes the messages by now.
+    /// The target need not have these. Empty without a retention.
+    pub(super) outlived_to: Vec<i64>,
     /// A time after both sides were noted.
     pub(super) now: i64,
     /// Whether equal fingerprints are one message that was stored several times.
@@ -109,7 +112,10 @@ impl Tally {
     }
 
     /// Counts messages that only `side` has.
-    pub(super) fn add_unmatched(&mut self, side: usize, queue: usize, part: Range<i64>) {
+    pub(super) fn add_unmatched(&mut self, side: usize, queue: usize, mut part: Range<i64>) {
+        if let Some(outlived_to) = self.outlived_to.get(queue).filter(|_| side == SOURCE) {
+            part.start = (*outlived_to).clamp(part.start, part.end);
+        }
         let count = part.end.abs_diff(part.start);
         match side {
             SOURCE => self.found[queue].counts.add([count, 0]),
@@ -145,11 +151,13 @@ impl Tally {
     ) -> io::Result<()> {
         let (mut first, mut queued, mut waiting) = (None, [0_u64; 2], [0_u64; 2]);
         loop {
-            let mut both = [None; 2];
+            let both = [sides[SOURCE].next_with(key)?, sides[TARGET].next_with(key)?];
+            let both = both.map(|entry| entry.map(Fingerprint::from_message));
+            if matches!(both, [Some(own), None] if self.has_outlived(own)) {
+                continue;
+            }
             for side in [SOURCE, TARGET] {
-                let Some(entry) = sides[side].next_with(key)? else { continue };
-                let Fingerprint { queue, offset, .. } =
-                    *both[side].insert(Fingerprint::from_message(entry));
+                let Some(Fingerprint { queue, offset, .. }) = both[side] else { continue };
                 if queue == WAITING {
                     waiting[side] += 1;
                     continue;
@@ -197,6 +205,10 @@ impl Tally {
             pairs.push([a.queue as u64, a.offset as u64, b.queue as u64, b.offset as u64]);
         }
         Ok(())
+    }
+
+    fn has_outlived(&self, original: Fingerprint) -> bool {
+        self.outlived_to.get(original.queue).is_some_and(|end| original.offset < *end)
     }
 
     fn add_pair(&mut self, original: Fingerprint, copy: Fingerprint) {
@@ -257,10 +269,22 @@ mod tests {
     /// Each letter is a message, and a capital one has another content. Letters after `|` wait. A
     /// group has consumed those before `^`.
     fn joined(source: &str, target: &str) -> Tally {
+        joined_with_retention(source, target, Vec::new())
+    }
+
+    fn joined_with_retention(source: &str, target: &str, outlived_to: Vec<i64>) -> Tally {
         let rest = |text: &str| vec![Rest::From(text.find('^').unwrap_or(0) as i64)];
         let readers = vec![Reader::new([source, target].map(rest))];
         let (found, extra) = (vec![Found::default()], vec![0]);
-        let mut tally = Tally { found, extra, readers, has_ids: true, now: 99, ..Tally::default() };
+        let mut tally = Tally {
+            found,
+            extra,
+            readers,
+            outlived_to,
+            has_ids: true,
+            now: 99,
+            ..Tally::default()
+        };
         let sides = [source, target].map(|text| {
             let mut sorter = Sorter::default();
             for (at, letter) in text.char_indices().filter(|(_, c)| c.is_alphabetic()) {
@@ -295,6 +319,18 @@ mod tests {
             assert_eq!((counted, delayed.counts.missing), (expected, 0), "{source} {target}");
         }
         assert_eq!(joined("a|bc", "a|c").delayed.counts.missing, 1);
+    }
+
+    #[test]
+    fn the_target_need_not_have_what_the_retention_of_the_source_takes() {
+        for (target, missing) in [("abcd", 0), ("bcd", 0), ("cd", 0), ("d", 1)] {
+            let Tally { found, readers, .. } = joined_with_retention("abcd", target, vec![2]);
+            assert_eq!(
+                [found[0].counts.missing, readers[0].counts.missing],
+                [missing; 2],
+                "{target}"
+            );
+        }
     }
 
     #[test]

@@ -39,7 +39,9 @@ impl Pair<'_> {
         let (depth, queues) = (self.all.depth, self.topics.map(|topic| &topic.queues[..]));
         let mut every = queues.into_iter().flatten();
         let is_short = every.all(|queue| queue.offsets.end - queue.offsets.start <= SHORT);
-        if depth != Depth::Full && !is_short {
+        // A purge leaves gaps in a retry topic, so its ends say too little.
+        let may_have_gaps = self.names[SOURCE].starts_with(RETRY_TOPIC_PREFIX);
+        if depth != Depth::Full && !is_short && !may_have_gaps {
             let margin = if depth == Depth::Quick { MARGIN } else { 0 };
             let runs = runs::find(&self.all.sides, queues, margin).await?;
             let rows = self.rows(self.tally(&runs, true).await?).await?;
@@ -64,6 +66,7 @@ impl Pair<'_> {
             delayed: Found::default(),
             extra: vec![0; self.topics[TARGET].queues.len()],
             readers: self.readers().await?,
+            outlived_to: Vec::new(),
             now: self.all.now.0,
             has_ids: self.all.identity != Identity::Content,
         };
@@ -71,13 +74,18 @@ impl Pair<'_> {
         let mut parts = [SOURCE, TARGET].map(|at| runs::outside(runs, at, &self.topics[at].queues));
         let is_done = [SOURCE, TARGET]
             .map(|at| parts[at].is_empty() && !self.all.sides[at].has_delayed(self.names[at]));
-        for (side, other) in [(SOURCE, TARGET), (TARGET, SOURCE)] {
-            if may_count && is_done[other] {
-                parts[side].drain(..).for_each(|(at, part)| tally.add_unmatched(side, at, part));
+        let unread = [(SOURCE, TARGET), (TARGET, SOURCE)].map(|(side, other)| {
+            match may_count && is_done[other] {
+                true => std::mem::take(&mut parts[side]),
+                false => Vec::new(),
             }
-        }
+        });
         let [source, target] = parts;
         let read = tokio::try_join!(self.read(SOURCE, source), self.read(TARGET, target))?;
+        tally.outlived_to = self.all.sides[SOURCE].outlived_to(self.names[SOURCE]).await?;
+        for (side, parts) in unread.into_iter().enumerate() {
+            parts.into_iter().for_each(|(at, part)| tally.add_unmatched(side, at, part));
+        }
         let joining = spawn_blocking(move || tally.join(read.into()).map(|()| tally));
         Ok(joining.await.map_err(io::Error::other)??)
     }
@@ -146,7 +154,13 @@ impl Pair<'_> {
     }
 
     async fn rows(&self, Tally { found, delayed, extra, readers, .. }: Tally) -> Result<Vec<Row>> {
-        let (mut rows, mut readers) = (self.queue_rows(found, extra), readers.into_iter());
+        let mut purged = vec![0; extra.len()];
+        if found.iter().any(|own| own.counts.missing > 0) {
+            for (end, queue) in purged.iter_mut().zip(&self.topics[TARGET].queues) {
+                *end = self.all.sides[TARGET].purged_by_retention(queue).await?;
+            }
+        }
+        let (mut rows, mut readers) = (self.queue_rows(found, extra, &purged), readers.into_iter());
         if delayed.counts.source + delayed.counts.target > 0 {
             let counts = Counts { first_offset: None, ..delayed.counts };
             rows.push(self.row(Part::Delayed, counts).judged(MISSING));
@@ -171,7 +185,8 @@ impl Pair<'_> {
         Ok(rows)
     }
 
-    fn queue_rows(&self, found: Vec<Found>, mut extra: Vec<u64>) -> Vec<Row> {
+    /// `purged` has, for each queue of the target, the number of messages that a retention has taken.
+    fn queue_rows(&self, found: Vec<Found>, mut extra: Vec<u64>, purged: &[i64]) -> Vec<Row> {
         let [source, target] = self.topics.map(|topic| &topic.queues);
         let label = |Queue { name, .. }: &Queue| format!("{}:{}", name.broker_name, name.queue_id);
         let most_deleted = target.iter().map(|queue| queue.offsets.start).max().unwrap_or(0);
@@ -181,7 +196,14 @@ impl Pair<'_> {
                 Some((offset, there)) => (offset, target[there].offsets.start),
                 None => (queue.offsets.end, most_deleted),
             };
-            counts.expired = counts.missing.min(deleted.min(oldest - queue.offsets.start) as u64);
+            let taken =
+                first.map_or(purged.iter().copied().max().unwrap_or(0), |(_, there)| purged[there]);
+            let before_oldest = oldest - queue.offsets.start;
+            counts.outlived = counts.missing.min(taken.min(before_oldest) as u64);
+            counts.missing -= counts.outlived;
+            counts.expired = counts
+                .missing
+                .min((deleted.min(before_oldest) as u64).saturating_sub(counts.outlived));
             counts.missing -= counts.expired;
             counts.add_extra(first.map_or(0, |(_, there)| std::mem::take(&mut extra[there])));
             let (queue, target_queue) = (Some(label(queue)), first.map(|at| label(&target[at.1])));

@@ -23,6 +23,8 @@ pub(crate) struct Finished {
     pub(crate) too_late: u64,
     /// Messages that have expired in the source since the first copy of their queue, without a copy.
     pub(crate) expired: u64,
+    /// Like `expired`, for messages that a purge or a retention has taken.
+    pub(crate) purged: u64,
     pub(crate) carried: Carried,
     pub(crate) unsettled: Unsettled,
 }
@@ -103,11 +105,18 @@ impl Mirror {
         });
         rests.await.into_iter().collect::<Result<()>>()?;
         let (_, carried) = self.carry_offsets(target).await?;
-        let (mut writers, mut expired) = (BTreeMap::new(), 0);
+        let mut writers = BTreeMap::new();
+        let (mut expired, mut purged) = (0, 0);
         for (lane, (min, _)) in std::mem::take(&mut self.lanes).into_values().zip(&ends) {
             if let Some(State { writer, position, .. }) = lane.follower.state.lock().await.take() {
+                let purged_to = match min.0 {
+                    0 => 0,
+                    _ => source.purged_to(&lane.follower.from).await?.0.min(min.0),
+                };
                 let both = position.alignment.lock();
-                let gaps = both.forth.unmapped(both.forth.first().unwrap_or(min.0)..min.0);
+                let first = both.forth.first().unwrap_or(min.0);
+                purged += both.forth.unmapped(first..purged_to);
+                let gaps = both.forth.unmapped(first.max(purged_to)..min.0);
                 // Any other message of the target may be one of them.
                 expired += gaps.saturating_sub(both.foreign(0));
                 writers.insert(lane.follower.to.clone(), writer);
@@ -127,6 +136,6 @@ impl Mirror {
             }
         }
         let Timers { sent: delayed, too_late, .. } = timers;
-        Ok((self.lag(), Finished { delayed, too_late, expired, carried, unsettled }))
+        Ok((self.lag(), Finished { delayed, too_late, expired, purged, carried, unsettled }))
     }
 }

@@ -171,7 +171,7 @@ impl Follower {
         if from < to {
             let MessageQueue { topic, broker_name: broker, queue_id: queue } = &self.from;
             tracing::warn!(target: INPUT_LOG, %topic, %broker, %queue, messages = to.since(from),
-                "messages have expired in the source before they were copied");
+                "messages have expired or were purged in the source before they were copied");
         }
     }
 }

@@ -3,6 +3,7 @@
 mod dispatch;
 pub(crate) mod error;
 pub(crate) mod holdings;
+mod purged;
 pub(crate) mod reading;
 pub(crate) mod site;
 pub(crate) mod tables;

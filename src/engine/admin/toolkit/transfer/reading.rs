@@ -46,6 +46,13 @@ pub(crate) struct Chunk {
     pub(crate) max: QueueOffset,
 }
 
+/// The result of [`Site::read_by_units`].
+pub(super) struct ReadByUnits {
+    pub(super) chunk: Chunk,
+    /// Number of the entries whose messages are purged.
+    pub(super) purged: u64,
+}
+
 /// Decodes consecutive records, each with its bytes. Ends at the first invalid one.
 pub(crate) fn records(mut bytes: &[u8]) -> impl Iterator<Item = (Record<'_>, &[u8])> {
     std::iter::from_fn(move || {
@@ -94,7 +101,7 @@ impl Site {
     ) -> Result<Chunk> {
         let first = match self.pull(queue, from, end.since(from), wait).await {
             Err(error) if is_closed_to_pulls(queue, &error) => {
-                let chunk = self.read_by_units(queue, (from, end), is_wanted).await?;
+                let chunk = self.read_by_units(queue, (from, end), is_wanted).await?.chunk;
                 if chunk.next == from {
                     tokio::time::sleep(wait.min(Duration::from_secs(1))).await;
                 }
@@ -180,15 +187,16 @@ impl Site {
     }
 
     /// Reads the entries of the queue, and then each record by its position in the commit log.
-    async fn read_by_units(
+    pub(super) async fn read_by_units(
         &self,
         queue: &MessageQueue,
         (from, end): (QueueOffset, QueueOffset),
         is_wanted: &(dyn Fn(i64) -> bool + Sync),
-    ) -> Result<Chunk> {
+    ) -> Result<ReadByUnits> {
         let (min, max) = self.ends(queue).await?;
         if from < min || from >= max {
-            return Ok(Chunk { records: Bytes::new(), next: from.clamp(min, max), max });
+            let chunk = Chunk { records: Bytes::new(), next: from.clamp(min, max), max };
+            return Ok(ReadByUnits { chunk, purged: 0 });
         }
         let header = QueryConsumeQueueHeader {
             topic: queue.topic.clone(),
@@ -213,15 +221,16 @@ impl Site {
             }
         }
         let mut records = Vec::new();
+        let mut purged = 0;
         let answers: Vec<_> = requests.iter().map(|request| self.ask(broker, request)).collect();
         for answer in join_all(answers).await {
             match answer {
-                Err(ClientError::Broker { remark, .. }) if remark.ends_with(PURGED) => {}
+                Err(ClientError::Broker { remark, .. }) if remark.ends_with(PURGED) => purged += 1,
                 answer => records.extend_from_slice(answer?.body()),
             }
         }
         check_records(&records).map_err(|error| ClientError::bad_answer(code, broker, error))?;
-        Ok(Chunk { records: records.into(), next, max })
+        Ok(ReadByUnits { chunk: Chunk { records: records.into(), next, max }, purged })
     }
 }
 

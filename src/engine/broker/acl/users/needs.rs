@@ -71,7 +71,7 @@ fn of_apache(code: RequestCode) -> Option<(Actions, &'static [Named])> {
         R::UpdateConsumerOffset => (SUB.or(UPDATE), &[TOPIC, CONSUMER]),
         // A proxy lets a broker decide about this request.
         R::GetRouteInfoByTopic => (PUB.or(SUB).or(GET), &[TOPIC]),
-        R::UpdateAndCreateTopic => (CREATE, &[TOPIC]),
+        R::UpdateAndCreateTopic | R::UpdateStaticTopic => (CREATE, &[TOPIC]),
         R::DeleteTopicInBroker => (DELETE, &[TOPIC]),
         R::DeleteSubscriptionGroup => (DELETE, &[Named::Field(Kind::Group, "groupName")]),
         R::InvokeBrokerToResetOffset | R::UpdateGroupForbidden => (UPDATE, &[GROUP, TOPIC]),

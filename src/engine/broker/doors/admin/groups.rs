@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::policies::checks::check_changes;
+use super::policies::checks::{check_changes, check_deletion};
 use super::{check_list_len, check_master, check_queues, not_saved};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::failover::settings::{confirm, share};
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::operations::policies::mark_notes;
 use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::protocol::bodies::Body;
@@ -47,6 +48,7 @@ pub fn update(
         .try_put(vec![(settings.group_name.clone(), settings)])
         .map_err(not_saved)?;
     confirm(broker)?;
+    mark_notes::save(broker);
     Ok(Reply::success())
 }
 
@@ -66,6 +68,7 @@ pub(in crate::engine::broker) fn update_all(
     tracing::info!(groups = groups.len(), from = %connection.peer(), "groups created or changed");
     broker.groups.table().try_put(groups).map_err(not_saved)?;
     confirm(broker)?;
+    mark_notes::save(broker);
     Ok(Reply::success())
 }
 
@@ -152,6 +155,7 @@ pub fn delete(
     // The tools of RocketMQ 5 use another name.
     let with_offsets = header.remove_offset
         || request.fields().get("cleanOffset")?.is_some_and(|clean| clean == "true");
+    check_removal(broker, &Caller::of(&broker.acl, connection, request), &header.group_name)?;
     remove(broker, connection, header.group_name, with_offsets).map(|()| Reply::success())
 }
 
@@ -170,8 +174,15 @@ pub(in crate::engine::broker) fn delete_all(
             "the list is empty, or has a blank name",
         ));
     }
+    let caller = Caller::of(&broker.acl, connection, request);
+    groups.iter().try_for_each(|group| check_removal(broker, &caller, group))?;
     groups.into_iter().try_for_each(|group| remove(broker, connection, group, clean_offset))?;
     Ok(Reply::success())
+}
+
+fn check_removal(broker: &Broker, caller: &Caller, group: &str) -> Result<(), Reply> {
+    let Some(settings) = broker.groups.get(group) else { return Ok(()) };
+    check_deletion(caller, &OwnerKind::Group.named(group), &settings.attributes)
 }
 
 fn remove(
@@ -189,6 +200,7 @@ fn remove(
     tracing::info!(%group, from = %connection.peer(), "group deleted");
     broker.groups.remove(&group);
     confirm(broker)?;
+    mark_notes::save(broker);
     if with_offsets {
         lifecycle::forget_group(broker, &group);
         share(broker, |changed| changed.without_offsets.insert(group.to_string()))?;

@@ -1,6 +1,6 @@
 //! Tells the state of all consumer groups or topics in a few answers.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -18,14 +18,15 @@ use crate::engine::broker::stats::paces::{Front, Stage};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::policy::{OwnerKind, Rate};
 use crate::engine::protocol::bodies::survey::{
-    ConsumedQueue, ConsumedTopic, GroupOnBroker, LossCause, MessageFate, StallCause, SurveyPage,
-    TopicOnBroker,
+    ConsumedQueue, ConsumedTopic, GroupOnBroker, Loss, LossCause, MessageFate, StallCause,
+    SurveyPage, TopicOnBroker,
 };
 use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
 use crate::engine::protocol::headers::own::{MessageOfGroupHeader, SurveyHeader};
-use crate::engine::protocol::names::{GroupName, QueueOffset, TopicName};
+use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
 /// Most entries in a page. A group also counts once for each of its queues, members, subscriptions and losses.
@@ -94,10 +95,28 @@ fn group_on_broker(broker: &Broker, group: GroupName, topics: Vec<TopicName>) ->
         profiles: Some(consumers.profiles(&group)),
         shared_ids: consumers.shared_ids(&group),
         topics: topics.into_iter().filter_map(|topic| progress_in(broker, &group, topic)).collect(),
+        filtered_since: filtered_since(broker, &losses),
         losses,
         limits,
         group,
     }
+}
+
+/// See [`GroupOnBroker::filtered_since`]. A message that is deleted or unreadable counts as the oldest possible.
+fn filtered_since(
+    broker: &Broker,
+    losses: &[(TopicName, QueueId, Loss)],
+) -> BTreeMap<TopicName, TimestampMs> {
+    let mut times = BTreeMap::new();
+    for (topic, queue, loss) in losses {
+        if loss.cause == LossCause::Filtered && !loss.acknowledged {
+            let first = loss.offsets.start.max(broker.store.min_offset(topic, *queue));
+            let stored = broker.store.store_time_at(topic, *queue, first).unwrap_or_default();
+            let oldest = times.entry(topic.clone()).or_insert(stored);
+            *oldest = stored.min(*oldest);
+        }
+    }
+    times
 }
 
 fn progress_in(broker: &Broker, group: &GroupName, topic: TopicName) -> Option<ConsumedTopic> {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::policies::checks::check_changes;
+use super::policies::checks::{check_changes, check_deletion};
 use super::{check_list_len, check_master, check_queues, not_saved};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::failover::settings::{confirm, share};
@@ -15,6 +15,7 @@ use crate::engine::broker::operations::lifecycle::{self, tables};
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::five::static_topic::Mapping;
 use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::policy::{OwnerKind, is_policy};
 use crate::engine::protocol::bodies::topic_config::{
@@ -27,6 +28,9 @@ use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::generics::SortIndirect;
+
+/// Ends the names of the topics in which RocketMQ Streams regroups messages by key.
+const SHUFFLE_SUFFIX: &str = "-shuffleTopic";
 
 /// UPDATE_AND_CREATE_TOPIC (17). Answers after the name servers know the topic.
 pub fn update(
@@ -57,6 +61,24 @@ pub fn update(
     put(broker, vec![(topic.topic_name.clone(), topic)])?;
     // Apache answers with this initial remark, because it never sets another one.
     Ok(Reply::refuse(ResponseCode::Success, NO_REMARK))
+}
+
+/// UPDATE_AND_CREATE_STATIC_TOPIC (513). RocketMQ Streams asks for its shuffle topics in this way, and
+/// also works with ordinary ones. All other static topics are refused.
+pub(in crate::engine::broker) fn update_static(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    let is_for_streams =
+        request.fields().get("topic")?.is_some_and(|topic| topic.ends_with(SHUFFLE_SUFFIX));
+    let has_moved_queue =
+        |mapping: Mapping| mapping.hosted_queues.values().any(|segments| segments.len() > 1);
+    if !is_for_streams || has_moved_queue(Mapping::decode(request.body())?) {
+        let remark = "rmq has no static topics; use an ordinary topic";
+        return Err(Reply::refuse(ResponseCode::RequestCodeNotSupported, remark));
+    }
+    update(broker, connection, request)
 }
 
 /// UPDATE_AND_CREATE_TOPIC_LIST (18). Changes all topics or none.
@@ -173,6 +195,7 @@ pub fn delete(
     let TopicHeader { topic } = request.header()?;
     check_master(broker)?;
     check_name(&broker.topics, &topic)?;
+    check_removal(broker, &Caller::of(&broker.acl, connection, request), &topic)?;
     remove(broker, connection, topic).map(|()| Reply::success())
 }
 
@@ -190,8 +213,15 @@ pub(in crate::engine::broker) fn delete_all(
     }
     let checked = topics.iter().try_for_each(|topic| check_name(&broker.topics, topic));
     checked.map_err(|refusal| Reply { code: ResponseCode::INVALID_PARAMETER, ..refusal })?;
+    let caller = Caller::of(&broker.acl, connection, request);
+    topics.iter().try_for_each(|topic| check_removal(broker, &caller, topic))?;
     topics.into_iter().try_for_each(|topic| remove(broker, connection, topic))?;
     Ok(Reply::success())
+}
+
+fn check_removal(broker: &Broker, caller: &Caller, topic: &str) -> Result<(), Reply> {
+    let Some(settings) = broker.topics.get(topic) else { return Ok(()) };
+    check_deletion(caller, &OwnerKind::Topic.named(topic), &settings.attributes)
 }
 
 fn remove(broker: &Broker, connection: &Connection, topic: TopicName) -> Result<(), Reply> {

@@ -144,7 +144,8 @@ async fn receive_here(
         deadline,
     };
     // When the client cancels its call, this future is dropped.
-    let received = receive::receive(&call.broker, subscription, wish, &|| false).await;
+    let received =
+        receive::receive(&call.broker, subscription, wish, call.session.connection()).await;
     let topic = request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref());
     Ok(in_parts(match received {
         Ok(Some(receipt)) => delivered(call, receipt, topic),

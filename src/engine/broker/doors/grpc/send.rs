@@ -25,7 +25,7 @@ use crate::engine::broker::operations::send::checks::{NO_LITE_TOPICS, NotAccepte
 use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
 use crate::engine::broker::operations::send::{Pace, Sends, Terms};
 use crate::engine::broker::operations::timers::recall;
-use crate::engine::broker::parts::limiters::LONGEST_HOLD;
+use crate::engine::broker::parts::limiters::{LONGEST_HOLD, REFUSAL_PAUSE};
 use crate::engine::broker::parts::timers;
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
 use crate::engine::protocol::grpc::definition::{
@@ -138,8 +138,9 @@ async fn store(
         // SDKs repeat a whole call, so its first message decides.
         let terms = Terms {
             account: call.caller.account.as_deref(),
+            sender: call.session.connection().id(),
             is_answered: true,
-            may_be_refused: number == 0,
+            tolerated_debt: if number == 0 { LONGEST_HOLD } else { Duration::MAX },
         };
         let refusal = match sends.add(send, number, terms) {
             Ok(Pace::Free) => continue,
@@ -147,8 +148,9 @@ async fn store(
                 hold = Some(debt);
                 continue;
             }
-            Ok(Pace::Refused(remark)) => {
-                wait_for_limit(call, LONGEST_HOLD).await;
+            Ok(Pace::Exceeded(limit)) => {
+                let remark = limit.refuse();
+                wait_for_limit(call, REFUSAL_PAUSE).await;
                 return Err(status(Code::TooManyRequests, remark));
             }
             Err(NotAccepted::Refused(refusal)) => refused(refusal),

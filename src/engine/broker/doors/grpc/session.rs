@@ -94,6 +94,11 @@ impl Session {
         })
     }
 
+    /// The connection of the client in the lists of online clients.
+    pub fn connection(&self) -> &Arc<Connection> {
+        &self.connection
+    }
+
     /// Whether the broker has closed the connection.
     pub fn is_closed(&self) -> bool {
         self.connection.is_closed()

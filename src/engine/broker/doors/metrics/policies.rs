@@ -33,6 +33,11 @@ pub fn limits(broker: &Broker, metrics: &mut Metrics) {
         "Sends that a rate limit has refused",
         values(|own| own.refused),
     );
+    metrics.counters(
+        "rmq_limit_dropped",
+        "One-way sends that were dropped because of a rate limit",
+        values(|own| own.dropped),
+    );
 }
 
 pub fn holds(broker: &Broker, metrics: &mut Metrics) {

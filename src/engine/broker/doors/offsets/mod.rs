@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::operations::progress::start_of;
+use crate::engine::broker::operations::progress::{begins_at_first, start_of};
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::protocol::bodies::survey::LossCause;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
@@ -55,7 +55,11 @@ pub fn commit(
 }
 
 /// QUERY_CONSUMER_OFFSET (14), by the rules of `broker.md` 5.7.
-pub fn query(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn query(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
     let header: QueryConsumerOffsetHeader = request.header()?;
     let QueryConsumerOffsetHeader { consumer_group, topic, queue_id } = header;
     // A negative offset counts as none, as in Apache's ConsumerManageProcessor.
@@ -65,7 +69,13 @@ pub fn query(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     }
     let wants_default =
         request.fields().get("setZeroIfNotFound")?.is_none_or(|text| text != "false");
-    if wants_default && let offset @ Some(_) = start_of(broker, (&consumer_group, &topic, queue_id))
+    // The Java client 5.0 wants none, and would skip the messages that a mark has kept for its group.
+    let is_kept = || {
+        is_member(&broker.consumers, &consumer_group, connection)
+            && begins_at_first(broker, &consumer_group, &topic)
+    };
+    if (wants_default || is_kept())
+        && let offset @ Some(_) = start_of(broker, (&consumer_group, &topic, queue_id))
     {
         return Ok(Reply::with_header(&OffsetReply { offset }));
     }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::parts::failover::{GroupPlace, Master};
-use crate::engine::broker::{Broker, Phase};
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 
@@ -31,7 +31,7 @@ impl Broker {
         let time = Duration::from_secs(config.drain_seconds.max(0).unsigned_abs().into());
         let until = Instant::now() + time;
         if let Some(group) = self.group.get() {
-            self.phase.send_replace(Phase::Leaving);
+            self.begin_to_leave().await;
             return leave_group(group, &config, until).await;
         }
         if time.is_zero() || config.is_slave() {

@@ -81,7 +81,7 @@ async fn deliver(
         },
         deadline: deadline(header.poll_time),
     };
-    let received = receive(broker, subscription, wish, &|| connection.is_closed()).await?;
+    let received = receive(broker, subscription, wish, connection).await?;
     let mut receipt = received.ok_or_else(|| {
         Reply::refuse(ResponseCode::POLLING_TIMEOUT, "no message within the polling time")
     })?;

@@ -4,6 +4,7 @@
 pub mod by_time;
 mod limited;
 pub mod offset_moved;
+mod own_filter;
 pub mod query;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
+use self::own_filter::Filters;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::filter::message_filter::MessageFilter;
@@ -130,6 +132,7 @@ fn run(
     let (topic_config, group, filter) = check(broker, &config, &header, connection.peer())?;
     let (topic, queue, group_name) = (&*header.topic, header.queue_id, &*header.consumer_group);
     check_not_moved(broker, &header)?;
+    let filters = Filters::of(broker, connection.id(), &header, filter);
     let is_first = attempt == Attempt::First;
     let commit = || {
         if is_first && !config.is_slave() && header.sys_flag & sys_flag::PULL_COMMIT_OFFSET != 0 {
@@ -146,35 +149,35 @@ fn run(
     {
         commit();
         note_no_read();
-        limited::hold(broker, connection, (frame, &header), filter, debt)?;
+        limited::hold(broker, connection, (frame, &header), filters.of_read, debt)?;
         return Ok(Outcome::Held);
     }
     let limits = meter.narrow(read_limits(&config, header.max_msg_nums));
     let place = (topic, queue, header.queue_offset);
-    let wanted = broker.bookkeeper().reading((group_name, topic, queue), Some(&filter));
+    let wanted = broker.bookkeeper().reading((group_name, topic, queue), Some(&filters.of_read));
     let mut read = if thread == Thread::Blocking {
         broker.store.load_queue(topic, queue, header.queue_offset);
         broker.store.try_read(place, &limits, &wanted).inspect_err(|_| note_no_read())?
-    } else if filter.needs_record() && broker.store.max_offset(topic, queue) > header.queue_offset {
+    } else if filters.of_read.needs_record()
+        && broker.store.max_offset(topic, queue) > header.queue_offset
+    {
         return Err(NotServed::MayWait);
     } else {
         broker.store.read_in_memory(place, &limits, &wanted).ok_or(NotServed::MayWait)?
     };
+    filters.remove_foreign(broker, &header, &mut read);
     let code = direct(broker, &config, &header, &mut read);
     commit();
     meter.charge_records(read.records.iter());
     count(broker, &header, &read, began);
-    note_pull(broker, &header, pulled(read.next_offset), filter.tags());
+    note_pull(broker, &header, pulled(read.next_offset), filters.tags());
     let may_wait = is_first && header.sys_flag & sys_flag::PULL_SUSPEND != 0;
     if may_wait && code == ResponseCode::PullNotFound {
-        hold(broker, &config, connection, frame, &header, filter)?;
+        hold(broker, &config, connection, frame, &header, filters.of_read)?;
         return Ok(Outcome::Held);
     }
     if code == ResponseCode::PullOffsetMoved {
-        tracing::info!(group = group_name, topic, %queue, asked = %header.queue_offset,
-            next = %read.next_offset, status = ?read.status, "a pull asked for an offset out of range");
-        let moved = (header.queue_offset, read.next_offset);
-        offset_moved::tell(&broker.appender, &config, group_name, (topic, queue), moved);
+        report_out_of_range(broker, &config, &header, &read);
     }
     let header = PullMessageReply {
         suggest_which_broker_id: suggested_broker(&config, &group, &read),
@@ -184,6 +187,19 @@ fn run(
     };
     let form = if is_first { frame.form } else { HeaderForm::Json };
     Ok(Outcome::Answer(Answer { form, code, header, read }))
+}
+
+fn report_out_of_range(
+    broker: &Broker,
+    config: &BrokerConfig,
+    header: &PullMessageHeader<'_>,
+    read: &ReadResult,
+) {
+    let (group, topic, queue) = (&*header.consumer_group, &*header.topic, header.queue_id);
+    tracing::info!(group, topic, %queue, asked = %header.queue_offset,
+        next = %read.next_offset, status = ?read.status, "a pull asked for an offset out of range");
+    let moved = (header.queue_offset, read.next_offset);
+    offset_moved::tell(&broker.appender, config, group, (topic, queue), moved);
 }
 
 /// The id of the broker from which the consumer should pull next.

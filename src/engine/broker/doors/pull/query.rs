@@ -13,6 +13,7 @@ use crate::engine::broker::operations::caller::Caller;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
 use crate::engine::protocol::bodies::policy::PURGED;
+use crate::engine::protocol::bodies::policy::PURGED_TO;
 use crate::engine::protocol::headers::messages::query::{
     QueryConsumeQueueHeader, QueryMessageHeader, QueryMessageReply, ViewMessageHeader,
 };
@@ -206,7 +207,13 @@ pub fn max_offset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resu
 /// GET_MIN_OFFSET (31).
 pub fn min_offset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: TopicQueueHeader = request.header()?;
-    Ok(offset_reply(broker.store.min_offset(&header.topic, header.queue_id)))
+    let mut reply = offset_reply(broker.store.min_offset(&header.topic, header.queue_id));
+    // Tools tell purged messages from those that were deleted with their log file.
+    let purged_to = broker.store.purged_to(&header.topic, header.queue_id);
+    if purged_to > QueueOffset(0) {
+        reply.fields.get_or_insert_default().set(PURGED_TO, purged_to.to_string());
+    }
+    Ok(reply)
 }
 
 /// GET_EARLIEST_MSG_STORETIME (32).

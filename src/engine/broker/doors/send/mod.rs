@@ -1,6 +1,7 @@
 //! Handles the send requests (request codes 10, 310 and 320). Requests that were read together are
 //! stored together and answered with one write.
 
+mod oneway;
 pub mod reply_message;
 pub mod send_back;
 
@@ -18,7 +19,7 @@ use crate::engine::broker::operations::send::checks::{
 };
 use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
 use crate::engine::broker::operations::send::{Pace, Sends, Terms};
-use crate::engine::broker::parts::limiters::{LONGEST_DEBT, LONGEST_HOLD};
+use crate::engine::broker::parts::limiters::{LONGEST_HOLD, REFUSAL_PAUSE};
 use crate::engine::broker::parts::waiting::busy::busy;
 use crate::engine::broker::stats::requests::Exchange;
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
@@ -131,6 +132,11 @@ impl<'b> SendGroup<'b> {
         self.arrived = self.arrived.or(request.arrived);
         let is_oneway = request.is_oneway();
         let send = outgoing(self.connection, request)?;
+        if is_oneway
+            && oneway::join_backlog(self.broker, self.connection, &send.header.topic, request)
+        {
+            return Ok(());
+        }
         let properties = send.header.properties.as_deref().filter(|_| request.version >= VERSION_5);
         let id =
             properties.and_then(|text| property_value(text, property::UNIQUE_KEY)).map(Box::from);
@@ -144,14 +150,21 @@ impl<'b> SendGroup<'b> {
         let account = account_of(self.broker, request);
         let terms = Terms {
             account: account.as_deref(),
+            sender: self.connection.id(),
             is_answered: !is_oneway,
-            may_be_refused: !is_oneway,
+            tolerated_debt: if is_oneway {
+                oneway::tolerated_debt(self.broker)
+            } else {
+                LONGEST_HOLD
+            },
         };
         match self.sends.add(send, asked, terms)? {
-            Pace::Refused(remark) => self.refused.push((request.for_answer(), busy(remark))),
-            // Nothing else slows down a producer that waits for no answer.
-            Pace::Slowed(debt) if is_oneway => {
-                self.connection.pause_reading(debt.min(LONGEST_DEBT))
+            Pace::Exceeded(limit) if is_oneway => {
+                let header: SendMessageHeader<'_> = request.header().map_err(Reply::from)?;
+                oneway::hold(self.broker, self.connection, &header.topic, request, limit);
+            }
+            Pace::Exceeded(limit) => {
+                self.refused.push((request.for_answer(), busy(limit.refuse())))
             }
             Pace::Slowed(_) | Pace::Free => {}
         }
@@ -163,7 +176,7 @@ impl<'b> SendGroup<'b> {
     pub fn submit(self) {
         let Self { broker, connection, sends, unprepared, refused, arrived } = self;
         if !refused.is_empty() {
-            write_after(broker, connection, (LONGEST_HOLD, refused.len()), move |connection| {
+            write_after(broker, connection, (REFUSAL_PAUSE, refused.len()), move |connection| {
                 refused.iter().for_each(|(request, refusal)| connection.reply(request, refusal));
             });
         }
@@ -215,6 +228,8 @@ impl Producer for Answers {
             When::Soon => self.connection.write_later(fill),
         }
         for (hold, answer) in held {
+            // The timeout of the producer also covers the flush and the replication.
+            let hold = hold.saturating_sub(self.arrived.elapsed());
             write_after(&self.broker, &self.connection, (hold, 1), move |connection| {
                 connection.write(|out| out.extend(answer))
             });

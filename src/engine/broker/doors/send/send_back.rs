@@ -10,7 +10,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::retry::put_again;
+use crate::engine::broker::operations::retry::{is_withdrawn, put_again};
 use crate::engine::broker::operations::send::checks::{
     DEAD_LETTER_QUEUE, group_not_exist, most_retries,
 };
@@ -94,7 +94,7 @@ fn send_back(
         return Err(Reply::refuse(ResponseCode::SystemError, remark));
     };
     // After a refusal, the consumer would send the message itself.
-    if broker.store.is_purged(&record) {
+    if is_withdrawn(broker, &record) {
         return Err(Reply::success());
     }
     let most = most_retries(&group, request.version, header.max_reconsume_times);

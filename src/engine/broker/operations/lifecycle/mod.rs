@@ -4,13 +4,14 @@
 
 pub mod loss_notes;
 pub mod new_queues;
+pub mod notes;
 pub mod tables;
 
 use std::time::Duration;
 
 use super::pop::{apache_deliveries, save_progress};
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::policies::purge;
+use crate::engine::broker::operations::policies::{mark_notes, purge};
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::protocol::names::{
     GroupName, QueueId, QueueOffset, TopicName, pop_retry_topics,
@@ -39,6 +40,7 @@ pub fn become_master(broker: &Broker) {
         broker.offsets.save_behind(&broker.store);
     }
     apache_deliveries::take_over(broker);
+    mark_notes::load(broker);
     broker.bookkeeper().check_against_log();
     broker.bookkeeper().publish();
 }
@@ -100,6 +102,8 @@ fn save_moves(broker: &Broker) -> bool {
 /// Forgets the progress of all groups in `topic`. Call it before the queues are deleted, so that a
 /// crash leaves no offsets for the queues of a new topic with this name.
 pub fn forget_topic(broker: &Broker, topic: &str) {
+    // A mark goes on to cover a new topic with this name.
+    mark_notes::save(broker);
     broker.offsets.note_move("", topic);
     broker.bookkeeper().before_deletion(topic);
     broker.offsets.starts.retain(|own, _| own != topic);

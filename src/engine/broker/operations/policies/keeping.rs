@@ -3,12 +3,18 @@
 //! Every copy of the log decides for itself. A slave knows older offsets than its master, so it keeps more.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
+use super::mark_notes;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::progress::{is_of_users, waiting_offsets};
+use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::protocol::bodies::policy::{Hold, KEEP_UNREAD, kept_by_name};
+use crate::engine::protocol::bodies::survey::LossCause;
 use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, TopicName, retry_topic};
+use crate::engine::protocol::names::{
+    GroupName, PhysicalOffset, QueueOffset, TopicName, retry_topic,
+};
 use crate::engine::store::Store;
 
 /// All pairs of a topic and a marked group whose unread messages in that topic are kept.
@@ -29,6 +35,7 @@ pub fn kept_topics(broker: &Broker) -> Kept {
         let mut topics: Vec<_> = kept_by_name(&marked.attributes).map(TopicName::from).collect();
         if topics.is_empty() {
             topics = broker.offsets.topics_of(group);
+            topics.extend(broker.marks.consumed(group));
             topics.extend(
                 broker
                     .consumers
@@ -55,13 +62,26 @@ pub fn readers_of(broker: &Broker, kept: &Kept, topic: &str) -> BTreeSet<GroupNa
     all.filter(|group| is_of_users(&broker.groups, group)).collect()
 }
 
+/// The offsets of a queue that the mark of a group keeps. It does not keep stranded messages that an
+/// operator has given up.
+pub fn kept_offsets(broker: &Broker, place: GroupQueue<'_>) -> Range<QueueOffset> {
+    let mut kept = waiting_offsets(&broker.offsets, &broker.store, place);
+    while let Some(loss) = broker.offsets.losses.at(place, kept.start)
+        && loss.cause == LossCause::Stranded
+        && loss.acknowledged
+    {
+        kept.start = loss.offsets.end;
+    }
+    kept
+}
+
 /// The log offset of the oldest message of `topic` that `group` has not finished, and the number of all.
 /// A message that cannot be looked up counts as the first one of the log. Blocks.
 pub fn unread(broker: &Broker, topic: &str, group: &str) -> Option<(PhysicalOffset, i64)> {
-    let Broker { offsets, store, .. } = broker;
+    let store = &broker.store;
     let in_queues = store.queue_ids(topic).into_iter().filter_map(|queue| {
-        let waiting = Some(waiting_offsets(offsets, store, (group, topic, queue)))
-            .filter(|own| !own.is_empty())?;
+        let waiting =
+            Some(kept_offsets(broker, (group, topic, queue))).filter(|own| !own.is_empty())?;
         let first =
             store.units(topic, queue, waiting.start, 1).ok().and_then(|mut units| units.pop());
         let at = first.map(|unit| unit.physical_offset).unwrap_or_default();
@@ -72,6 +92,9 @@ pub fn unread(broker: &Broker, topic: &str, group: &str) -> Option<(PhysicalOffs
 
 /// Whether the log before `end` must stay. Blocks.
 pub fn holds_log(broker: &Broker, end: PhysicalOffset) -> bool {
+    if broker.config().is_slave() {
+        mark_notes::follow(broker);
+    }
     let holds = |(topic, group): &(TopicName, GroupName)| {
         unread(broker, topic, group).is_some_and(|(at, _)| at < end)
     };

@@ -28,14 +28,19 @@ fn has_policy(attributes: &Attributes) -> bool {
 /// The limits for a send. Every message passes here, so `None` spares the lookups and the meter when
 /// neither the topic nor an account can have a limit.
 #[inline]
-pub fn for_sending(broker: &Broker, topic: &TopicConfig, account: Option<&str>) -> Option<Meter> {
+pub fn for_sending(
+    broker: &Broker,
+    topic: &TopicConfig,
+    account: Option<&str>,
+    sender: u64,
+) -> Option<Meter> {
     if account.is_none() && !has_policy(&topic.attributes) {
         return None;
     }
     let name = &*topic.topic_name;
     // A consumer returns a failed message in this way.
     let account = account.filter(|_| !name.starts_with(RETRY_TOPIC_PREFIX));
-    Some(meter(broker, &[(OwnerKind::Topic, name)], account, Rate::SENDING))
+    Some(meter(broker, &[(OwnerKind::Topic, name)], account, Rate::SENDING).for_sender(sender))
 }
 
 /// Like [`for_receiving`], without any lookup if there can be no limit.

@@ -2,4 +2,5 @@
 
 pub mod keeping;
 pub mod limits;
+pub mod mark_notes;
 pub mod purge;

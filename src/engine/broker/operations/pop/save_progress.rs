@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::filter_notes;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle::loss_notes;
 use crate::engine::broker::parts::appends::{Appender, NotPut};
@@ -58,6 +59,11 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
 pub fn save(broker: &Broker, only: Option<&Progress>) -> bool {
     let mut journal = broker.journal.0.lock();
     let Some(written) = journal.as_mut() else { return false };
+    if only.is_none()
+        && let Err(error) = filter_notes::save(broker, written)
+    {
+        tracing::debug!(%error, "the filters of consumer groups are not saved, trying again");
+    }
     let is_whole = written.is_incomplete
         || written.changes_len > GROWTH * written.whole_len + (1 << 20)
         || broker.store.min_offset(TOPIC, QUEUE) > written.read_from;
@@ -119,7 +125,8 @@ fn append(
     }
     written.changes_len += len;
     if is_whole {
-        *written = Written { read_from, whole_len: len, ..Written::default() };
+        let filters = std::mem::take(&mut written.filters);
+        *written = Written { read_from, whole_len: len, filters, ..Written::default() };
     }
     Ok(())
 }
@@ -147,7 +154,9 @@ pub fn load(broker: &Broker) {
     }
     let is_incomplete = store.max_offset(TOPIC, QUEUE) > store.min_offset(TOPIC, QUEUE);
     let read_from = read_from.max(store.min_offset(TOPIC, QUEUE));
-    *broker.journal.0.lock() = Some(Written { read_from, is_incomplete, ..Written::default() });
+    let filters = filter_notes::load(broker);
+    *broker.journal.0.lock() =
+        Some(Written { read_from, is_incomplete, filters, ..Written::default() });
     broker.pops.is_ready.send_replace(true);
 }
 

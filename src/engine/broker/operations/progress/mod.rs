@@ -52,6 +52,13 @@ fn keeps_by_name(groups: &Groups, group: &str, topic: &str) -> bool {
     groups.get(group).is_some_and(|own| kept_by_name(&own.attributes).any(|kept| kept == topic))
 }
 
+/// Whether the mark of `group` has kept all messages of `topic` for it, although it has no offsets there.
+pub fn begins_at_first(broker: &Broker, group: &str, topic: &str) -> bool {
+    keeps_by_name(&broker.groups, group, topic)
+        || (broker.marks.has_consumed(group, topic)
+            && broker.offsets.of_group(group, topic).is_empty())
+}
+
 /// The topics and groups that have a lag: those with offsets, unless the group has left the topic, and
 /// those that online members subscribe to and share.
 pub fn consumed_topics(offsets: &Offsets, consumers: &Consumers) -> Vec<(TopicName, GroupName)> {
@@ -73,7 +80,7 @@ pub fn start_of(
     place @ (group, topic, queue): GroupQueue<'_>,
 ) -> Option<QueueOffset> {
     let Broker { offsets, store, .. } = broker;
-    if keeps_by_name(&broker.groups, group, topic) {
+    if begins_at_first(broker, group, topic) {
         return Some(store.min_offset(topic, queue));
     }
     if broker.is_young(topic, queue) {

@@ -13,12 +13,13 @@ use smallvec::SmallVec;
 
 use self::checks::{Accepted, NotAccepted, Outgoing, accept, common_fields, message_illegal};
 use self::results::{Producer, Results, Waiting};
+use super::retry::may_use_reserve;
 use super::transactions::half_messages;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::live::CurrentConfig;
 use crate::engine::broker::operations::policies::limits;
 use crate::engine::broker::parts::appends::hidden_messages::Detour;
-use crate::engine::broker::parts::limiters::LONGEST_HOLD;
+use crate::engine::broker::parts::limiters::{Exceeded, LONGEST_HOLD};
 use crate::engine::broker::parts::timers;
 use crate::engine::broker::parts::waiting::busy::busy_for;
 use crate::engine::broker::parts::waiting::lanes::Class;
@@ -33,6 +34,7 @@ use crate::engine::protocol::message::{record, sys_flag};
 use crate::engine::protocol::name_rules::{HALF_TOPIC, TIMER_TOPIC};
 use crate::engine::protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+    is_group_topic,
 };
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
@@ -58,10 +60,12 @@ const ROOM_FOR_CLUSTER: usize = 32;
 /// Who sends, and how.
 pub struct Terms<'a> {
     pub account: Option<&'a str>,
+    /// Id of the connection. Each one has its share of a rate limit.
+    pub sender: u64,
     /// A send without an answer does not wait for slaves.
     pub is_answered: bool,
-    /// Whether the producer would learn of a refusal by a rate limit, and repeat only this send.
-    pub may_be_refused: bool,
+    /// The send is not added if a rate limit has a larger debt.
+    pub tolerated_debt: Duration,
 }
 
 /// What the rate limits say to a valid send.
@@ -69,8 +73,8 @@ pub enum Pace {
     Free,
     /// The send is added, and exceeds a limit by this time.
     Slowed(Duration),
-    /// The send is not added, for this reason. Tell that only after [`LONGEST_HOLD`]: SDKs try again at once.
-    Refused(String),
+    /// The send is not added.
+    Exceeded(Exceeded),
 }
 
 /// Sends of one producer, until they are submitted to the append thread. `R` identifies a send in its
@@ -87,6 +91,8 @@ pub struct Sends<'b, R> {
     text: String,
     /// Bytes in the bodies of the current send.
     body_bytes: usize,
+    /// Whether all sends are failed messages of consumers that may be stored on a full disk.
+    uses_reserve: bool,
 }
 
 impl<'b, R> Sends<'b, R> {
@@ -101,6 +107,7 @@ impl<'b, R> Sends<'b, R> {
             expected,
             text: String::new(),
             body_bytes: 0,
+            uses_reserve: true,
         }
     }
 
@@ -130,12 +137,11 @@ impl<'b, R> Sends<'b, R> {
             return Err(NotAccepted::Refused(busy));
         }
         let send = accept((&self.broker.topics, &self.broker.groups), &self.config, send)?;
-        let meter = limits::for_sending(self.broker, &send.topic, terms.account);
-        if terms.may_be_refused
-            && let Some(meter) = &meter
-            && let Some(remark) = meter.refusal()
+        let meter = limits::for_sending(self.broker, &send.topic, terms.account, terms.sender);
+        if let Some(meter) = &meter
+            && let Err(exceeded) = meter.admit(terms.tolerated_debt)
         {
-            return Ok(Pace::Refused(remark));
+            return Ok(Pace::Exceeded(exceeded));
         }
         self.body_bytes = 0;
         self.make_room();
@@ -158,11 +164,14 @@ impl<'b, R> Sends<'b, R> {
             let [first] = property_values(&self.text, [property::RETRY_TOPIC]);
             self.broker.stats.events.dead_letter(first.unwrap_or(&topic), group);
         }
+        let name = &send.topic.topic_name;
+        self.uses_reserve =
+            self.uses_reserve && is_group_topic(name) && may_use_reserve(&self.broker.store, name);
         let recall_handle =
             (*topic == *TIMER_TOPIC && !send.is_batch).then(|| self.recall_handle(&send)).flatten();
         let pause = meter.and_then(|meter| {
             meter.charge(entries.len(), self.body_bytes);
-            meter.pause()
+            terms.is_answered.then(|| meter.pause()).flatten()
         });
         self.waiting.push(Waiting {
             hold: pause.map(|pause| pause.min(LONGEST_HOLD)),
@@ -410,7 +419,7 @@ impl<'b, R> Sends<'b, R> {
             since,
             patience: Class::Send.patience(&self.config),
             requests,
-            uses_reserve: false,
+            uses_reserve: self.uses_reserve,
         };
         let results = Results::new(self.broker.clone(), producer(), self.waiting, since);
         let (records, entries) = (self.records, self.entries);

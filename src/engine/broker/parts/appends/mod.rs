@@ -121,11 +121,11 @@ impl Appender {
     }
 
     /// Appends a note of the broker to a queue, also while the disk is nearly full.
-    /// Blocks until it is stored.
-    pub fn store_note(&self, queue: (&str, QueueId), body: &[u8]) -> Result<(), NotPut> {
+    /// Blocks until it is stored, and returns its offset in the queue.
+    pub fn store_note(&self, queue: (&str, QueueId), body: &[u8]) -> Result<QueueOffset, NotPut> {
         let mut puts = self.reserved();
         puts.add(&self.record(queue, body, ""))?;
-        puts.submit()?.first_blocking().map(drop)
+        Ok(puts.submit()?.first_blocking()?.queue_offset)
     }
 }
 
@@ -134,6 +134,11 @@ impl Puts<'_> {
     /// answer. After `patience` they are rejected; `None` means no limit.
     pub fn for_client(self, patience: Option<Duration>) -> Self {
         Self { patience, ..self }
+    }
+
+    /// Lets the store accept the records while the disk is nearly full, if `uses_reserve` is true.
+    pub(in crate::engine::broker) fn with_reserve(self, uses_reserve: bool) -> Self {
+        Self { uses_reserve, ..self }
     }
 
     /// Adds a record. The append thread fills in its offsets and store time.

@@ -5,7 +5,8 @@
 //! (`operations/lifecycle/loss_notes.rs`).
 //!
 //! Invariants:
-//! - An offset is counted once, however often it is reported.
+//! - An offset is counted once, however often it is reported. The exception is a filtered message
+//!   that is lost again before the group has committed it.
 //! - The ledger includes all notes up to its version, and every note with a higher version is newer than it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +78,7 @@ impl Losses {
         let Ledger { queues, unnoted, .. } = &mut *self.ledger.lock();
         let key = owned_key(place);
         let mut added = 0;
-        for offsets in uncounted(queues.get(&key).map_or(&[], Vec::as_slice), new.offsets.clone()) {
+        for offsets in uncounted(queues.get(&key).map_or(&[], Vec::as_slice), new) {
             let messages = count(offsets.clone());
             if messages > 0 {
                 append(
@@ -121,14 +122,22 @@ impl Losses {
         losses.retain(|loss| loss.messages > 0);
     }
 
-    /// The entry whose offsets contain `offset`.
+    /// Whether the queue has a loss with `cause` that nobody has acknowledged.
+    pub fn has_unacknowledged(&self, place: GroupQueue<'_>, cause: LossCause) -> bool {
+        let queues = &self.ledger.lock().queues;
+        let mut losses = queues.get(&owned_key(place)).into_iter().flatten();
+        losses.any(|loss| loss.cause == cause && !loss.acknowledged)
+    }
+
+    /// The entry whose offsets contain `offset`. Entries for filtered messages do not count, because
+    /// they also contain the delivered messages in between.
     pub fn at(&self, place: GroupQueue<'_>, offset: QueueOffset) -> Option<Loss> {
         self.ledger
             .lock()
             .queues
             .get(&owned_key(place))?
             .iter()
-            .find(|loss| loss.offsets.contains(&offset))
+            .find(|loss| loss.offsets.contains(&offset) && loss.cause != LossCause::Filtered)
             .cloned()
     }
 
@@ -284,14 +293,19 @@ impl Losses {
     }
 }
 
-/// The parts of `offsets` that none of `losses` contains.
-fn uncounted(losses: &[Loss], offsets: Range<QueueOffset>) -> Vec<Range<QueueOffset>> {
-    losses.iter().fold(vec![offsets], |parts, Loss { offsets: known, .. }| {
-        let around = |part: Range<QueueOffset>| {
-            [part.start..part.end.min(known.start), part.start.max(known.end)..part.end]
-        };
-        parts.into_iter().flat_map(around).filter(|part| !part.is_empty()).collect()
-    })
+/// The parts of the offsets of `new` that `losses` have not counted.
+fn uncounted(losses: &[Loss], new: &Loss) -> Vec<Range<QueueOffset>> {
+    // The messages between filtered ones can still be lost for another cause.
+    let covers = |old: &&Loss| old.cause != LossCause::Filtered || new.cause == LossCause::Filtered;
+    losses.iter().filter(covers).fold(
+        vec![new.offsets.clone()],
+        |parts, Loss { offsets: known, .. }| {
+            let around = |part: Range<QueueOffset>| {
+                [part.start..part.end.min(known.start), part.start.max(known.end)..part.end]
+            };
+            parts.into_iter().flat_map(around).filter(|part| !part.is_empty()).collect()
+        },
+    )
 }
 
 fn append(losses: &mut Vec<Loss>, new: Loss) {

@@ -17,9 +17,10 @@ pub(in crate::engine::broker) use super::left_topics::Interest;
 use super::left_topics::LeftTopics;
 use super::members::{Member, Members};
 use super::profile::Profile;
+use crate::engine::broker::filter::message_filter::{FilterText, MessageFilter};
 use crate::engine::protocol::bodies::groups::connections::{self, ConsumerConnection};
 use crate::engine::protocol::bodies::groups::heartbeat::{
-    ConsumeFromWhere, ConsumeType, ConsumerData, MessageModel, SubscriptionData,
+    ConsumeFromWhere, ConsumeType, ConsumerData, EXPRESSION_TAG, MessageModel, SubscriptionData,
 };
 use crate::engine::protocol::bodies::survey::MemberProfile;
 use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
@@ -43,6 +44,20 @@ pub struct Subscribed {
     pub subscription: Arc<Subscription>,
     /// Whether the group consumes in broadcast mode, in which every member gets every message.
     pub broadcasting: bool,
+}
+
+/// The filter for one topic in the last heartbeat of a member.
+pub(in crate::engine::broker) struct MemberFilter {
+    pub connection: u64,
+    /// `None` if the member does not share the topic with its group.
+    pub filter: Option<MessageFilter>,
+}
+
+/// The filters for one topic, from the view of a member that pulls.
+pub(in crate::engine::broker) struct PullerFilters {
+    pub own: MessageFilter,
+    /// The filters of the other members that differ from `own`, each once.
+    pub others: Vec<MessageFilter>,
 }
 
 /// One online group.
@@ -150,6 +165,12 @@ impl Consumers {
         self.room.take(subscriptions.map(memory_of).sum()).map(Arc::new)
     }
 
+    /// Reserves memory for a filter that a request has named.
+    pub(in crate::engine::broker) fn room_for_filter(&self, text: FilterText<'_>) -> Option<Taken> {
+        let factor = if text.kind == EXPRESSION_TAG { 3 } else { EXPRESSION_FACTOR };
+        self.room.take(SUBSCRIPTION_LEN + text.expression.len() * factor)
+    }
+
     /// The subscription of `group` to `topic`. `None` means code 24 (SUBSCRIPTION_NOT_EXIST).
     pub fn subscription(&self, group: &str, topic: &str) -> Option<Subscribed> {
         let groups = self.groups.read();
@@ -250,7 +271,7 @@ impl Consumers {
             let joined = group.members.insert(member) && !is_back;
             group.members.set_profile(connection, profile);
             let is_newer = data.subscription_data_set.iter().any(|new| group.is_newer(new));
-            let changed = group.take(data, room);
+            let changed = group.take(data, connection, room);
             if joined || changed || is_newer {
                 self.last_tags.note(&name, &group.subscriptions);
                 self.changed.lock().insert(name.clone());
@@ -339,11 +360,43 @@ impl Consumers {
 
     /// Whether all members of `group` consume in the same way.
     pub(in crate::engine::broker) fn agree(&self, group: &str) -> bool {
-        let agree = |members: &Members| {
-            let first = members.profiles().next();
-            first.is_none_or(|first| members.profiles().all(|own| Arc::ptr_eq(own, first)))
+        self.with_members(group, Members::agree).unwrap_or(true)
+    }
+
+    /// Whether `group` has a member on `connection`.
+    pub(in crate::engine::broker) fn is_member(&self, group: &str, connection: u64) -> bool {
+        self.with_members(group, |members| members.get(connection).is_some()) == Some(true)
+    }
+
+    /// The filter of each member of `group` for `topic`.
+    pub(in crate::engine::broker) fn filters(&self, group: &str, topic: &str) -> Vec<MemberFilter> {
+        let of_member = |(connection, profile): (u64, &Profile)| MemberFilter {
+            connection,
+            filter: profile.filter(topic).cloned(),
         };
-        self.with_members(group, agree).unwrap_or(true)
+        self.with_members(group, |members| members.by_connection().map(of_member).collect())
+            .unwrap_or_default()
+    }
+
+    /// `None` unless the member of `group` on `connection` shares `topic` with its group.
+    pub(in crate::engine::broker) fn puller_filters(
+        &self,
+        group: &str,
+        topic: &str,
+        connection: u64,
+    ) -> Option<PullerFilters> {
+        self.with_members(group, |members| {
+            let own = members.profile(connection)?.filter(topic)?.clone();
+            let mut others: Vec<MessageFilter> = Vec::new();
+            if !members.agree() {
+                for filter in members.profiles().filter_map(|profile| profile.filter(topic)) {
+                    if !own.is_same(filter) && !others.iter().any(|known| known.is_same(filter)) {
+                        others.push(filter.clone());
+                    }
+                }
+            }
+            Some(PullerFilters { own, others })
+        })?
     }
 
     /// The connections of different processes in `group` that use one client id.
@@ -414,7 +467,7 @@ impl Group {
 
     /// Takes over the group data of a heartbeat. Returns true if a topic was added or removed. A
     /// newer version of a known subscription is stored, but does not count as a change.
-    fn take(&mut self, data: ConsumerData, room: &Arc<Taken>) -> bool {
+    fn take(&mut self, data: ConsumerData, connection: u64, room: &Arc<Taken>) -> bool {
         self.consume_type = data.consume_type;
         self.message_model = data.message_model;
         self.consume_from_where = data.consume_from_where;
@@ -427,7 +480,8 @@ impl Group {
             changed |= !self.subscriptions.contains_key(&new.topic);
             if self.is_newer(&new) {
                 let _room = Some(room.clone());
-                let new = Subscription { _room, ..Subscription::new(new) };
+                let new =
+                    Subscription { connection: Some(connection), _room, ..Subscription::new(new) };
                 self.subscriptions.insert(new.data.topic.clone(), Arc::new(new));
             }
         }

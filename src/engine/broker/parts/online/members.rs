@@ -167,6 +167,17 @@ impl Members {
         self.0.values().filter_map(|entry| entry.profile.as_ref())
     }
 
+    /// The connection id and the profile of each member.
+    pub(super) fn by_connection(&self) -> impl Iterator<Item = (u64, &Profile)> {
+        self.0.iter().filter_map(|(id, entry)| Some((*id, entry.profile.as_deref()?)))
+    }
+
+    /// Whether all members have one profile. Only the entries hold a profile, so its reference count
+    /// is the number of its members.
+    pub(super) fn agree(&self) -> bool {
+        self.profiles().next().is_none_or(|first| Arc::strong_count(first) == self.0.len())
+    }
+
     /// Each profile once, with its members.
     pub(super) fn to_profiles(&self) -> Vec<MemberProfile> {
         // A closed connection can be one that a new leader has inherited, with the profile of its group.

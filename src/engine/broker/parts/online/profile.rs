@@ -2,19 +2,27 @@
 //!
 //! Members that agree share one profile, so a group pays only for its differences.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use crate::engine::broker::filter::message_filter::{FilterText, MessageFilter};
 use crate::engine::protocol::bodies::groups::heartbeat::{ConsumerData, MessageModel};
 use crate::engine::protocol::bodies::survey::MemberProfile;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
 use crate::engine::remoting::limits::room::Taken;
 
-#[derive(Debug)]
 pub struct Profile {
     /// Its list of clients is empty.
     pub data: MemberProfile,
+    /// For each subscription, its filter once it was needed; `None` if it is invalid.
+    filters: Vec<OnceLock<Option<MessageFilter>>>,
     /// Memory reserved for the heartbeat that first had this profile.
     _room: Arc<Taken>,
+}
+
+impl std::fmt::Debug for Profile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.data.fmt(f)
+    }
 }
 
 impl Profile {
@@ -26,7 +34,20 @@ impl Profile {
             is_grpc,
             subscriptions: MemberProfile::essentials(&heartbeat.subscription_data_set),
         };
-        Self { data, _room: room.clone() }
+        let filters = vec![OnceLock::new(); data.subscriptions.len()];
+        Self { data, filters, _room: room.clone() }
+    }
+
+    /// The filter of the member for `topic`, unless the member broadcasts.
+    pub fn filter(&self, topic: &str) -> Option<&MessageFilter> {
+        let MemberProfile { message_model, subscriptions, .. } = &self.data;
+        if *message_model != MessageModel::Clustering {
+            return None;
+        }
+        let at = subscriptions.binary_search_by(|own| own.topic.as_str().cmp(topic)).ok()?;
+        let own = &subscriptions[at];
+        let text = FilterText { kind: &own.expression_type, expression: &own.sub_string };
+        self.filters[at].get_or_init(|| MessageFilter::of_text(topic, text)).as_ref()
     }
 
     /// Whether the member can move the offsets of its group in `topic`.

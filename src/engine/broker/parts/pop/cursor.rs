@@ -4,12 +4,13 @@
 //!
 //! Invariants:
 //! - Every message before `next` that is not open is acknowledged, is a dead letter, was deleted, or
-//!   was rejected by the filter of the group.
+//!   was rejected by the filters of all online members.
 //! - Every open message is before `next`.
 //! - A message that was delivered in order stays open while an earlier one with its key is open, even if it
 //!   is acknowledged. It is repeated with the earlier one, so that the consumer handles them in order.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,33 @@ pub struct Open {
     moved_ms: i64,
     #[serde(skip)]
     order: Order,
+    /// Known after a member has rejected the message. It is not saved: a loaded message is read again.
+    #[serde(skip)]
+    takers: Option<Box<Takers>>,
+}
+
+/// The filters that select a message, as positions in a roster (`member_filters.rs`).
+#[derive(Clone, Debug, PartialEq)]
+pub struct Takers {
+    pub roster: u64,
+    pub filters: Vec<usize>,
+}
+
+/// The filter of a consumer, as a position in a roster.
+#[derive(Clone, Copy, Debug)]
+pub struct FilterPlace {
+    pub roster: u64,
+    /// `None` if the consumer has just left.
+    pub filter: Option<usize>,
+}
+
+/// The consumer for which a plan is made.
+#[derive(Clone, Copy)]
+pub struct Asker<'a> {
+    pub recipient: &'a Recipient,
+    pub selection: Selection,
+    /// `None` if all members have the same filter.
+    pub place: Option<FilterPlace>,
 }
 
 /// What an acknowledgement does with an open message. It is not saved: a loaded message is repeated.
@@ -122,6 +150,11 @@ impl Plan {
     /// Leaves an open message for a later plan.
     fn leave(&mut self, open: &Open, selection: Selection) {
         self.next_visible = self.next_visible.into_iter().chain([open.visible]).min();
+        self.block(open, selection);
+    }
+
+    /// Lets the later messages with the key of `open` wait, if the order demands it.
+    fn block(&mut self, open: &Open, selection: Selection) {
         if selection == Selection::InOrder {
             self.blocked.insert(open.order_key);
         }
@@ -186,6 +219,17 @@ impl Cursor {
         self.open.values().filter(|open| open.is_in_flight()).count()
     }
 
+    /// The messages at `offsets` that were delivered and not acknowledged, oldest first.
+    pub fn in_flight_in(
+        &self,
+        offsets: Range<QueueOffset>,
+    ) -> impl Iterator<Item = (QueueOffset, &Open)> {
+        let from_start = self.open.range(offsets.start..).map(|(offset, open)| (*offset, open));
+        from_start
+            .take_while(move |(offset, _)| *offset < offsets.end)
+            .filter(|(_, open)| open.is_in_flight())
+    }
+
     /// A lower bound of the time at which an open message becomes visible.
     pub fn earliest(&self) -> Option<TimestampMs> {
         self.has_open().then_some(self.earliest)
@@ -203,7 +247,7 @@ impl Cursor {
         &mut self,
         now: TimestampMs,
         max: usize,
-        (recipient, selection): (&Recipient, Selection),
+        Asker { recipient, selection, place }: Asker<'_>,
         is_online: &dyn Fn(&ClientId) -> bool,
     ) -> Plan {
         let room = MAX_OPEN.saturating_sub(self.open.len());
@@ -227,6 +271,7 @@ impl Cursor {
         {
             match plan.again.len() < max {
                 _ if plan.blocked.contains(&open.order_key) => {}
+                _ if open.is_for_others(place) => plan.block(open, selection),
                 true => plan.again.push(*offset),
                 false => plan.leave(open, selection),
             }
@@ -288,6 +333,15 @@ impl Cursor {
         self.set(offset, Open { order_key, ..Open::default() });
     }
 
+    /// Keeps the new or open message at `offset` for the members with the filters of `takers`.
+    pub fn leave_for(&mut self, (offset, order_key): (QueueOffset, i32), takers: Takers) {
+        let takers = Some(Box::new(takers));
+        match self.open.get_mut(&offset) {
+            Some(open) => open.takers = takers,
+            None => self.set(offset, Open { order_key, takers, ..Open::default() }),
+        }
+    }
+
     fn set(&mut self, offset: QueueOffset, open: Open) {
         debug_assert!(offset < self.next);
         self.earliest = self.earliest.min(open.visible);
@@ -310,6 +364,13 @@ impl Cursor {
             Some(saved) if offset < saved => self.unsaved.insert(offset),
             _ => self.unsaved.remove(&offset),
         };
+    }
+
+    /// Finishes an open message if its last delivery is still that of the time `popped`.
+    pub fn close_unless_taken(&mut self, offset: QueueOffset, popped: TimestampMs) {
+        if self.open.get(&offset).is_some_and(|open| open.popped == popped) {
+            self.close(offset);
+        }
     }
 
     /// The open message of `delivery`. `None` if the message is acknowledged already.
@@ -457,6 +518,13 @@ impl Open {
         self.order != Order::Free
     }
 
+    /// Whether the message is known to wait for members with another filter than that at `place`.
+    fn is_for_others(&self, place: Option<FilterPlace>) -> bool {
+        let (Some(takers), Some(place)) = (&self.takers, place) else { return false };
+        takers.roster == place.roster
+            && place.filter.is_none_or(|own| !takers.filters.contains(&own))
+    }
+
     fn is_in_flight(&self) -> bool {
         self.deliveries > 0 && self.order != Order::Acknowledged
     }
@@ -490,7 +558,10 @@ impl Open {
 
 #[cfg(test)]
 mod tests {
-    use super::{Cursor, Delivery, LONGEST_RENEWAL_MS, Recipient, Selection, Stale};
+    use super::{
+        Asker, Cursor, Delivery, FilterPlace, LONGEST_RENEWAL_MS, Recipient, Selection, Stale,
+        Takers,
+    };
     use crate::engine::protocol::names::{ClientId, QueueOffset};
     use crate::engine::util::clock::TimestampMs;
 
@@ -523,8 +594,12 @@ mod tests {
         cursor
     }
 
+    fn asker(recipient: &Recipient, selection: Selection) -> Asker<'_> {
+        Asker { recipient, selection, place: None }
+    }
+
     fn offsets(cursor: &mut Cursor, now: i64, selection: Selection) -> Vec<i64> {
-        let plan = cursor.plan(at(now), 999, (&Recipient::default(), selection), &|_| true);
+        let plan = cursor.plan(at(now), 999, asker(&Recipient::default(), selection), &|_| true);
         plan.again.into_iter().map(|offset| offset.0).collect()
     }
 
@@ -569,7 +644,7 @@ mod tests {
     #[test]
     fn a_reset_ends_handles_and_plans() {
         let mut cursor = delivered(&[0, 0]);
-        let plan = cursor.plan(at(1), 9, (&Recipient::default(), Selection::Any), &|_| false);
+        let plan = cursor.plan(at(1), 9, asker(&Recipient::default(), Selection::Any), &|_| false);
         assert!(cursor.allows(&plan, at(1)));
         cursor.reset(QueueOffset(0));
         assert_eq!(cursor.acknowledge(delivery(0, 0), at(2)), Err(Stale));
@@ -601,6 +676,24 @@ mod tests {
     }
 
     #[test]
+    fn a_message_for_another_filter_blocks_only_the_later_ones_of_its_message_group() {
+        let mut cursor = Cursor::default();
+        for (key, filter) in [(7, 0), (7, 1), (7, 0), (8, 0)] {
+            let offset = read_one(&mut cursor);
+            cursor.leave_for((offset, key), Takers { roster: 1, filters: vec![filter] });
+        }
+        let mut planned = |selection, roster, filter| {
+            let place = Some(FilterPlace { roster, filter: Some(filter) });
+            let asker = Asker { recipient: &Recipient::default(), selection, place };
+            Vec::from_iter(cursor.plan(at(0), 9, asker, &|_| true).again.iter().map(|at| at.0))
+        };
+        assert_eq!(planned(Selection::Any, 1, 0), [0, 2, 3]);
+        assert_eq!(planned(Selection::InOrder, 1, 0), [0, 3]);
+        assert!(planned(Selection::InOrder, 1, 1).is_empty());
+        assert_eq!(planned(Selection::InOrder, 2, 1), [0, 1, 2, 3], "the filters have changed");
+    }
+
+    #[test]
     fn messages_of_an_online_consumer_stay_invisible_for_three_hours() {
         let mut cursor = Cursor::default();
         deliver(
@@ -621,7 +714,7 @@ mod tests {
         let offset = read_one(&mut cursor);
         cursor.postpone(offset, 7);
         assert!(offsets(&mut cursor, 5, Selection::InOrder).is_empty());
-        let plan = cursor.plan(at(5), 9, (&first, Selection::InOrder), &|_| false);
+        let plan = cursor.plan(at(5), 9, asker(&first, Selection::InOrder), &|_| false);
         assert_eq!(plan.again, [QueueOffset(0), QueueOffset(1)]);
     }
 

@@ -35,6 +35,8 @@ pub struct Written {
     pub changes_len: usize,
     /// Whether the notes lack a change, so that all cursors must be written.
     pub is_incomplete: bool,
+    /// Body of the last note about the filters of members; empty if it lists none.
+    pub filters: Vec<u8>,
 }
 
 /// Names a cursor.

@@ -12,6 +12,7 @@
 
 pub mod cursor;
 pub mod journal;
+pub mod member_filters;
 pub mod standing;
 
 use std::collections::{BTreeMap, HashMap};
@@ -24,6 +25,7 @@ use tokio::sync::{Notify, watch};
 
 use self::cursor::Cursor;
 use self::journal::{CursorKey, Update};
+use self::member_filters::MemberFilters;
 use super::catalog::offsets::Offsets;
 use crate::engine::broker::parts::pop::standing::Repeats;
 use crate::engine::protocol::names::{
@@ -59,6 +61,7 @@ pub struct Progress {
     /// Wakes waiting requests when there may be a message for the group.
     pub news: Notify,
     pub repeats: Repeats,
+    pub member_filters: MemberFilters,
     /// Requests that wait for a message of the group.
     pub waiting: Waiting,
 }
@@ -181,10 +184,10 @@ impl Progress {
         });
     }
 
-    /// Wakes a waiting request. The requests for all topics of the group share its retry topic, so
-    /// all of these are woken.
+    /// Wakes a waiting request, or all of them if they want different messages: in the retry topic,
+    /// which all topics of the group share, and if their filters differ.
     pub fn wake(&self) {
-        match self.topic.starts_with(RETRY_TOPIC_PREFIX) {
+        match self.topic.starts_with(RETRY_TOPIC_PREFIX) || self.member_filters.differ() {
             true => self.news.notify_waiters(),
             false => self.news.notify_one(),
         }
@@ -251,6 +254,7 @@ impl Pops {
                 cursors: Mutex::default(),
                 turn: Arc::default(),
                 repeats: Repeats::default(),
+                member_filters: MemberFilters::default(),
                 news: Notify::new(),
                 waiting: Waiting::default(),
             })
@@ -280,6 +284,11 @@ impl Pops {
     /// All groups and topics.
     pub fn all(&self) -> Vec<Arc<Progress>> {
         self.table.read().values().flat_map(HashMap::values).cloned().collect()
+    }
+
+    /// The progress of all groups in `topic`.
+    pub fn of_topic(&self, topic: &str) -> Vec<Arc<Progress>> {
+        self.table.read().get(topic).into_iter().flat_map(HashMap::values).cloned().collect()
     }
 
     /// Deletes the cursors of all groups in `topic`.

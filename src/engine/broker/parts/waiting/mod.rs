@@ -1,5 +1,6 @@
-//! Requests that wait for a message or for a thread.
+//! Requests that wait for a message, a thread or a rate limit.
 
 pub mod busy;
 pub mod lanes;
 pub mod long_poll;
+pub mod oneway;

@@ -121,10 +121,13 @@ fn ports(
 
 /// Ports that a broker listens on (`remoting.md` 1.4).
 fn ports_of(file: &CheckedFile) -> [Port; 3] {
-    let port = file.config.listen_port;
+    let (port, for_slaves) = (file.config.listen_port, file.config.ha_listen_port);
     [
         (port, "listenPort"),
         (file.config.vip_port(), "listenPort - 2"),
-        (port.saturating_add(1), "listenPort + 1"),
+        (
+            for_slaves,
+            if for_slaves == port.saturating_add(1) { "listenPort + 1" } else { "haListenPort" },
+        ),
     ]
 }

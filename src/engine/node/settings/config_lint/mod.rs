@@ -287,7 +287,8 @@ impl CheckedFile {
 
     /// Applies the rules between keys and reports what they change.
     fn settle(&mut self) {
-        match self.config.settle() {
+        let has_ha_port = self.line_of("haListenPort").is_some();
+        match self.config.settle_with(has_ha_port) {
             Ok(findings) => {
                 for finding in findings {
                     let place = (self.line_of(finding.key), finding.key);

@@ -32,6 +32,9 @@ pub const RATE_LIMIT: &str = "[RATE_LIMIT]";
 /// Ends the remark of a request for a message that is purged.
 pub const PURGED: &str = "the message is purged";
 
+/// Field in the answer to GET_MIN_OFFSET (31): the offset before which the queue is purged, if any.
+pub const PURGED_TO: &str = "rmqPurgedTo";
+
 /// Consumers report their progress every 5 s. With a shorter retention, they would seem to lose every message.
 const SHORTEST_RETENTION: Duration = Duration::from_secs(10);
 const HIGHEST_LIMIT: u64 = 1 << 40;
@@ -254,6 +257,9 @@ pub struct PoliciesOnBroker {
     pub policies: Attributes,
     pub limits: Vec<Limit>,
     pub holds: Vec<Hold>,
+    /// The existing topics that the mark of a group covers. `None` if the broker does not say.
+    #[serde(default)]
+    pub covered: Option<Vec<TopicName>>,
 }
 
 /// A rate limit on one broker.
@@ -270,6 +276,9 @@ pub struct Limit {
     pub slowed: u64,
     /// Sends that were refused since then.
     pub refused: u64,
+    /// One-way sends that were dropped since then.
+    #[serde(default)]
+    pub dropped: u64,
     /// Whether a request was slowed or refused in the last minute.
     pub reached: bool,
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::protocol::bodies::policy::{
-    self, Attributes, OwnerKind, RETENTION, is_policy, parse_retention,
+    self, Attributes, Owner, OwnerKind, RETENTION, is_policy, parse_retention,
 };
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
@@ -30,6 +30,23 @@ pub fn check_changes(
         .filter(|name| is_policy(name) && old.get(*name) != new.get(*name));
     changed
         .try_for_each(|name| check(broker, caller, kind, (name, new.get(name).map(String::as_str))))
+}
+
+/// Checks that the caller may delete a topic or group with these attributes, which removes its policies.
+pub fn check_deletion(
+    caller: &Caller,
+    owner: &Owner,
+    attributes: &Attributes,
+) -> Result<(), Reply> {
+    match attributes.keys().find(|name| is_policy(name)) {
+        Some(policy) if !caller.is_super() => Err(Reply::refuse(
+            ResponseCode::NoPermission,
+            format!(
+                "only administrators and super users may delete the {owner}, because it has {policy}"
+            ),
+        )),
+        _ => Ok(()),
+    }
 }
 
 pub(super) fn check(

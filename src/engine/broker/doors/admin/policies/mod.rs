@@ -15,6 +15,7 @@ use crate::engine::broker::operations::policies::keeping::{hold, kept_topics};
 use crate::engine::broker::operations::policies::limits::{
     all_policies, attribute_of_account, report,
 };
+use crate::engine::broker::operations::policies::mark_notes;
 use crate::engine::broker::operations::policies::purge::retention;
 use crate::engine::broker::operations::progress::is_of_users;
 use crate::engine::broker::operations::send::checks::group_not_exist;
@@ -71,6 +72,7 @@ pub fn set(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Re
         }
     }
     confirm(broker)?;
+    mark_notes::save(broker);
     if changes.iter().any(|(name, _)| *name == RETENTION) {
         retention::expire(broker);
     }
@@ -126,10 +128,13 @@ pub fn survey(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
         let own = kept
             .iter()
             .filter(|(_, group)| owner.kind == OwnerKind::Group && **group == *owner.name);
+        let topics = own.clone().map(|(topic, _)| topic);
+        let covered = topics.filter(|topic| broker.topics.get(topic).is_some()).cloned().collect();
         let holds = own.filter_map(|(topic, group)| hold(broker, topic, group)).collect();
         Ok(PoliciesOnBroker {
             limits: report(broker, (owner.kind, &owner.name), Rate::ALL),
             holds,
+            covered: Some(covered),
             owner,
             policies,
         })

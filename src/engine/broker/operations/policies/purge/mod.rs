@@ -1,6 +1,7 @@
 //! Purges messages of a topic for an operator. `store/purges.rs` follows the notes that this module writes.
 //! The functions block on disk I/O.
 
+mod failed;
 pub mod retention;
 
 use std::collections::BTreeMap;
@@ -224,9 +225,9 @@ fn notes(broker: &Broker, purges: &[Purge]) -> Vec<Vec<u8>> {
 
 /// Returns when the notes are flushed and readable. They also fit onto a full disk, which a purge can relieve.
 fn store_notes(broker: &Broker, purger: Purger, notes: &[Vec<u8>]) -> Result<(), NotPut> {
-    notes
-        .iter()
-        .try_for_each(|note| broker.appender.store_note((PURGE_TOPIC, purger.queue()), note))?;
+    notes.iter().try_for_each(|note| {
+        broker.appender.store_note((PURGE_TOPIC, purger.queue()), note).map(drop)
+    })?;
     if broker.store.flush_log() && broker.store.wait_for_dispatch(DISPATCH) {
         Ok(())
     } else {

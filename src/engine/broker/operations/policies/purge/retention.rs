@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use super::failed::first_awaited;
 use super::{follow_or_warn, notes, purge_up_to, store_notes};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::policies::keeping::{
-    Kept, keepers_of, kept_topics, marks_are_lost,
+    Kept, keepers_of, kept_offsets, kept_topics, marks_are_lost,
 };
-use crate::engine::broker::operations::progress::oldest_unfinished;
 use crate::engine::broker::parts::appends::NotPut;
 use crate::engine::protocol::bodies::policy::{RETENTION, retention_of};
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
@@ -54,7 +54,7 @@ fn expired(
     settings: &Arc<TopicConfig>,
     now: TimestampMs,
 ) -> Option<Purge> {
-    let (Broker { store, offsets, .. }, topic) = (broker, &*settings.topic_name);
+    let (store, topic) = (&broker.store, &*settings.topic_name);
     let oldest = TimestampMs(
         now.0.saturating_sub(retention_of(&settings.attributes)?.as_millis().try_into().ok()?),
     );
@@ -62,10 +62,11 @@ fn expired(
         let by_age = first_young(store, (topic, id), oldest)
             .inspect_err(|error| tracing::warn!(%error, topic, "messages outlive their retention"))
             .ok()?;
-        let unread = keepers_of(kept, topic)
-            .map(|group| oldest_unfinished(offsets, store, (group, topic, id)));
-        Some((id, unread.fold(by_age, Ord::min)))
-            .filter(|(_, start)| *start > store.min_offset(topic, id))
+        let unread =
+            keepers_of(kept, topic).map(|group| kept_offsets(broker, (group, topic, id)).start);
+        let first = store.min_offset(topic, id);
+        let start = Some(unread.fold(by_age, Ord::min)).filter(|start| *start > first)?;
+        Some((id, first_awaited(broker, topic, id, start))).filter(|(_, start)| *start > first)
     };
     purge_up_to(broker, settings, store.queue_ids(topic).into_iter().filter_map(start_of).collect())
         .filter(|purge| !purge.starts.is_empty())

@@ -14,17 +14,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use self::take::{BURIAL_MS, Take, Taken};
+use super::filter_notes::roster;
 use super::save_progress::save;
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::policies::limits;
+use crate::engine::broker::operations::progress::begins_at_first;
 use crate::engine::broker::operations::read_checks::{NotServed, check, create_group, read_limits};
 use crate::engine::broker::operations::retry::bury;
 use crate::engine::broker::parts::pop::cursor::{Cursor, Delivery, Recipient, Selection};
+use crate::engine::broker::parts::pop::member_filters::{Asking, OpenRequest, Roster};
 use crate::engine::broker::parts::pop::{Pops, Progress};
+use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::broker::stats::counter::Count;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::policy::kept_by_name;
 use crate::engine::protocol::bodies::topic_config::TopicType;
 use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
 use crate::engine::protocol::message::sys_flag;
@@ -32,6 +35,7 @@ use crate::engine::protocol::names::{
     ClientId, QueueId, QueueOffset, pop_retry_topics, retry_topic, topic_of_pop_retries,
 };
 use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::Reply;
 use crate::engine::store::Store;
 use crate::engine::util::clock::TimestampMs;
@@ -126,13 +130,13 @@ impl Drop for Receipt {
     }
 }
 
-/// Takes messages, or waits for them. Returns `None` at the deadline, or when `is_gone` reports
-/// that the consumer has left. The future can be dropped at any time.
+/// Takes messages for the client on `connection`, or waits for them. Returns `None` at the deadline,
+/// or when the client has left. The future can be dropped at any time.
 pub async fn receive(
     broker: &Arc<Broker>,
     subscription: Subscription<'_>,
     wish: Wish,
-    is_gone: &(dyn Fn() -> bool + Sync),
+    connection: &Arc<Connection>,
 ) -> Result<Option<Receipt>, Reply> {
     let (group, filter) = admit(broker, subscription).await?;
     // The cursors have followed a move already.
@@ -142,9 +146,17 @@ pub async fn receive(
         .retain(|group, topic| (group, topic) != (subscription.group, subscription.topic));
     let in_order = wish.in_order.unwrap_or(group.consume_message_orderly);
     let attempt = wish.recipient.attempt.filter(|_| in_order);
+    let own = broker.pops.of(subscription.topic, subscription.group);
+    let is_member = || broker.consumers.is_member(subscription.group, connection.id());
+    let was_member = is_member();
+    let asking =
+        Asking { connection, is_member: was_member, filter: &filter, now: broker.pops.now() };
+    let open =
+        own.member_filters.note_request(asking, || broker.consumers.room_for_filter(filter.text()));
     let request = Arc::new(Request {
+        _open: open.ok_or_else(|| busy(OVERLOAD))?,
         broker: broker.clone(),
-        own: broker.pops.of(subscription.topic, subscription.group),
+        own,
         retries: broker.pops.of(&retry_topic(subscription.group), subscription.group),
         inherited: inherited(broker, subscription),
         only: subscription.only,
@@ -158,7 +170,8 @@ pub async fn receive(
         filter,
     });
     let sources = [&request.own, &request.retries];
-    match poll(&broker.pops, sources, wish.deadline, is_gone, || request.look()).await {
+    let is_gone = || connection.is_closed() || (was_member && !is_member());
+    match poll(&broker.pops, sources, wish.deadline, &is_gone, || request.look()).await {
         None if !*broker.pops.is_ready.borrow() => Err(not_serving()),
         received => Ok(received),
     }
@@ -299,6 +312,7 @@ struct Request {
     selection: Selection,
     recipient: Recipient,
     account: Option<String>,
+    _open: OpenRequest,
 }
 
 impl Request {
@@ -340,27 +354,30 @@ impl Request {
         if !*self.broker.pops.is_ready.borrow() {
             return Err(None);
         }
-        if !self.may_block(progress) {
-            return self.take(progress);
+        let roster = roster(&self.broker, &self.own);
+        if !self.may_block(progress, roster.as_deref()) {
+            return self.take(progress, roster.as_deref());
         }
         let (this, progress) = (self.clone(), progress.clone());
         let taking = spawn_blocking(move || {
             let _turn = turn;
             this.subscribe(&progress);
-            this.take(&progress)
+            this.take(&progress, roster.as_deref())
         });
         // After a panic, which is already reported, the consumer receives nothing.
         taking.await.unwrap_or(Err(None))
     }
 
     /// Whether a cursor is missing, or messages may have to be loaded from disk.
-    fn may_block(&self, progress: &Progress) -> bool {
+    fn may_block(&self, progress: &Progress, roster: Option<&Roster>) -> bool {
         let (store, topic) = (&self.broker.store, &progress.topic);
+        let mut filters = roster.iter().flat_map(|roster| &*roster.filters).chain([&self.filter]);
+        let needs_record = filters.any(MessageFilter::needs_record);
         self.queues(progress).any(|id| {
             let floor = progress.update(&self.broker.offsets, id, |cursor| cursor.floor());
             floor.is_none_or(|floor| {
                 floor < store.max_offset(topic, id)
-                    && (self.filter.needs_record()
+                    && (needs_record
                         || store.is_queue_maybe_cold(topic, id, floor)
                         || store.is_on_disk(topic, id, floor))
             })
@@ -372,7 +389,7 @@ impl Request {
         let (broker, topic) = (&self.broker, &progress.topic);
         // Queues that are added later start at their first message.
         let is_new = !self.starts_at_first
-            && !kept_by_name(&self.group.attributes).any(|kept| *kept == **topic)
+            && !begins_at_first(broker, &progress.group, topic)
             && *topic != self.retries.topic
             && broker.offsets.of_group(&progress.group, topic).is_empty();
         let mut has_started = false;
@@ -408,7 +425,7 @@ impl Request {
         }
     }
 
-    fn take(&self, progress: &Arc<Progress>) -> Looked<Receipt> {
+    fn take(&self, progress: &Arc<Progress>, roster: Option<&Roster>) -> Looked<Receipt> {
         let (broker, is_own) = (&self.broker, Arc::ptr_eq(progress, &self.own));
         let meter = limits::for_receiving(
             broker,
@@ -422,6 +439,7 @@ impl Request {
         }
         let is_online = |client: &ClientId| broker.consumers.is_present(&progress.group, client);
         let of_topic = Selection::OnlyKey(string_hash(&self.own.topic));
+        let of_all = roster.map(|roster| self.filter.or(roster.filters.clone()));
         let take = Take {
             store: &broker.store,
             offsets: &broker.offsets,
@@ -430,6 +448,8 @@ impl Request {
             progress,
             topic: &self.own.topic,
             filter: &self.filter,
+            roster,
+            group_filter: of_all.as_ref().unwrap_or(&self.filter),
             selection: match is_own {
                 true => self.selection,
                 false if Arc::ptr_eq(progress, &self.retries) => of_topic,
@@ -452,6 +472,9 @@ impl Request {
                 progress.wake();
                 break;
             }
+        }
+        if taken.has_left_some {
+            progress.news.notify_waiters();
         }
         for dead in taken.dead {
             let (broker, group) = (broker.clone(), self.group.clone());

@@ -1,7 +1,10 @@
 //! Takes messages from the queues of one topic for a consumer.
 //!
 //! For each queue, the cursor makes a plan, the messages are read without the lock of the cursor,
-//! and the cursor then notes the deliveries if the plan still holds.
+//! and the cursor then notes the deliveries if the plan still holds. A message that only other
+//! members want stays open for them.
+
+use std::collections::HashSet;
 
 use bytes::Bytes;
 
@@ -9,7 +12,10 @@ use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::losses::Bookkeeper;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::pop::Progress;
-use crate::engine::broker::parts::pop::cursor::{Cursor, Plan, Recipient, Selection};
+use crate::engine::broker::parts::pop::cursor::{
+    Asker, Cursor, FilterPlace, Plan, Recipient, Selection, Takers,
+};
+use crate::engine::broker::parts::pop::member_filters::Roster;
 use crate::engine::broker::stats::by_topic::TopicCounters;
 use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::message::record::Record;
@@ -35,6 +41,10 @@ pub struct Take<'a> {
     /// retry topic of the group is searched.
     pub topic: &'a str,
     pub filter: &'a MessageFilter,
+    /// The filters of all members, if they differ.
+    pub roster: Option<&'a Roster>,
+    /// Selects what any member wants.
+    pub group_filter: &'a MessageFilter,
     pub selection: Selection,
     pub recipient: &'a Recipient,
     pub is_online: &'a dyn Fn(&ClientId) -> bool,
@@ -63,6 +73,8 @@ pub struct Taken {
     pub next_visible: Option<TimestampMs>,
     /// Whether the search ended because it had enough messages.
     pub is_full: bool,
+    /// Whether a message was left for other members.
+    pub has_left_some: bool,
     bytes: usize,
 }
 
@@ -70,8 +82,19 @@ pub struct Taken {
 enum Step {
     Deliver(Bytes),
     Postpone,
-    /// The message is deleted or damaged, or the filter rejects it.
+    /// Only other members want the message.
+    LeaveFor(Takers),
+    /// No online member wants the message.
+    Reject,
+    /// The message is deleted or damaged.
     Skip,
+}
+
+/// Whether a read has applied a filter.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Filtered {
+    No,
+    ForGroup,
 }
 
 /// The messages that were read for a plan, each with its offset and key.
@@ -81,6 +104,8 @@ struct Read {
     has_failed: bool,
     steps: Vec<(QueueOffset, i32, Step)>,
     next: QueueOffset,
+    /// With [`Selection::InOrder`]: keys of the messages that are left for other members.
+    left_keys: HashSet<i32>,
     /// Number and bytes of the messages for the consumer, including those of other queues.
     count: usize,
     bytes: usize,
@@ -91,8 +116,12 @@ impl Take<'_> {
     /// disk I/O.
     pub fn queue(&self, id: QueueId, taken: &mut Taken) {
         let room = self.limits.max_messages.saturating_sub(taken.messages.len());
-        let wish = (self.recipient, self.selection);
-        let plan = |cursor: &mut Cursor| cursor.plan(self.now, room, wish, self.is_online);
+        let place = self.roster.map(|roster| FilterPlace {
+            roster: roster.id,
+            filter: roster.filters.iter().position(|filter| filter.is_same(self.filter)),
+        });
+        let asker = Asker { recipient: self.recipient, selection: self.selection, place };
+        let plan = |cursor: &mut Cursor| cursor.plan(self.now, room, asker, self.is_online);
         let Some(plan) = self.progress.update(self.offsets, id, plan) else {
             return taken.look_again_at(Some(self.now));
         };
@@ -123,15 +152,15 @@ impl Take<'_> {
             if self.is_full(read) {
                 return false;
             }
-            let found = self.read(id, offset, 1);
+            let found = self.read(id, offset, 1, Filtered::No);
             if found.status == ReadStatus::OffsetFoundNull {
                 read.has_failed = true;
                 return false;
             }
-            let record = found.records.first().and_then(|bytes| self.judge(bytes));
+            let record = found.records.first().and_then(|bytes| self.judge(bytes, Filtered::No));
             match record.filter(|(at, ..)| *at == offset) {
-                Some((_, key, step)) => read.add(offset, key, step),
-                None => read.add(offset, 0, Step::Skip),
+                Some((_, key, step)) => self.add(read, plan, (offset, key), step),
+                None => self.add(read, plan, (offset, 0), Step::Skip),
             }
         }
         true
@@ -140,8 +169,13 @@ impl Take<'_> {
     /// Reads messages that the group has not read yet.
     fn read_new(&self, id: QueueId, plan: &Plan, read: &mut Read) {
         let most_steps = read.steps.len() + plan.room;
+        let filtered = match self.selection {
+            // The filter does not apply to the retries of other topics.
+            Selection::OnlyKey(_) => Filtered::No,
+            Selection::Any | Selection::InOrder => Filtered::ForGroup,
+        };
         while !self.is_full(read) && read.steps.len() < most_steps {
-            let found = self.read(id, read.next, self.limits.max_messages - read.count);
+            let found = self.read(id, read.next, self.limits.max_messages - read.count, filtered);
             read.has_failed = found.status == ReadStatus::OffsetFoundNull;
             if found.next_offset == read.next {
                 return;
@@ -149,43 +183,72 @@ impl Take<'_> {
             if std::mem::replace(&mut read.next, found.next_offset) > found.next_offset {
                 return;
             }
-            for (offset, key, step) in found.records.iter().filter_map(|bytes| self.judge(bytes)) {
-                match step {
-                    Step::Skip => {}
-                    _ if plan.blocked.contains(&key) => read.add(offset, key, Step::Postpone),
-                    step => read.add(offset, key, step),
+            for (offset, key, step) in
+                found.records.iter().filter_map(|bytes| self.judge(bytes, filtered))
+            {
+                if !matches!(step, Step::Reject) {
+                    self.add(read, plan, (offset, key), step);
                 }
             }
         }
     }
 
-    fn read(&self, id: QueueId, offset: QueueOffset, max_messages: usize) -> ReadResult {
+    /// Adds a step to `read`. A delivery is postponed if an earlier message with its key must go first.
+    fn add(&self, read: &mut Read, plan: &Plan, (offset, key): (QueueOffset, i32), mut step: Step) {
+        let is_blocked =
+            read.left_keys.contains(&key) || (offset >= plan.next && plan.blocked.contains(&key));
+        match &step {
+            Step::Deliver(_) if is_blocked => step = Step::Postpone,
+            Step::Deliver(record) => {
+                read.count += 1;
+                read.bytes += record.len();
+            }
+            Step::LeaveFor(_) if self.selection == Selection::InOrder => {
+                read.left_keys.insert(key);
+            }
+            Step::LeaveFor(_) | Step::Postpone | Step::Reject | Step::Skip => {}
+        }
+        read.steps.push((offset, key, step));
+    }
+
+    fn read(
+        &self,
+        id: QueueId,
+        offset: QueueOffset,
+        max_messages: usize,
+        filtered: Filtered,
+    ) -> ReadResult {
         let (topic, limits) = (&self.progress.topic, ReadLimits { max_messages, ..self.limits });
         let place = (&*self.progress.group, &**topic, id);
-        let filter = match self.selection {
-            // The filter does not apply to the retries of other topics.
-            Selection::OnlyKey(_) => None,
-            _ => Some(self.filter),
-        };
+        let filter = (filtered == Filtered::ForGroup).then_some(self.group_filter);
         self.store.read(topic, id, offset, &limits, &self.bookkeeper.reading(place, filter))
     }
 
     /// Returns the offset and key of a message, and whether it is for this consumer.
-    fn judge(&self, bytes: &Bytes) -> Option<(QueueOffset, i32, Step)> {
+    fn judge(&self, bytes: &Bytes, filtered: Filtered) -> Option<(QueueOffset, i32, Step)> {
         let record = Record::decode(bytes).ok()?;
         let names = [property::TAGS, property::SHARDING_KEY, property::RETRY_TOPIC];
         let [tag, message_group, first_topic] = property_values(record.properties, names);
         let is_retry = matches!(self.selection, Selection::OnlyKey(_));
         let first_topic = first_topic.unwrap_or(self.topic);
         let key = if is_retry { Some(first_topic) } else { message_group };
+        let has_passed_own = filtered == Filtered::ForGroup && self.roster.is_none();
         let step = if is_retry && first_topic != self.topic {
             Step::Postpone
-        } else if self.filter.wants_tag(tag) && (!is_retry || self.filter.wants_record(bytes)) {
+        } else if self.filter.wants_tag(tag) && (has_passed_own || self.filter.wants_record(bytes))
+        {
             Step::Deliver(bytes.clone())
         } else {
-            Step::Skip
+            self.takers(bytes).map_or(Step::Reject, Step::LeaveFor)
         };
         Some((record.queue_offset, key.map_or(0, string_hash), step))
+    }
+
+    /// The filters of online members that select a record, if there are any.
+    fn takers(&self, record: &[u8]) -> Option<Takers> {
+        let Roster { id, filters } = self.roster?;
+        let filters = Vec::from_iter((0..filters.len()).filter(|at| filters[*at].selects(record)));
+        (!filters.is_empty()).then_some(Takers { roster: *id, filters })
     }
 
     /// Notes in the cursor what was read, and adds the deliveries to `taken`.
@@ -199,10 +262,11 @@ impl Take<'_> {
         }
         cursor.read_to(read.next);
         self.counters.update_reads(&self.progress.group, &self.progress.topic, id, |reads| {
-            reads.note(plan.next..read.next, self.filter.tags());
+            reads.note(plan.next..read.next, self.group_filter.tags());
         });
         taken.bytes = read.bytes;
         let of_other_queues = taken.messages.len();
+        let mut unwanted = Vec::new();
         // The offset in a record has no checksum.
         for (offset, key, step) in read.steps.into_iter().filter(|(at, ..)| *at < read.next) {
             let record = match step {
@@ -210,6 +274,16 @@ impl Take<'_> {
                 Step::Postpone if offset < plan.next => continue,
                 Step::Postpone => {
                     cursor.postpone(offset, key);
+                    continue;
+                }
+                Step::LeaveFor(takers) => {
+                    cursor.leave_for((offset, key), takers);
+                    taken.has_left_some = true;
+                    continue;
+                }
+                Step::Reject => {
+                    unwanted.extend((!cursor.is_acknowledged(offset)).then_some(offset));
+                    cursor.close(offset);
                     continue;
                 }
                 Step::Skip => {
@@ -233,16 +307,11 @@ impl Take<'_> {
             let delivered = taken.messages[of_other_queues..].iter().map(|message| message.offset);
             cursor.keep_order(&Vec::from_iter(delivered));
         }
-    }
-}
-
-impl Read {
-    fn add(&mut self, offset: QueueOffset, key: i32, step: Step) {
-        if let Step::Deliver(record) = &step {
-            self.count += 1;
-            self.bytes += record.len();
+        // These messages were open because a member wanted them. In a retry topic, they can also be
+        // open because they belong to another topic.
+        if *self.progress.topic == *self.topic {
+            self.bookkeeper.count_filtered((&self.progress.group, self.topic, id), &unwanted);
         }
-        self.steps.push((offset, key, step));
     }
 }
 

@@ -1,0 +1,63 @@
+//! Finds the messages that a purge or a retention has taken. A copy that lacks them is still complete.
+
+use std::ops::Range;
+
+use super::site::Site;
+use crate::engine::client::error::{ClientError, Result, unreadable};
+use crate::engine::protocol::bodies::policy::PURGED_TO;
+use crate::engine::protocol::headers::offsets::TopicQueueHeader;
+use crate::engine::protocol::names::{MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+impl Site {
+    /// The offset before which `queue` is purged; 0 on Apache.
+    pub(crate) async fn purged_to(&self, queue: &MessageQueue) -> Result<QueueOffset> {
+        let (code, broker) = (RequestCode::GetMinOffset, &queue.broker_name);
+        let header = TopicQueueHeader { topic: queue.topic.clone(), queue_id: queue.queue_id };
+        let answer = self.ask(broker, &Request::new(code, &header)).await?;
+        let Some(text) = answer.fields().get(PURGED_TO).map_err(unreadable(code, broker))? else {
+            return Ok(QueueOffset(0));
+        };
+        text.parse().map(QueueOffset).map_err(|error| ClientError::bad_answer(code, broker, error))
+    }
+
+    /// Counts the purged messages in `gaps`, which a read of `queue` has not returned.
+    pub(crate) async fn count_purged(
+        &self,
+        queue: &MessageQueue,
+        gaps: &[Range<QueueOffset>],
+    ) -> Result<u64> {
+        if gaps.iter().all(Range::is_empty) {
+            return Ok(0);
+        }
+        let purged_to = self.purged_to(queue).await?;
+        let mut purged = 0;
+        for gap in gaps {
+            purged += gap.end.min(purged_to).since(gap.start).max(0).unsigned_abs();
+            // The purge of a topic also takes single messages from the retry topics of its groups.
+            if queue.topic.starts_with(RETRY_TOPIC_PREFIX) {
+                purged +=
+                    self.count_purged_singly(queue, gap.start.max(purged_to)..gap.end).await?;
+            }
+        }
+        Ok(purged)
+    }
+
+    async fn count_purged_singly(
+        &self,
+        queue: &MessageQueue,
+        mut rest: Range<QueueOffset>,
+    ) -> Result<u64> {
+        let mut purged = 0;
+        while !rest.is_empty() {
+            let read = self.read_by_units(queue, (rest.start, rest.end), &|_| true).await?;
+            if read.chunk.next <= rest.start {
+                break;
+            }
+            purged += read.purged;
+            rest.start = read.chunk.next;
+        }
+        Ok(purged)
+    }
+}

@@ -1,0 +1,137 @@
+//! Stores the one-way sends that have exceeded a rate limit, at the pace of that limit. When the
+//! broker begins to stop, they are stored at once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+use super::outgoing;
+use crate::engine::broker::operations::policies::limits::account_of;
+use crate::engine::broker::operations::send::results::{Answer, Producer, When};
+use crate::engine::broker::operations::send::{Pace, Sends, Terms};
+use crate::engine::broker::parts::limiters::{Exceeded, LONGEST_HOLD};
+use crate::engine::broker::parts::waiting::oneway::BacklogKey;
+use crate::engine::broker::stats::requests::Exchange;
+use crate::engine::broker::{Broker, Phase};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::Frame;
+use crate::engine::util::generics::boxed;
+
+/// Most sends that are stored together.
+const PORTION: usize = 256;
+/// Shortest pause between two portions while a limit is reached.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+
+/// The debt of a limit with which a one-way send is still stored.
+pub fn tolerated_debt(broker: &Broker) -> Duration {
+    if *broker.phase.borrow() == Phase::Serving { Duration::ZERO } else { Duration::MAX }
+}
+
+/// Lets `send` wait behind earlier sends to `topic`. Returns false if none waits.
+pub fn join_backlog(broker: &Broker, connection: &Connection, topic: &str, send: &Frame) -> bool {
+    let backlogs = &broker.oneway_backlogs;
+    !backlogs.is_empty()
+        && backlogs.join(&BacklogKey { connection: connection.id(), topic: topic.into() }, send)
+}
+
+/// Lets `send` wait for the `limit` that it has exceeded.
+pub fn hold(
+    broker: &Arc<Broker>,
+    connection: &Arc<Connection>,
+    topic: &str,
+    send: &Frame,
+    limit: Exceeded,
+) {
+    let key = BacklogKey { connection: connection.id(), topic: topic.into() };
+    let first_pause = limit.debt;
+    if broker.oneway_backlogs.begin(&key, send, limit) {
+        let storing = store_backlog(broker.clone(), connection.clone(), key, first_pause);
+        broker.appender.helpers.runtime.spawn(boxed(storing));
+    }
+}
+
+/// Goes on after the connection has closed, because its producer takes the messages for sent.
+async fn store_backlog(
+    broker: Arc<Broker>,
+    connection: Arc<Connection>,
+    key: BacklogKey,
+    first_pause: Duration,
+) {
+    let mut debt = Some(first_pause);
+    while !broker.oneway_backlogs.end_if_empty(&key) {
+        if let Some(debt) = debt {
+            // An operator can change the limit meanwhile.
+            broker.pause_while_serving(debt.clamp(SHORTEST_PAUSE, LONGEST_HOLD)).await;
+        }
+        debt = store_portion(&broker, &connection, &key).await;
+    }
+}
+
+/// Stores the oldest sends, and waits for the results. Returns the debt if a limit has ended the portion.
+async fn store_portion(
+    broker: &Arc<Broker>,
+    connection: &Connection,
+    key: &BacklogKey,
+) -> Option<Duration> {
+    let backlogs = &broker.oneway_backlogs;
+    let mut sends = Sends::new(broker, (0, 0));
+    let mut taken = 0;
+    let mut debt = None;
+    while taken < PORTION
+        && !sends.is_large()
+        && let Some(request) = backlogs.first(key)
+    {
+        let account = account_of(broker, &request);
+        let terms = Terms {
+            account: account.as_deref(),
+            sender: key.connection,
+            is_answered: false,
+            tolerated_debt: tolerated_debt(broker),
+        };
+        let send = outgoing(connection, &request).ok();
+        // A send that is invalid, or whose topic was deleted meanwhile, gets no result from the store.
+        if let Some(Ok(Pace::Exceeded(limit))) =
+            send.map(|send| sends.add(send, request.request_code(), terms))
+        {
+            debt = Some(limit.debt);
+            backlogs.set_limit(key, limit);
+            break;
+        }
+        backlogs.remove_first(key);
+        taken += 1;
+    }
+    let (stored, mut results) = unbounded_channel();
+    sends.submit(move || Counter { broker: broker.clone(), stored });
+    let mut failed = taken;
+    while results.recv().await.is_some() {
+        failed -= 1;
+    }
+    if failed > 0 {
+        backlogs.note_failed(key, failed as u64);
+    }
+    debt
+}
+
+/// Reports each send that is stored.
+#[derive(Clone)]
+struct Counter {
+    broker: Arc<Broker>,
+    stored: UnboundedSender<()>,
+}
+
+impl Producer for Counter {
+    type Request = RequestCode;
+
+    fn answer(&self, _: When, all: impl FnOnce(Answer<'_, RequestCode>)) {
+        all(&mut |request, result| {
+            let code = result.as_ref().map_or_else(|refusal| refusal.code, |stored| stored.code);
+            self.broker.stats.requests.add(Exchange::Remoting(*request, code), Duration::ZERO, 1);
+            if result.is_ok() {
+                // The runtime may be shutting down.
+                _ = self.stored.send(());
+            }
+        });
+    }
+}

@@ -1,0 +1,100 @@
+//! Spares the messages that wait for their next attempt from a retention.
+//!
+//! A consumer that pulls sends a failed message to the retry topic of its group. With POP and gRPC,
+//! the message stays open in its queue, so the retention must wait for it. If no member comes for its
+//! next attempt, it moves to the retry topic too. The functions block on disk I/O.
+
+use std::sync::Arc;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::pop::receive::Message;
+use crate::engine::broker::operations::retry::{bury, put_again};
+use crate::engine::broker::parts::appends::NotPut;
+use crate::engine::broker::parts::pop::Progress;
+use crate::engine::broker::parts::pop::cursor::Cursor;
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{ClientId, QueueId, QueueOffset, retry_topic};
+use crate::engine::util::clock::TimestampMs;
+
+/// Milliseconds for which a message can be visible before it counts as abandoned. A group that is at
+/// work takes it sooner, and so keeps its order.
+const ABANDONED_MS: i64 = 30_000;
+/// Most messages of a group and queue that one round moves.
+const MOST_MOVED: usize = 256;
+
+/// The first message before `end` that a group has received and not finished, or else `end`.
+pub fn first_awaited(
+    broker: &Broker,
+    topic: &str,
+    queue: QueueId,
+    end: QueueOffset,
+) -> QueueOffset {
+    let mut first = end;
+    for progress in broker.pops.of_topic(topic) {
+        if let Err(error) = move_abandoned(broker, &progress, queue, end) {
+            tracing::warn!(%error, topic, group = %progress.group, "a failed message holds up a retention");
+        }
+        let stored = broker.store.min_offset(topic, queue)..end;
+        let awaited =
+            |cursor: &Cursor| cursor.in_flight_in(stored).next().map(|(offset, _)| offset);
+        first = progress
+            .inspect(&broker.offsets, queue, awaited)
+            .flatten()
+            .map_or(first, |own| own.min(first));
+    }
+    first
+}
+
+/// Moves the abandoned messages before `end` to the retry topic of their group.
+fn move_abandoned(
+    broker: &Broker,
+    progress: &Arc<Progress>,
+    queue: QueueId,
+    end: QueueOffset,
+) -> Result<(), NotPut> {
+    let Progress { topic, group, .. } = &**progress;
+    let Some(settings) = broker.groups.get(group) else { return Ok(()) };
+    let visible_since = TimestampMs(broker.pops.now().0 - ABANDONED_MS);
+    let is_online = |owner: &ClientId| broker.consumers.is_present(group, owner);
+    let abandoned = |cursor: &Cursor| {
+        let in_flight = cursor.in_flight_in(broker.store.min_offset(topic, queue)..end);
+        let abandoned = in_flight.filter(|(_, open)| {
+            open.visible <= visible_since && !open.recipient.owner.as_ref().is_some_and(is_online)
+        });
+        Vec::from_iter(abandoned.take(MOST_MOVED).map(|(offset, open)| (offset, open.clone())))
+    };
+    for (offset, open) in progress.inspect(&broker.offsets, queue, abandoned).unwrap_or_default() {
+        let unit = broker.store.units(topic, queue, offset, 1).map_err(|_| NotPut::Unknown)?.pop();
+        let record = unit
+            .map(|unit| broker.store.record_of(&unit))
+            .transpose()
+            .map_err(|_| NotPut::Unknown)?;
+        // The ledger counts a message that is damaged.
+        if let Some(record) = record.flatten() {
+            // The copy counts one further attempt.
+            let message =
+                Message { queue, offset, record, earlier_deliveries: open.deliveries - 1 };
+            let record = message.counted_record();
+            if open.deliveries > settings.retry_max_times {
+                bury(broker, &settings, &record)?;
+            } else {
+                let retries = broker.announcer().create(
+                    &retry_topic(group),
+                    settings.retry_queue_nums.max(1),
+                    0,
+                );
+                let retries = retries.ok_or(NotPut::Unknown)?;
+                let record = Record::decode(&record).map_err(|_| NotPut::Unknown)?;
+                put_again(broker, &record, (&retries.topic_name, QueueId(0)), 0)?
+                    .first_blocking()?;
+            }
+        } else {
+            broker.bookkeeper().count_damaged((group, topic, queue), offset);
+        }
+        // If a member has just taken the message, it stays open, and arrives twice.
+        progress.update(&broker.offsets, queue, |cursor| {
+            cursor.close_unless_taken(offset, open.popped)
+        });
+    }
+    Ok(())
+}

@@ -1,0 +1,52 @@
+//! The marks of consumer groups as the commit log has them, with the topics that each mark has covered.
+//!
+//! The table of groups decides which marks exist. This copy outlasts what that table and the offsets
+//! do not: a deleted topic, and the loss of their files. `operations/policies/mark_notes.rs` keeps it current.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use parking_lot::{Mutex, RwLock};
+use serde::{Deserialize, Serialize};
+
+use crate::engine::protocol::names::{GroupName, QueueOffset, TopicName};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NotedMark {
+    /// Value of the attribute `rmq.keepUnread`.
+    pub mark: String,
+    /// For a mark that names no topic: the topics in which the group has had offsets.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub consumed: BTreeSet<TopicName>,
+    /// Whether the table of groups was lost with this mark, which must be set again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_lost: bool,
+}
+
+pub type MarkList = BTreeMap<GroupName, NotedMark>;
+
+#[derive(Default)]
+pub struct Marks {
+    list: RwLock<MarkList>,
+    /// The end of the queue of notes when it was last read or written. The lock is held meanwhile.
+    pub notes_end: Mutex<QueueOffset>,
+}
+
+impl Marks {
+    pub fn to_list(&self) -> MarkList {
+        self.list.read().clone()
+    }
+
+    pub fn replace(&self, list: MarkList) {
+        *self.list.write() = list;
+    }
+
+    /// The topics that the mark of `group` has covered because the group has consumed them.
+    pub fn consumed(&self, group: &str) -> Vec<TopicName> {
+        self.list.read().get(group).iter().flat_map(|own| own.consumed.iter().cloned()).collect()
+    }
+
+    pub fn has_consumed(&self, group: &str, topic: &str) -> bool {
+        self.list.read().get(group).is_some_and(|own| own.consumed.contains(topic))
+    }
+}
