@@ -118,7 +118,8 @@ impl<'b> Bookkeeper<'b> {
         if !self.keeps_book_of(group) {
             return;
         }
-        let (cause, losses) = (LossCause::Filtered, &self.0.offsets.losses);
+        let cause = LossCause::Filtered;
+        let losses = &self.0.offsets.losses;
         let is_known = losses.has_unacknowledged(place, cause);
         let time = self.0.store.now();
         let loss =

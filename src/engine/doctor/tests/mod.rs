@@ -510,8 +510,8 @@ fn losses_are_announced_and_stay_errors_until_they_are_acknowledged() {
 
 #[test]
 fn filtered_messages_come_with_the_command_that_replays_them() {
-    let (facts, mut further) =
-        (healthy(), surveyed("", &[("filtered", false), ("filtered", true)]));
+    let facts = healthy();
+    let mut further = surveyed("", &[("filtered", false), ("filtered", true)]);
     let part = &mut further.groups.values_mut().next().unwrap().parts[0].1;
     part.filtered_since.insert("T".into(), TimestampMs(1_700_000_000_001));
     assert!(details(&facts, &further, "group-lost").is_empty());

@@ -311,7 +311,8 @@ impl Plan {
         let there = admin.user_groups(&master.address).await?.subscription_group_table;
         let mut comparison = Comparison { plan: self, kind: "group", broker: Some(master) };
         for (name, group) in groups {
-            let (old, mut new) = (there.get(name.as_str()), group.clone());
+            let old = there.get(name.as_str());
+            let mut new = group.clone();
             if let Some(old) = old.filter(|_| wanted.keeps_policies) {
                 comparison.plan.warn_of_kept(
                     OwnerKind::Group.named(name),

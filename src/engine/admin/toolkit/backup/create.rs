@@ -182,7 +182,8 @@ async fn read_span(
     meter: &Meter,
 ) -> Result<u64> {
     let mut walk = Walk::new(site, &span.queue, (span.from, span.to));
-    let (mut first, mut chunks) = (None, 0);
+    let mut first = None;
+    let mut chunks = 0;
     let mut gaps = vec![span.gap()];
     let mut expected = span.from;
     while let Some(chunk) = walk.next().await? {

@@ -160,7 +160,8 @@ impl Pair<'_> {
                 *end = self.all.sides[TARGET].purged_by_retention(queue).await?;
             }
         }
-        let (mut rows, mut readers) = (self.queue_rows(found, extra, &purged), readers.into_iter());
+        let mut rows = self.queue_rows(found, extra, &purged);
+        let mut readers = readers.into_iter();
         if delayed.counts.source + delayed.counts.target > 0 {
             let counts = Counts { first_offset: None, ..delayed.counts };
             rows.push(self.row(Part::Delayed, counts).judged(MISSING));

@@ -106,7 +106,8 @@ impl Mirror {
         rests.await.into_iter().collect::<Result<()>>()?;
         let (_, carried) = self.carry_offsets(target).await?;
         let mut writers = BTreeMap::new();
-        let (mut expired, mut purged) = (0, 0);
+        let mut expired = 0;
+        let mut purged = 0;
         for (lane, (min, _)) in std::mem::take(&mut self.lanes).into_values().zip(&ends) {
             if let Some(State { writer, position, .. }) = lane.follower.state.lock().await.take() {
                 let purged_to = match min.0 {

@@ -13,7 +13,8 @@ use crate::engine::remoting::frame::Request;
 impl Site {
     /// The offset before which `queue` is purged; 0 on Apache.
     pub(crate) async fn purged_to(&self, queue: &MessageQueue) -> Result<QueueOffset> {
-        let (code, broker) = (RequestCode::GetMinOffset, &queue.broker_name);
+        let code = RequestCode::GetMinOffset;
+        let broker = &queue.broker_name;
         let header = TopicQueueHeader { topic: queue.topic.clone(), queue_id: queue.queue_id };
         let answer = self.ask(broker, &Request::new(code, &header)).await?;
         let Some(text) = answer.fields().get(PURGED_TO).map_err(unreadable(code, broker))? else {

@@ -195,7 +195,9 @@ fn report_out_of_range(
     header: &PullMessageHeader<'_>,
     read: &ReadResult,
 ) {
-    let (group, topic, queue) = (&*header.consumer_group, &*header.topic, header.queue_id);
+    let group = &*header.consumer_group;
+    let topic = &*header.topic;
+    let queue = header.queue_id;
     tracing::info!(group, topic, %queue, asked = %header.queue_offset,
         next = %read.next_offset, status = ?read.status, "a pull asked for an offset out of range");
     let moved = (header.queue_offset, read.next_offset);
@@ -240,7 +242,9 @@ fn count(broker: &Broker, header: &PullMessageHeader<'_>, read: &ReadResult, beg
     if read.records.is_empty() {
         return broker.stats.missed();
     }
-    let (group, topic, queue) = (&*header.consumer_group, &*header.topic, header.queue_id);
+    let group = &*header.consumer_group;
+    let topic = &*header.topic;
+    let queue = header.queue_id;
     let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let count = Count::call(read.records.len() as u64, read.total_bytes as u64);
     broker.stats.got(group, topic, queue, Count { took_ms, ..count });

@@ -83,7 +83,8 @@ fn current_entries(broker: &Broker) -> Vec<Entry> {
         }
         progress.member_filters.forget_gone(broker.pops.now());
         if let Some(roster) = roster(broker, &progress) {
-            let (topic, group) = (progress.topic.clone(), progress.group.clone());
+            let topic = progress.topic.clone();
+            let group = progress.group.clone();
             entries.push(Entry { topic, group, filters: saved_filters(&roster) });
         }
     }

@@ -271,7 +271,8 @@ mod tests {
         pause: Duration,
         waits: bool,
     ) -> Sent {
-        let (mut sent, end) = (Sent::default(), Instant::now() + RUN);
+        let mut sent = Sent::default();
+        let end = Instant::now() + RUN;
         while Instant::now() < end {
             let meter = meter();
             let hold = if meter.admit(LONGEST_HOLD).is_ok() {
@@ -289,7 +290,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_lower_limit_sets_the_pace_and_a_flood_is_refused() {
-        let (limiters, began) = (Limiters::default(), Instant::now());
+        let limiters = Limiters::default();
+        let began = Instant::now();
         let mut meter = meter(&limiters, 1);
         let [messages, bytes] = Rate::SENDING.map(|rate| (OwnerKind::Topic.named("T"), rate));
         limiters.add_to(&mut meter, bytes.clone(), 1000);
@@ -310,7 +312,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_flood_takes_only_what_the_other_senders_leave() {
-        let (limiters, ms) = (Limiters::default(), Duration::from_millis);
+        let limiters = Limiters::default();
+        let ms = Duration::from_millis;
         for batch in [1, 300] {
             limiters.retain(|_, _| false);
             let (flood, busy, quiet) = tokio::join!(
@@ -327,7 +330,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn new_connections_do_not_evade_a_limit() {
-        let (limiters, connection) = (Limiters::default(), std::cell::Cell::new(0));
+        let limiters = Limiters::default();
+        let connection = std::cell::Cell::new(0);
         let anew = || meter(&limiters, connection.replace(connection.get() + 1));
         let sent = send(anew, 1, Duration::from_millis(1), false).await;
         assert!((6000..6700).contains(&sent.stored), "{sent:?}");

@@ -334,7 +334,7 @@ impl Cursor {
     }
 
     /// Keeps the new or open message at `offset` for the members with the filters of `takers`.
-    pub fn leave_for(&mut self, (offset, order_key): (QueueOffset, i32), takers: Takers) {
+    pub fn leave_for(&mut self, offset: QueueOffset, order_key: i32, takers: Takers) {
         let takers = Some(Box::new(takers));
         match self.open.get_mut(&offset) {
             Some(open) => open.takers = takers,
@@ -680,7 +680,7 @@ mod tests {
         let mut cursor = Cursor::default();
         for (key, filter) in [(7, 0), (7, 1), (7, 0), (8, 0)] {
             let offset = read_one(&mut cursor);
-            cursor.leave_for((offset, key), Takers { roster: 1, filters: vec![filter] });
+            cursor.leave_for(offset, key, Takers { roster: 1, filters: vec![filter] });
         }
         let mut planned = |selection, roster, filter| {
             let place = Some(FilterPlace { roster, filter: Some(filter) });

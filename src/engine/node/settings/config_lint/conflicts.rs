@@ -121,7 +121,8 @@ fn ports(
 
 /// Ports that a broker listens on (`remoting.md` 1.4).
 fn ports_of(file: &CheckedFile) -> [Port; 3] {
-    let (port, for_slaves) = (file.config.listen_port, file.config.ha_listen_port);
+    let port = file.config.listen_port;
+    let for_slaves = file.config.ha_listen_port;
     [
         (port, "listenPort"),
         (file.config.vip_port(), "listenPort - 2"),

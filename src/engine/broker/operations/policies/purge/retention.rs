@@ -54,7 +54,8 @@ fn expired(
     settings: &Arc<TopicConfig>,
     now: TimestampMs,
 ) -> Option<Purge> {
-    let (store, topic) = (&broker.store, &*settings.topic_name);
+    let store = &broker.store;
+    let topic = &*settings.topic_name;
     let oldest = TimestampMs(
         now.0.saturating_sub(retention_of(&settings.attributes)?.as_millis().try_into().ok()?),
     );

@@ -159,8 +159,8 @@ impl Take<'_> {
             }
             let record = found.records.first().and_then(|bytes| self.judge(bytes, Filtered::No));
             match record.filter(|(at, ..)| *at == offset) {
-                Some((_, key, step)) => self.add(read, plan, (offset, key), step),
-                None => self.add(read, plan, (offset, 0), Step::Skip),
+                Some((_, key, step)) => self.add(read, plan, offset, key, step),
+                None => self.add(read, plan, offset, 0, Step::Skip),
             }
         }
         true
@@ -187,14 +187,14 @@ impl Take<'_> {
                 found.records.iter().filter_map(|bytes| self.judge(bytes, filtered))
             {
                 if !matches!(step, Step::Reject) {
-                    self.add(read, plan, (offset, key), step);
+                    self.add(read, plan, offset, key, step);
                 }
             }
         }
     }
 
     /// Adds a step to `read`. A delivery is postponed if an earlier message with its key must go first.
-    fn add(&self, read: &mut Read, plan: &Plan, (offset, key): (QueueOffset, i32), mut step: Step) {
+    fn add(&self, read: &mut Read, plan: &Plan, offset: QueueOffset, key: i32, mut step: Step) {
         let is_blocked =
             read.left_keys.contains(&key) || (offset >= plan.next && plan.blocked.contains(&key));
         match &step {
@@ -277,7 +277,7 @@ impl Take<'_> {
                     continue;
                 }
                 Step::LeaveFor(takers) => {
-                    cursor.leave_for((offset, key), takers);
+                    cursor.leave_for(offset, key, takers);
                     taken.has_left_some = true;
                     continue;
                 }
