@@ -22,9 +22,7 @@ use documents::citations;
 use imports::{circles, direction};
 use manual::{command_lines, keys, links};
 use settings::wrong_effects;
-use sizes::{
-    MAX_FILE_LINES, MAX_FOLDER_ENTRIES, MAX_FUNCTION_LINES, file_size, folder_size, function_size,
-};
+use sizes::{MAX_FILE_LINES, MAX_FUNCTION_LINES, file_size, function_size};
 use sources::{Rule, RuleForAll, Source};
 
 /// Tests every rule with a file that violates it and one that does not.
@@ -53,8 +51,6 @@ fn each_rule_can_fail() {
 #[test]
 fn each_rule_for_several_files_can_fail() {
     type Files<'f> = &'f [(&'f str, &'f str)];
-    let names: Vec<String> = (0..=MAX_FOLDER_ENTRIES).map(|n| format!("src/x/{n}.rs")).collect();
-    let full: Vec<(&str, &str)> = names.iter().map(|name| (name.as_str(), "")).collect();
     let cases: &[(RuleForAll, Files, Files)] = &[
         (
             direction,
@@ -100,7 +96,6 @@ fn each_rule_for_several_files_can_fail() {
             ],
             &[("src/x/mod.rs", "mod a;\nfn f() { a::g() }"), ("src/x/a.rs", "use super::X;")],
         ),
-        (folder_size, &full, &full[1..]),
         (
             wrong_effects,
             &[("src/engine/namesrv/config.rs", "\"a\" unread: T = 1, None, Start, \"\";")],

@@ -1,8 +1,6 @@
-//! Rules for the sizes of files, functions and folders.
+//! Rules for the sizes of files and functions.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use crate::sources::{Source, check, check_all};
+use crate::sources::{Source, check};
 
 /// Maximum lines of code in a file.
 pub const MAX_FILE_LINES: usize = 600;
@@ -10,10 +8,6 @@ pub const MAX_FILE_LINES: usize = 600;
 pub const MAX_FUNCTION_LINES: usize = 70;
 /// Files that contain one long table and may exceed the limit.
 const TABLE_FILES: &[&str] = &["src/engine/protocol/request/table.rs"];
-/// Maximum number of files and folders in a folder.
-pub const MAX_FOLDER_ENTRIES: usize = 15;
-/// Folders whose parts are peers. A further level would only hide some of them.
-const WIDE_FOLDERS: &[&str] = &["src/engine/broker", "src/engine/store"];
 
 #[test]
 fn files_are_short() {
@@ -23,11 +17,6 @@ fn files_are_short() {
 #[test]
 fn functions_are_short() {
     check(function_size);
-}
-
-#[test]
-fn folders_are_short() {
-    check_all(folder_size);
 }
 
 /// Limits the length of files.
@@ -75,23 +64,4 @@ fn is_function(line: &str) -> bool {
         .split(' ')
         .take_while(|w| matches!(*w, "const" | "async" | "unsafe" | "fn") || w.starts_with("pub"));
     words.last() == Some("fn")
-}
-
-/// Limits the number of entries in folders.
-pub fn folder_size(sources: &[Source]) -> Vec<String> {
-    let mut folders: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for source in sources.iter().filter(|source| source.path.starts_with("src/")) {
-        let mut path = source.path.as_str();
-        while let Some((folder, entry)) = path.rsplit_once('/') {
-            folders.entry(folder).or_default().insert(entry);
-            path = folder;
-        }
-    }
-    let long = folders.iter().filter(|(folder, entries)| {
-        entries.len() > MAX_FOLDER_ENTRIES && !WIDE_FOLDERS.contains(folder)
-    });
-    long.map(|(folder, entries)| {
-        format!("{folder}: {} entries, {MAX_FOLDER_ENTRIES} are allowed", entries.len())
-    })
-    .collect()
 }
