@@ -25,6 +25,7 @@ pub mod inspect;
 mod layout;
 mod log;
 mod mending;
+mod purge_reach;
 mod purges;
 mod queues;
 mod read;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::error::Fault;
+use super::purge_reach::{NotedQueue, Reach, reach};
 use super::queues::fit::{Target, UnitReader};
 use super::{Queue, Store, StoreError};
 use crate::engine::protocol::message::properties::{property, property_values};
@@ -35,6 +36,8 @@ pub enum Purger {
 }
 
 impl Purger {
+    const ALL: [Self; 2] = [Self::Operator, Self::Retention];
+
     pub fn queue(self) -> QueueId {
         QueueId(self as i32)
     }
@@ -77,16 +80,20 @@ pub fn topics_behind<'r>(record: &Record<'r>) -> [Option<&'r str>; 2] {
     let [real, retried] =
         property_values(record.properties, [property::REAL_TOPIC, property::RETRY_TOPIC]);
     let real = real.filter(|_| hides_messages(record.topic));
-    [real, retried.filter(|_| real.unwrap_or(record.topic).starts_with(RETRY_TOPIC_PREFIX))]
+    let is_retry = real.unwrap_or(record.topic).starts_with(RETRY_TOPIC_PREFIX);
+    [real, retried.filter(|_| is_retry)]
 }
 
 impl Store {
     pub(crate) fn is_purged(&self, record: &Record<'_>) -> bool {
         let at = record.physical_offset;
-        let covers = |topic: &str| self.has_purged_waiting(topic, at);
-        at.0 < self.queues.purged.end.load(Ordering::Acquire)
-            && (record.queue_offset < self.purged_to(record.topic, record.queue_id)
-                || topics_behind(record).into_iter().flatten().any(covers))
+        if at.0 >= self.queues.purged.end.load(Ordering::Acquire) {
+            return false;
+        }
+        if record.queue_offset < self.purged_to(record.topic, record.queue_id) {
+            return true;
+        }
+        topics_behind(record).into_iter().flatten().any(|topic| self.has_purged_waiting(topic, at))
     }
 
     /// Whether a purge has taken the hidden messages and retries of `topic` up to the log offset `at`.
@@ -111,20 +118,20 @@ impl Store {
 
     /// Whether the log has a note that could not be applied, so that purged messages may be readable.
     pub(crate) fn misses_purges(&self) -> bool {
-        let (purged, oldest) = (&self.queues.purged, self.min_physical_offset());
-        (purged.has_failed.load(Ordering::Acquire) && self.has_new_purges())
-            || purged.unreadable.lock().is_some_and(|at| at >= oldest)
+        let purged = &self.queues.purged;
+        let oldest = self.min_physical_offset();
+        let has_failed = purged.has_failed.load(Ordering::Acquire) && self.has_new_purges();
+        has_failed || purged.unreadable.lock().is_some_and(|at| at >= oldest)
     }
 
     pub(crate) fn has_new_purges(&self) -> bool {
-        !(self.new_notes(Purger::Operator).is_empty()
-            && self.new_notes(Purger::Retention).is_empty())
+        Purger::ALL.into_iter().any(|purger| !self.new_notes(purger).is_empty())
     }
 
     fn new_notes(&self, purger: Purger) -> Range<i64> {
         let Some(notes) = self.find_queue(PURGE_TOPIC, purger.queue()) else { return 0..0 };
-        let (next, end) =
-            (self.queues.purged.next[purger as usize].load(Ordering::Acquire), notes.max().0);
+        let next = self.queues.purged.next[purger as usize].load(Ordering::Acquire);
+        let end = notes.max().0;
         let oldest = if purger == Purger::Retention { end - RETENTION_NOTES } else { 0 };
         next.max(oldest).max(notes.min().0)..end
     }
@@ -135,8 +142,9 @@ impl Store {
         &self,
         before: &dyn Fn(Purger, &[Purge]),
     ) -> Result<(), StoreError> {
-        let (_following, mut result) = (self.queues.purged.following.lock(), Ok(()));
-        for purger in [Purger::Operator, Purger::Retention] {
+        let _following = self.queues.purged.following.lock();
+        let mut result = Ok(());
+        for purger in Purger::ALL {
             let notes = self.new_notes(purger);
             if !notes.is_empty() && !self.queues_reach_notes(purger) {
                 result = Err(Fault::QueuesBehind.reading(self.queues.files.root()));
@@ -184,7 +192,7 @@ impl Store {
         for Purge { topic, starts, log_end, .. } in &mut purges {
             starts.retain(|(id, start)| {
                 self.find_queue(topic, *id)
-                    .is_some_and(|queue| self.moves(&queue, *start, *log_end))
+                    .is_some_and(|queue| self.takes_messages(&queue, *start, *log_end))
             });
         }
         before(purger, &purges);
@@ -193,28 +201,38 @@ impl Store {
     }
 
     /// Whether a purge up to `start`, made when the log ended at `log_end`, takes messages from `queue`.
-    fn moves(&self, queue: &Queue, start: QueueOffset, log_end: PhysicalOffset) -> bool {
-        let (last, is_growing) =
-            (start.min(queue.max()).plus(-1), self.queues.are_incomplete.load(Ordering::Acquire));
-        // Only a checked record proves that the topic was created again, by Apache or on the master.
-        let is_later = || {
-            let unit = self.queues.files.unit_at(queue, last).ok().flatten();
-            let unit = unit.filter(|unit| unit.physical_offset >= log_end);
-            unit.is_some_and(|unit| {
-                matches!(UnitReader::new(&self.log, queue).follow(last, &unit), Target::Message(_))
-            })
+    fn takes_messages(&self, queue: &Queue, start: QueueOffset, log_end: PhysicalOffset) -> bool {
+        let purged_to = queue.purged_to();
+        let end = queue.max();
+        // Most notes are applied already, and need no read from the disk.
+        let is_new = start > purged_to;
+        let noted = NotedQueue {
+            start,
+            purged_to,
+            end,
+            is_growing: self.queues.are_incomplete.load(Ordering::Acquire),
+            was_deleted: self.is_deleted(queue.topic(), log_end.plus(-1)),
+            has_later_message: is_new
+                && self.is_stored_after(queue, start.min(end).plus(-1), log_end),
         };
-        start > queue.purged_to()
-            && (start <= queue.max() || is_growing)
-            && !self.is_deleted(queue.topic(), log_end.plus(-1))
-            && !is_later()
+        reach(noted) == Reach::Takes
     }
 
-    fn apply(&self, Purge { topic, starts, waiting_before, log_end }: &Purge) {
+    /// Whether a checked record proves that the message at `offset` begins at `log_end` or later.
+    fn is_stored_after(&self, queue: &Queue, offset: QueueOffset, log_end: PhysicalOffset) -> bool {
+        let Ok(Some(unit)) = self.queues.files.unit_at(queue, offset) else { return false };
+        let mut reader = UnitReader::new(&self.log, queue);
+        unit.physical_offset >= log_end
+            && matches!(reader.follow(offset, &unit), Target::Message(_))
+    }
+
+    fn apply(&self, purge: &Purge) {
+        let Purge { topic, starts, waiting_before, log_end } = purge;
         let purged = &self.queues.purged;
         purged.end.fetch_max(log_end.0, Ordering::AcqRel);
         if waiting_before.0 > 0 {
-            let (oldest, mut waiting) = (self.oldest_kept(), purged.waiting.write());
+            let oldest = self.oldest_kept();
+            let mut waiting = purged.waiting.write();
             waiting.retain(|_, end| *end > oldest);
             let end = waiting.entry(topic.clone()).or_default();
             *end = (*end).max(*waiting_before);
@@ -223,7 +241,7 @@ impl Store {
             let Some(queue) = self.find_queue(topic, *id) else { continue };
             // The queue of a slave can begin at 0 again at any time, but not while it is locked.
             let _files = queue.files.lock();
-            if self.moves(&queue, *start, *log_end) {
+            if self.takes_messages(&queue, *start, *log_end) {
                 queue.purged.store(start.0, Ordering::Release);
             }
         }

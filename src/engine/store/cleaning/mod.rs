@@ -7,6 +7,7 @@
 //! never deleted. A log file is also kept until all its messages are in the consume queues and the
 //! index.
 
+mod oldest_file;
 pub mod rescued;
 pub mod rules;
 pub mod trusted_clock;
@@ -17,7 +18,8 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use self::rules::{Allowed, CleaningRules, Moment};
+use self::oldest_file::{Fate, OldestFile, fate};
+use self::rules::{CleaningRules, Moment};
 use self::trusted_clock::TrustedClock;
 use super::append::space::FreeSpace;
 use super::config::LiveConfig;
@@ -172,28 +174,33 @@ impl Cleaning {
         let is_requested = self.take_request();
         let now = self.trusted_time(moment.time);
         let mut used = self.space.most_used();
-        let (mut removed, mut queues_flushed_to) = (0, PhysicalOffset(0));
+        let mut removed = 0;
+        let mut queues_flushed_to = PhysicalOffset(0);
         while removed < MAX_FILES {
-            let allowed = rules.allowed(moment.hour, used, is_requested);
             let Some(first) = self.log.segments.first() else { break };
-            // The disk space of such a file is free only after the store has closed it.
-            let is_removed =
-                first.end() < self.log.written() && self.log.segments.is_removed(&first)?;
-            if is_removed {
+            let end = first.end();
+            let is_removed_by_hand =
+                end < self.log.written() && self.log.segments.is_removed(&first)?;
+            if is_removed_by_hand {
                 tracing::warn!(path = %first.path.display(), "{REMOVED_BY_HAND}");
-            } else if allowed == Allowed::Nothing {
-                break;
             }
             let modified = last_written(&self.log, now)?;
             let is_expired = modified.is_some_and(|modified| rules.is_expired(modified, now));
-            // Waits for the disk space of deleted files that readers still hold before it deletes
-            // files that have not expired.
-            let may_go =
-                is_removed || is_expired || (allowed == Allowed::Any && !round.is_waiting(rules));
-            if first.end() > self.dispatched.to() || !(may_go || self.is_all_purged(first.end())) {
-                break;
+            let file = OldestFile {
+                allowed: rules.allowed(moment.hour, used, is_requested),
+                is_dispatched: end <= self.dispatched.to(),
+                is_removed_by_hand,
+                is_expired,
+                is_space_coming: round.is_waiting(rules),
+            };
+            match fate(file) {
+                Fate::Delete => {}
+                Fate::DeleteIfPurged if self.is_all_purged(end) => {}
+                Fate::DeleteIfPurged | Fate::Keep => break,
             }
-            let (readers, path, end) = (first.readers(), first.path.clone(), first.end());
+            assert!(file.is_dispatched, "the messages before {end} are not in their queues");
+            let readers = first.readers();
+            let path = first.path.clone();
             drop(first);
             if !self.listener.removing(end) {
                 break;

@@ -7,6 +7,7 @@
 
 pub mod checksum_files;
 pub mod checksums;
+mod cut;
 pub mod damaged;
 pub mod directories;
 pub mod read_ahead;

@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use super::CommitLog;
 use super::checksums::Sum;
+pub use super::cut::AtDamage;
+use super::cut::{Evidence, Follower, NextRecord, Remains, Verdict, judge};
 use super::read_ahead::{Chunk, ReadAhead};
 use super::records::{Records, WRONG_SUM, is_lost_record};
 use super::segments::Segment;
@@ -53,25 +55,6 @@ pub enum ScanItem<'a> {
     Record(ScannedRecord<'a>),
     /// A skipped range without one.
     Damage(Damage<'a>),
-}
-
-/// What a scan does at data that is not an intact record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AtDamage {
-    /// It ends there.
-    End,
-    /// Skips a damaged record if its offset and length are right and an intact record follows,
-    /// since it cannot be a torn write then. A record that contains a sector of zeros may still be
-    /// one, if a power cut spared the data after it: the scan ends there.
-    SkipRecord,
-    /// Like [`AtDamage::SkipRecord`], but for a log that was flushed to its end, where no write can
-    /// be torn. Before `queued`, also searches for the next intact record.
-    SkipFlushed {
-        /// End of the newest record that has a queue unit.
-        queued: PhysicalOffset,
-    },
-    /// Searches for the next intact record. For a log that is known to extend to the limit.
-    Search,
 }
 
 /// Where and why a scan ended.
@@ -293,43 +276,44 @@ impl<'a> Scan<'a> {
         at: PhysicalOffset,
         len: Option<u32>,
     ) -> Result<Option<PhysicalOffset>, StoreError> {
-        let behind = len.map(|len| at.plus(i64::from(len)));
-        if self.at_damage == AtDamage::End {
-            return Ok(None);
-        }
-        if let Some(sum) = self.sums.sum(at) {
-            return Ok(Some(if sum.is_blank() { segment.end() } else { at.plus(sum.len.into()) }));
-        }
-        // The log never becomes shorter because of damage before its known end.
-        let written = self.log.written();
-        if at < written {
-            return Ok(Some(self.next_record(segment, at)?.unwrap_or(segment.end()).min(written)));
-        }
-        if let Some(end) = behind {
-            let is_torn =
-                self.at_damage == AtDamage::SkipRecord && self.has_zero_sector(segment, at, end)?;
-            if !is_torn && self.continues(segment, end)? {
-                return Ok(Some(end));
+        let end_by_checksum = self.sums.sum(at).map(|sum| match sum.is_blank() {
+            true => segment.end(),
+            false => at.plus(sum.len.into()),
+        });
+        let mut evidence = Evidence {
+            scan: self.at_damage,
+            at,
+            file_end: segment.end(),
+            written: self.log.written(),
+            limit: self.limit,
+            end_by_checksum,
+            remains: len.map_or(Remains::NoHead, |len| Remains::Head { end: at.plus(len.into()) }),
+            next_record: NextRecord::NotSearched,
+        };
+        loop {
+            match judge(evidence) {
+                Verdict::Cut => return Ok(None),
+                Verdict::SkipTo(end) => {
+                    assert!(at < end && end <= segment.end(), "damage at {at} cannot end at {end}");
+                    return Ok(Some(end));
+                }
+                Verdict::ExamineRecord { end } => {
+                    let has_zero_sector = self.has_zero_sector(segment, at, end)?;
+                    let followed_by = self.follower(segment, end)?;
+                    evidence.remains = Remains::Examined { end, has_zero_sector, followed_by };
+                }
+                Verdict::SearchFile => {
+                    let next = self.next_record(segment, at)?;
+                    evidence.next_record = next.map_or(NextRecord::NotInFile, NextRecord::InFile);
+                }
+                Verdict::SearchLaterFiles => {
+                    evidence.next_record = match self.has_record_after(segment)? {
+                        true => NextRecord::InLaterFile,
+                        false => NextRecord::Nowhere,
+                    };
+                }
             }
         }
-        let known = match self.at_damage {
-            AtDamage::End | AtDamage::SkipRecord => return Ok(None),
-            AtDamage::SkipFlushed { queued } => queued,
-            AtDamage::Search => self.limit,
-        };
-        if at >= known {
-            return Ok(None);
-        }
-        let next = match self.next_record(segment, at)? {
-            Some(next) => next,
-            None if segment.end() >= known => return Ok(None),
-            // A queue unit can be damaged too, so it does not prove that the log continues.
-            None if self.at_damage == AtDamage::Search || self.has_record_after(segment)? => {
-                segment.end()
-            }
-            None => return Ok(None),
-        };
-        Ok((next < known).then_some(next))
     }
 
     /// Whether a later file than `segment` contains an intact record.
@@ -342,21 +326,21 @@ impl<'a> Scan<'a> {
         Ok(false)
     }
 
-    /// Whether the data at `at`, after a damaged record, shows that the log continues there.
-    fn continues(
+    /// What the log contains from `at` on, after a damaged record.
+    fn follower(
         &mut self,
         segment: &Arc<Segment>,
         mut at: PhysicalOffset,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<Follower, StoreError> {
         while at < segment.end() {
             match self.step(segment, at)? {
-                Step::Record(..) | Step::NextFile => return Ok(true),
-                Step::Unwritten => return Ok(self.at_damage != AtDamage::SkipRecord),
-                Step::Damaged(None, _) => return Ok(false),
+                Step::Record(..) | Step::NextFile => return Ok(Follower::Record),
+                Step::Unwritten => return Ok(Follower::Zeros),
+                Step::Damaged(None, _) => return Ok(Follower::Garbage),
                 Step::Damaged(Some(len), _) => at = at.plus(i64::from(len)),
             }
         }
-        Ok(true)
+        Ok(Follower::Record)
     }
 
     /// Whether any sector between the two offsets contains only zeros in that range.

@@ -4,6 +4,7 @@
 //! too long for a reader. The store knows no network: the broker fetches the bytes of other copies.
 
 pub mod notes;
+mod overwrite;
 pub mod repair;
 mod scrub;
 pub mod units;
@@ -89,28 +90,33 @@ impl Mender {
         cleaning: &Cleaning,
         dispatch: &Arc<DispatchThread>,
     ) -> Self {
-        let (config, disk) = (dispatch.config.load(), cleaning.space.disk.clone());
         let repair = Repair {
             notes,
-            disk,
-            root: config.root_dir.clone(),
+            disk: cleaning.space.disk.clone(),
+            root: dispatch.config.load().root_dir.clone(),
             log: cleaning.log.clone(),
             queues: cleaning.queues.clone(),
             refusals: dispatch.refusals.clone(),
             repaired_bytes: 0.into(),
         };
-        let (index, dispatch) = (cleaning.index.clone(), dispatch.clone());
         let knows_copies = repair.notes.exists() || repair.log.written() == PhysicalOffset(0);
-        let patient_until =
-            Instant::now() + if knows_copies { Duration::ZERO } else { SLAVES_CONNECT };
-        let (wakeup, rebuilds, schedule) = Default::default();
-        Self { repair, wakeup, index, dispatch, rebuilds, schedule, patient_until }
+        let wait_for_slaves = if knows_copies { Duration::ZERO } else { SLAVES_CONNECT };
+        Self {
+            repair,
+            wakeup: Wakeup::default(),
+            index: cleaning.index.clone(),
+            dispatch: dispatch.clone(),
+            rebuilds: Mutex::default(),
+            schedule: Mutex::default(),
+            patient_until: Instant::now() + wait_for_slaves,
+        }
     }
 
     /// Sets the rate of the scrubber, which rests until then, and the pause between its passes.
     pub fn set_scrubbing(&self, bytes_per_second: u64, interval: Duration) {
         let mut schedule = self.schedule.lock();
-        (schedule.bytes_per_second, schedule.interval) = (bytes_per_second, interval);
+        schedule.bytes_per_second = bytes_per_second;
+        schedule.interval = interval;
     }
 
     /// Starts a new pass of the scrubber at the start of the log.
@@ -127,13 +133,9 @@ impl Mender {
             Some(pass) => pass.end.since(pass.at).max(1),
             None => 0,
         };
+        let damaged = log.damaged.all().into_iter();
         Health {
-            damaged_bytes: log
-                .damaged
-                .all()
-                .iter()
-                .map(|range| range.end.since(range.start).unsigned_abs())
-                .sum(),
+            damaged_bytes: damaged.map(|range| range.end.since(range.start).unsigned_abs()).sum(),
             repaired_bytes: repaired_bytes.load(Ordering::Relaxed),
             rebuilt_units: queues.rebuilt.load(Ordering::Relaxed),
             lost: notes.get().lost.clone(),
@@ -166,18 +168,22 @@ impl Mender {
         offset: QueueOffset,
         goes_on: &dyn Fn(i64) -> bool,
     ) -> Result<(), StoreError> {
-        let (Repair { log, queues, .. }, config) =
-            (&self.repair, &self.dispatch.config.load_full());
+        let Repair { log, queues, .. } = &self.repair;
+        let config = &self.dispatch.config.load_full();
         let damage = Rebuild { config, log, queues, queue, goes_on }.around(offset)?;
         damage.map_or(Ok(()), |at| self.repair.for_reader(at))
     }
 
     /// Runs until the store closes.
     pub(super) fn run(&self) {
-        let (mut pause, mut mended, mut told) = (TICK, Instant::now(), String::new());
+        let mut pause = TICK;
+        let mut mended = Instant::now();
+        let mut last_logged = String::new();
         let mut report = |error: StoreError| {
-            if std::mem::replace(&mut told, error.to_string()) != told {
+            let text = error.to_string();
+            if text != last_logged {
                 tracing::warn!(%error, "checking and mending the store; trying again");
+                last_logged = text;
             }
         };
         while !self.wakeup.wait(pause) {
@@ -201,14 +207,15 @@ impl Mender {
         let mut result = Ok(());
         // While copies are awaited, a few ranges show whether the disk has recovered.
         let most = if gives_up { usize::MAX } else { 16 };
-        for range in
-            self.repair.wanted().into_iter().take(most).take_while(|_| !self.wakeup.is_stopped())
-        {
-            result = result.and(if gives_up {
-                self.repair.give_up(range, false)
-            } else {
-                self.repair.recheck(range).map(drop)
-            });
+        for range in self.repair.wanted().into_iter().take(most) {
+            if self.wakeup.is_stopped() {
+                break;
+            }
+            let mended = match gives_up {
+                true => self.repair.give_up(range, false),
+                false => self.repair.recheck(range).map(drop),
+            };
+            result = result.and(mended);
         }
         result
     }
@@ -230,8 +237,10 @@ impl Mender {
 
     /// Runs a step of the scrubber if one is due. Returns the pause before the next step.
     fn scrub(&self) -> Result<Duration, StoreError> {
-        let (began, mut schedule) = (Instant::now(), self.schedule.lock());
-        let (rate, notes) = (schedule.bytes_per_second, &self.repair.notes);
+        let began = Instant::now();
+        let mut schedule = self.schedule.lock();
+        let rate = schedule.bytes_per_second;
+        let notes = &self.repair.notes;
         let is_due = schedule.pass.is_none()
             && schedule.last_end.is_none_or(|end| end.elapsed() >= schedule.interval);
         if rate > 0 && (is_due || schedule.is_requested) {
@@ -249,19 +258,20 @@ impl Mender {
         }
         let Some(before) = schedule.pass.filter(|_| rate > 0) else { return Ok(TICK) };
         drop(schedule);
-        let (config, goes_on) = (&self.dispatch.config.load_full(), &|_| !self.wakeup.is_stopped());
+        let config = &self.dispatch.config.load_full();
         let scrub = Scrub {
             config,
             repair: &self.repair,
             index: self.index.as_deref(),
             dispatch: &self.dispatch,
-            goes_on,
+            goes_on: &|_| !self.wakeup.is_stopped(),
         };
         let (pass, bytes) = scrub.step(before, STEP.min(rate) as i64)?;
         let mut schedule = self.schedule.lock();
         schedule.pass = Some(pass).filter(|pass| pass.links.is_some());
         if schedule.pass.is_none() {
-            (schedule.passes, schedule.last_end) = (schedule.passes + 1, Some(Instant::now()));
+            schedule.passes += 1;
+            schedule.last_end = Some(Instant::now());
             notes.get().scrubbed_to = PhysicalOffset(0);
         } else if pass.at.0 / SAVED_STEP != before.at.0 / SAVED_STEP {
             notes.get().scrubbed_to = pass.at;

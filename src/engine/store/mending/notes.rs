@@ -45,33 +45,42 @@ pub struct LostRun {
 impl Notes {
     /// Counts the lost message at `at` in the log. Returns false if it is counted already.
     pub fn add_lost(&mut self, at: PhysicalOffset, place: Option<Place<'_>>) -> bool {
-        let distance = |run: &LostRun| {
-            let ((topic, queue, first), place) = run.place.as_ref().zip(place)?;
-            ((topic.as_str(), *queue) == (place.0, place.1)).then(|| place.2.since(*first))
-        };
-        let has_it = |run: &LostRun| {
-            (run.first..=run.last).contains(&at) && (run.place.is_none() || distance(run).is_some())
-        };
-        if self.lost.iter().any(has_it) {
+        if self.lost.iter().any(|run| run.contains(at, place)) {
             return false;
         }
         let is_full = self.lost.len() >= MOST_RUNS;
         let continues = |run: &&mut LostRun| {
-            distance(run) == Some(run.count) || (is_full && run.place.is_none())
+            let is_next = run.distance_to(place) == Some(run.count);
+            let takes_the_rest = is_full && run.place.is_none();
+            is_next || takes_the_rest
         };
         match self.lost.iter_mut().find(continues) {
             Some(run) => {
-                (run.count, run.first, run.last) =
-                    (run.count + 1, run.first.min(at), run.last.max(at))
+                run.count += 1;
+                run.first = run.first.min(at);
+                run.last = run.last.max(at);
             }
             None => {
-                let place = place
-                    .filter(|_| !is_full)
-                    .map(|(topic, queue, offset)| (topic.to_owned(), queue, offset));
+                let place = place.filter(|_| !is_full);
+                let place = place.map(|(topic, queue, offset)| (topic.to_owned(), queue, offset));
                 self.lost.push(LostRun { place, count: 1, first: at, last: at });
             }
         }
         true
+    }
+}
+
+impl LostRun {
+    /// Number of messages from the first of this run to `place`; `None` unless both are in one queue.
+    fn distance_to(&self, place: Option<Place<'_>>) -> Option<i64> {
+        let (own_topic, own_queue, first) = self.place.as_ref()?;
+        let (topic, queue, offset) = place?;
+        (topic == own_topic && queue == *own_queue).then(|| offset.since(*first))
+    }
+
+    fn contains(&self, at: PhysicalOffset, place: Option<Place<'_>>) -> bool {
+        let is_in_queue = self.place.is_none() || self.distance_to(place).is_some();
+        is_in_queue && (self.first..=self.last).contains(&at)
     }
 }
 
@@ -106,10 +115,11 @@ impl NotesFile {
         expects_copies: bool,
     ) -> Result<Self, StoreError> {
         let (file, text) = TwoCopies::load(disk, root.join(HEALTH_FILE))?;
-        let saved = text
-            .inspect(|text| file.mend(text))
-            .and_then(|text| serde_json::from_str::<Notes>(&text).ok())
-            .filter(|notes| notes.format == FORMAT);
+        if let Some(text) = &text {
+            file.mend(text);
+        }
+        let saved = text.and_then(|text| serde_json::from_str::<Notes>(&text).ok());
+        let saved = saved.filter(|notes| notes.format == FORMAT);
         let notes = saved.clone().unwrap_or(Notes { format: FORMAT, ..Notes::default() });
         Ok(Self { file, expects_copies, notes: notes.into(), saved: saved.into() })
     }

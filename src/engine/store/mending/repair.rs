@@ -1,5 +1,5 @@
 //! Overwrites damaged records of the commit log: with the bytes of an intact copy or, if there is none,
-//! with records that mark their messages as lost.
+//! with records that mark their messages as lost. `overwrite.rs` has the cases.
 //!
 //! Invariants:
 //! - Only damaged ranges are written, so a crash during the write leaves them damaged, and no worse.
@@ -16,7 +16,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::notes::NotesFile;
-use crate::engine::protocol::message::lost::{self, MIN_LOST_LEN, Place};
+use super::overwrite::{Identity, Offer, Overwrite, Ruin, identify, plan};
+use crate::engine::protocol::message::lost::{self, Place};
 use crate::engine::protocol::message::record::{
     BLANK_HEAD_LEN, MIN_RECORD_LEN, Record, blank_head,
 };
@@ -27,7 +28,6 @@ use crate::engine::store::disk::{Disk, create_dir_durably, data_len};
 use crate::engine::store::error::{Fault, IoContext, StoreError};
 use crate::engine::store::layout::{self, DAMAGED_DIR, UNFINISHED, Unit};
 use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::checksums::Sum;
 use crate::engine::store::log::records::{Records, consistent_record, is_lost_record};
 use crate::engine::store::log::scan::{AtDamage, Scan, next_candidate};
 use crate::engine::store::log::segments::Segment;
@@ -36,9 +36,6 @@ use crate::engine::store::queues::{Queues, ends};
 
 /// Most bytes that are handled at once: twice the longest frame, and so at least one record.
 const WINDOW: i64 = 32 << 20;
-
-/// Longest record for lost bytes of which the messages are unknown.
-const LONGEST_UNKNOWN: usize = 1 << 20;
 
 /// Repairs the log of one store.
 pub struct Repair {
@@ -60,6 +57,30 @@ struct Window {
     unreadable: Option<StoreError>,
 }
 
+/// The start of some offered bytes: one record, or the distance to the next possible one.
+struct Checked {
+    len: usize,
+    is_intact: bool,
+}
+
+/// A message whose queue unit points into a damaged range.
+struct QueuedMessage {
+    queue: Arc<Queue>,
+    offset: QueueOffset,
+    unit: Unit,
+}
+
+/// Such messages by their log offset.
+type QueuedMessages = BTreeMap<PhysicalOffset, QueuedMessage>;
+
+/// The records that replace the start of a window.
+#[derive(Default)]
+struct Replacement<'a> {
+    bytes: Vec<u8>,
+    /// The log offset of each lost message, and its place in a queue if that is known.
+    lost: Vec<(PhysicalOffset, Option<Place<'a>>)>,
+}
+
 impl Window {
     fn at(&self, position: usize) -> PhysicalOffset {
         self.start.plus(position as i64)
@@ -75,12 +96,8 @@ impl Repair {
     /// The next part to repair of each damaged range.
     pub fn wanted(&self) -> Vec<Range<PhysicalOffset>> {
         self.log.damaged.remove(PhysicalOffset(0)..self.log.min());
-        self.log
-            .damaged
-            .all()
-            .into_iter()
-            .map(|range| range.start..range.end.min(range.start.plus(WINDOW)))
-            .collect()
+        let damaged = self.log.damaged.all().into_iter();
+        damaged.map(|range| range.start..range.end.min(range.start.plus(WINDOW))).collect()
     }
 
     /// Lets a reader pass the damage at `at` if the store is alone. Otherwise the reader has to wait.
@@ -113,8 +130,8 @@ impl Repair {
     /// only unreadable for a while, and blank records. Returns whether there were any.
     pub fn recheck(&self, range: Range<PhysicalOffset>) -> Result<bool, StoreError> {
         let _patching = self.log.damaged.patching.lock();
-        self.window(range)?
-            .map_or(Ok(false), |window| self.take_intact(&window, &window.bytes, false))
+        let Some(window) = self.window(range)? else { return Ok(false) };
+        self.take_intact(&window, &window.bytes, false)
     }
 
     /// Repairs the damage at `at` with `copy`, the bytes that another broker has there. Returns whether any
@@ -129,11 +146,9 @@ impl Repair {
         let Some(window) = self.window(at..at.plus(copy.len() as i64))? else {
             return Ok(!self.log.damaged.contains(at));
         };
-        self.take_intact(
-            &window,
-            &copy[window.start.since(at) as usize..][..window.bytes.len()],
-            has_same_history,
-        )
+        let skipped = window.start.since(at) as usize;
+        let copy = &copy[skipped..skipped + window.bytes.len()];
+        self.take_intact(&window, copy, has_same_history)
     }
 
     /// The offset and the bytes of the first intact record from `from` on. A broker that has this record at
@@ -143,64 +158,68 @@ impl Repair {
         from: PhysicalOffset,
     ) -> Result<Option<(PhysicalOffset, Vec<u8>)>, StoreError> {
         let mut found = None;
-        Scan::new(&self.log, self.log.written(), true).at_damage(AtDamage::Search).run(
-            from,
-            &mut |scanned| {
-                found =
-                    (!scanned.record.is_lost()).then(|| (scanned.offset, scanned.bytes.to_vec()));
-                Ok(found.is_none())
-            },
-        )?;
+        let mut scan = Scan::new(&self.log, self.log.written(), true).at_damage(AtDamage::Search);
+        scan.run(from, &mut |scanned| {
+            if !scanned.record.is_lost() {
+                found = Some((scanned.offset, scanned.bytes.to_vec()));
+            }
+            Ok(found.is_none())
+        })?;
         Ok(found)
     }
 
+    /// Writes the intact records of `copy` over the window. Returns whether there were any.
     fn take_intact(
         &self,
         window: &Window,
         copy: &[u8],
         has_same_history: bool,
     ) -> Result<bool, StoreError> {
-        let (mut records, mut copy) = (Records::new(&self.log), copy.to_vec());
-        let (mut intact, mut position) = (Vec::<Range<usize>>::new(), 0);
+        let mut records = Records::new(&self.log);
+        let mut copy = copy.to_vec();
+        let mut intact: Vec<Range<usize>> = Vec::new();
+        let mut position = 0;
         while position < copy.len() {
-            let (at, rest) = (window.at(position), &mut copy[position..]);
+            let at = window.at(position);
+            let offered = &mut copy[position..];
+            let own = &window.bytes[position..];
+            let blank = window.blank(position);
             let piece = self.log.damaged.pieces.lock().get(&at).copied();
-            let (len, is_intact) = match (piece, records.sum(at)) {
+            let Checked { len, is_intact } = match (piece, records.sum(at)) {
+                // The journal of a failover group has the checksum of the records that begin here.
                 (Some((end, crc)), _) => {
                     let len = end.since(at) as usize;
-                    let is_intact =
-                        rest.get(..len).is_some_and(|piece| crc32fast::hash(piece) == crc);
+                    let is_intact = offered.get(..len).map(crc32fast::hash) == Some(crc);
                     if is_intact {
                         // The journal outranks checksums that were computed from damaged records.
                         self.log.segments.checksums.cut(window.file.base, at)?;
                         records = Records::new(&self.log);
                     }
-                    (len, is_intact)
+                    Checked { len, is_intact }
                 }
-                (None, Some(sum)) if sum.is_blank() && rest.len() >= BLANK_HEAD_LEN => {
-                    rest[..BLANK_HEAD_LEN].copy_from_slice(&window.blank(position));
-                    (rest.len(), true)
+                // A blank record needs no copy.
+                (None, Some(sum)) if sum.is_blank() && offered.len() >= BLANK_HEAD_LEN => {
+                    offered[..BLANK_HEAD_LEN].copy_from_slice(&blank);
+                    Checked { len: offered.len(), is_intact: true }
                 }
+                // The record must match its checksum, unless this store has given it up before.
                 (None, Some(sum)) => {
                     let len = sum.len as usize;
-                    let is_own_loss = |bytes: &[u8]| {
-                        is_lost_record(bytes) && window.bytes[position..].starts_with(bytes)
-                    };
-                    (
-                        len,
-                        rest.get(..len)
-                            .is_some_and(|bytes| sum.matches(bytes) || is_own_loss(bytes)),
-                    )
+                    let is_own_loss =
+                        |bytes: &[u8]| is_lost_record(bytes) && own.starts_with(bytes);
+                    let fits = |bytes: &[u8]| sum.matches(bytes) || is_own_loss(bytes);
+                    Checked { len, is_intact: offered.get(..len).is_some_and(fits) }
                 }
-                (None, None) if rest.starts_with(&window.blank(position)) => (rest.len(), true),
-                (None, None) => {
-                    self.judge_unverified(at, rest, &window.bytes[position..], has_same_history)?
+                (None, None) if offered.starts_with(&blank) => {
+                    Checked { len: offered.len(), is_intact: true }
                 }
+                (None, None) => self.check_without_sum(at, offered, own, has_same_history)?,
             };
-            match intact.last_mut() {
-                _ if !is_intact => {}
-                Some(last) if last.end == position => last.end += len,
-                _ => intact.push(position..position + len),
+            if is_intact {
+                match intact.last_mut() {
+                    Some(last) if last.end == position => last.end += len,
+                    _ => intact.push(position..position + len),
+                }
             }
             position += len;
         }
@@ -212,35 +231,32 @@ impl Repair {
         Ok(!intact.is_empty())
     }
 
-    /// Judges the start of `copy` where the log has no checksum. Returns the length of a record and whether
-    /// it is the original one, or else the distance to the next possible record. A broker with another
-    /// history can have a valid record here, so its head must resemble the `own` bytes, or its unit must fit.
-    /// Without a unit, the history decides.
-    fn judge_unverified(
+    /// Checks the start of `offered` where the log has no checksum. `own` are the damaged bytes.
+    fn check_without_sum(
         &self,
         at: PhysicalOffset,
-        copy: &[u8],
+        offered: &[u8],
         own: &[u8],
         has_same_history: bool,
-    ) -> Result<(usize, bool), StoreError> {
-        let Ok(record) = consistent_record(copy, at) else {
-            return Ok((next_candidate(copy), false));
+    ) -> Result<Checked, StoreError> {
+        let Ok(record) = consistent_record(offered, at) else {
+            return Ok(Checked { len: next_candidate(offered), is_intact: false });
         };
         let len = record.encoded_len();
-        let differences = copy.iter().zip(own).take(MIN_RECORD_LEN).filter(|(a, b)| a != b).count();
-        if differences <= 1 || record.is_lost() {
-            return Ok((len, differences <= 1));
-        }
-        let Some(queue) = self.queues.find(record.topic, record.queue_id) else {
-            return Ok((len, has_same_history));
+        let head = offered.iter().zip(own).take(MIN_RECORD_LEN);
+        let mut offer = Offer {
+            head_differences: head.filter(|(theirs, ours)| theirs != ours).count(),
+            is_lost: record.is_lost(),
+            fits_unit: None,
+            has_same_history,
         };
-        let unit = self.queues.files.unit_at(&queue, record.queue_offset)?;
-        Ok((
-            len,
-            unit.map_or(has_same_history, |unit| {
-                unit.physical_offset == at && unit.size as usize == len
-            }),
-        ))
+        if offer.needs_unit()
+            && let Some(queue) = self.queues.find(record.topic, record.queue_id)
+            && let Some(unit) = self.queues.files.unit_at(&queue, record.queue_offset)?
+        {
+            offer.fits_unit = Some(unit.physical_offset == at && unit.size as usize == len);
+        }
+        Ok(Checked { len, is_intact: identify(offer) == Identity::Original })
     }
 
     /// Marks the messages in the first damaged part of `range` as lost, unless a new read finds intact ones.
@@ -255,103 +271,117 @@ impl Repair {
             return Ok(());
         }
         let range = window.start..window.at(window.bytes.len());
-        // The checksum of a piece does not say which of its records is damaged.
-        let is_piece = self.log.damaged.pieces.lock().range(range.clone()).next().is_some();
-        let awaits = || Fault::AwaitsRepair(range.start).reading(&window.file.path);
-        if let Some(error) =
-            window.unreadable.take().or_else(|| is_piece.then(awaits)).filter(|_| !by_operator)
-        {
-            return Err(error);
+        let awaits_repair = || Fault::AwaitsRepair(range.start).reading(&window.file.path);
+        if !by_operator {
+            // A failed read proves nothing about the bytes.
+            if let Some(error) = window.unreadable.take() {
+                return Err(error);
+            }
+            // The checksum of a piece does not say which of its records is damaged.
+            if self.log.damaged.pieces.lock().range(range.clone()).next().is_some() {
+                return Err(awaits_repair());
+            }
         }
-        let owners = self.owners(&range)?;
-        let (bytes, lost) = self.replacement(&window, &owners);
+        let queued = self.queued_messages(&range)?;
+        let Replacement { bytes, lost } = self.replacement(&window, &queued);
         if bytes.is_empty() {
-            return Err(awaits());
+            return Err(awaits_repair());
         }
         self.set_aside(window.start, &window.bytes[..bytes.len()])?;
         self.write(&window, 0, &bytes)?;
-        lost.into_iter().for_each(|(at, place)| self.count_lost(at, place));
+        for (at, place) in lost {
+            self.count_lost(at, place);
+        }
         self.notes.save()
     }
 
     /// Counts and logs a lost message, once.
     pub fn count_lost(&self, at: PhysicalOffset, place: Option<Place<'_>>) {
-        match (self.notes.get().add_lost(at, place), place) {
-            (false, _) => {}
-            (true, Some((topic, queue, offset))) => {
+        if !self.notes.get().add_lost(at, place) {
+            return;
+        }
+        match place {
+            Some((topic, queue, offset)) => {
                 tracing::error!(topic, %queue, %offset, %at, "a damaged message is lost, and consumers skip it")
             }
-            (true, None) => tracing::error!(%at, "a damaged message of an unknown queue is lost"),
+            None => tracing::error!(%at, "a damaged message of an unknown queue is lost"),
         }
     }
 
-    /// The messages whose units point into `range`, by their log offset.
-    fn owners(&self, range: &Range<PhysicalOffset>) -> Result<Owners, StoreError> {
-        let (files, mut owners) = (&self.queues.files, Owners::new());
+    /// The messages whose units point into `range`.
+    fn queued_messages(&self, range: &Range<PhysicalOffset>) -> Result<QueuedMessages, StoreError> {
+        let files = &self.queues.files;
+        let mut messages = QueuedMessages::new();
         for queue in self.queues.all().iter().filter(|queue| queue.physical_end() > range.start) {
             let mut offset = files.first_held(queue, queue.files.lock().first, range.start)?;
-            while let Some(unit) =
-                files.unit_at(queue, offset)?.filter(|unit| unit.physical_offset < range.end)
+            while let Some(unit) = files.unit_at(queue, offset)?
+                && unit.physical_offset < range.end
             {
                 if unit.is_written() && !unit.is_blank() {
-                    owners.insert(unit.physical_offset, (queue.clone(), offset, unit));
+                    let message = QueuedMessage { queue: queue.clone(), offset, unit };
+                    messages.insert(unit.physical_offset, message);
                 }
                 offset = offset.plus(1);
             }
         }
-        Ok(owners)
+        Ok(messages)
     }
 
-    /// The records that replace the start of `window`, and the message of each.
+    /// Encodes the records that replace the start of `window`, as far as [`plan`] allows.
     fn replacement<'a>(
         &'a self,
         window: &'a Window,
-        owners: &'a Owners,
-    ) -> (Vec<u8>, Vec<(PhysicalOffset, Option<Place<'a>>)>) {
-        let (mut records, mut out, mut lost) = (Records::new(&self.log), Vec::new(), Vec::new());
+        queued: &'a QueuedMessages,
+    ) -> Replacement<'a> {
+        let mut records = Records::new(&self.log);
+        let mut replacement = Replacement::default();
+        let data_end = data_len(&window.bytes);
+        // The last message of each queue that lacks its last units, by the end of its record.
         let last_messages: BTreeMap<_, _> = ends::awaited(&self.queues)
             .filter(|end| end.physical_end <= window.at(window.bytes.len()))
             .map(|end| (end.physical_end, end.last()))
             .collect();
-        while let rest @ [_, ..] = &window.bytes[out.len()..] {
-            let at = window.at(out.len());
-            let room = (window.file.end().since(at) as usize).saturating_sub(BLANK_HEAD_LEN);
-            let (sum, owner) = (records.sum(at), owners.get(&at));
-            let start = owners.range(at.plus(1)..).next().map(|(start, _)| start);
-            let end = last_messages.range(at.plus(1)..).next().map(|(end, _)| end);
-            let next = start.into_iter().chain(end).min().map(|next| next.since(at) as usize);
-            let ends_file = rest.len() > room
-                && owner.is_none()
-                && next.is_none()
-                && data_len(rest) <= BLANK_HEAD_LEN;
-            if rest.len() >= BLANK_HEAD_LEN
-                && (room < MIN_LOST_LEN || sum.map_or(ends_file, Sum::is_blank))
-            {
-                out.extend(window.blank(out.len()));
-                out.resize(window.bytes.len(), 0);
-                break;
-            }
-            // The head of a record is credible if the damage is in its body.
-            let decoded = Record::decode(rest)
-                .ok()
-                .filter(|record| record.physical_offset == at && record.check_body().is_err());
-            let unknown = next.unwrap_or(rest.len().min(room));
-            let len = (sum.map(|sum| sum.len as usize))
-                .or(decoded.as_ref().map(Record::encoded_len))
-                .or(owner.map(|(_, _, unit)| unit.size as usize))
-                .unwrap_or(if unknown > 2 * LONGEST_UNKNOWN { LONGEST_UNKNOWN } else { unknown });
-            let place = owner
-                .map(|(queue, offset, _)| (queue.topic().as_str(), queue.id(), *offset))
-                .or_else(|| last_messages.get(&at.plus(len as i64)).copied())
-                .or_else(|| decoded?.place());
-            let Some(record) = (len <= rest.len()).then(|| lost::encode(at, len, place)).flatten()
-            else {
-                break;
+        loop {
+            let position = replacement.bytes.len();
+            let at = window.at(position);
+            let damaged = &window.bytes[position..];
+            let message = queued.get(&at);
+            let head = Record::decode(damaged).ok();
+            let head = head.filter(|head| head.physical_offset == at && head.check_body().is_err());
+            let next_start = queued.range(at.plus(1)..).next().map(|(start, _)| start);
+            let next_end = last_messages.range(at.plus(1)..).next().map(|(end, _)| end);
+            let next_boundary = next_start.into_iter().chain(next_end).min();
+            let ruin = Ruin {
+                damaged_len: damaged.len(),
+                room: (window.file.end().since(at) as usize).saturating_sub(BLANK_HEAD_LEN),
+                has_data: data_end > position + BLANK_HEAD_LEN,
+                len_by_checksum: records.sum(at).map(|sum| sum.len as usize),
+                len_by_head: head.as_ref().map(Record::encoded_len),
+                len_by_unit: message.map(|message| message.unit.size as usize),
+                next_boundary: next_boundary.map(|next| next.since(at) as usize),
             };
-            out.extend(record);
-            lost.push((at, place));
+            let len = match plan(ruin) {
+                Overwrite::Nothing => return replacement,
+                Overwrite::Blank => {
+                    replacement.bytes.extend(window.blank(position));
+                    replacement.bytes.resize(window.bytes.len(), 0);
+                    return replacement;
+                }
+                Overwrite::Lost(len) => len,
+            };
+            assert!(len <= damaged.len(), "a lost record must stay in the damaged range");
+            let place = match (message, last_messages.get(&at.plus(len as i64))) {
+                (Some(QueuedMessage { queue, offset, .. }), _) => {
+                    Some((queue.topic().as_str(), queue.id(), *offset))
+                }
+                (None, Some(last)) => Some(*last),
+                (None, None) => head.and_then(|head| head.place()),
+            };
+            // The length can be too short for a record with this topic.
+            let Some(record) = lost::encode(at, len, place) else { return replacement };
+            replacement.bytes.extend(record);
+            replacement.lost.push((at, place));
         }
-        (out, lost)
     }
 
     /// Keeps `bytes` in the folder `damaged`, unless they are all zeros.
@@ -359,13 +389,12 @@ impl Repair {
         if data_len(bytes) == 0 {
             return Ok(());
         }
-        let (dir, name) =
-            (self.root.join(DAMAGED_DIR), layout::offset_file_name(at.0.unsigned_abs()));
+        let dir = self.root.join(DAMAGED_DIR);
+        let name = layout::offset_file_name(at.0.unsigned_abs());
         let path = dir.join(format!("{name}-{:08x}", crc32fast::hash(bytes)));
         create_dir_durably(&*self.disk, &dir).or_io("create", &dir)?;
-        self.disk
-            .replace(&path, &self.root.join(format!("{DAMAGED_DIR}{UNFINISHED}")), bytes)
-            .or_io("write", &path)
+        let scratch = self.root.join(format!("{DAMAGED_DIR}{UNFINISHED}"));
+        self.disk.replace(&path, &scratch, bytes).or_io("write", &path)
     }
 
     /// Writes `bytes` at `position` of the window, durably, and lets readers see them.
@@ -374,7 +403,8 @@ impl Repair {
             position + bytes.len() <= window.bytes.len(),
             "a repair must stay in the damaged range"
         );
-        let (Segment { file, path, .. }, at) = (&*window.file, window.at(position));
+        let Segment { file, path, .. } = &*window.file;
+        let at = window.at(position);
         let modified = file.modified().or_io("look at", path)?;
         file.write_at(&mut [IoSlice::new(bytes)], window.file.position(at)).or_io("write", path)?;
         if let Err(error) = file.sync_data().or_io("flush", path) {
@@ -392,11 +422,8 @@ impl Repair {
         self.log.segments.remap(&window.file, file.clone())?;
         self.log.damaged.remove(at..window.at(position + bytes.len()));
         // Replication waits at damaged bytes.
-        [FlushMode::Async, FlushMode::Sync]
-            .into_iter()
-            .for_each(|mode| self.log.notify_growth(mode));
+        self.log.notify_growth(FlushMode::Async);
+        self.log.notify_growth(FlushMode::Sync);
         Ok(())
     }
 }
-
-type Owners = BTreeMap<PhysicalOffset, (Arc<Queue>, QueueOffset, Unit)>;

@@ -44,14 +44,18 @@ pub struct Scrub<'a> {
     pub goes_on: &'a dyn Fn(i64) -> bool,
 }
 
-/// The units that each queue should have, by `Queue::uid`.
-type Expected = BTreeMap<u64, (Arc<Queue>, Vec<(QueueOffset, Unit)>)>;
+/// The units that a queue should have according to the log.
+struct ExpectedUnits {
+    queue: Arc<Queue>,
+    units: Vec<(QueueOffset, Unit)>,
+}
 
 impl Scrub<'_> {
     /// Checks about `len` bytes. Returns the rest of the pass, and the number of bytes.
     pub fn step(&self, mut pass: Pass, len: i64) -> Result<(Pass, i64), StoreError> {
         if pass.at < pass.end {
-            return self.check_log(pass, len).map(|rest| (rest, rest.at.since(pass.at).max(0)));
+            let rest = self.check_log(pass, len)?;
+            return Ok((rest, rest.at.since(pass.at).max(0)));
         }
         let mut done = 0;
         while done < len
@@ -70,12 +74,9 @@ impl Scrub<'_> {
         check: LinkCheck,
         end: PhysicalOffset,
     ) -> Result<Option<(i64, LinkCheck)>, StoreError> {
-        let file = self.index.and_then(|index| index.file_from(number));
-        let Some((index, file)) =
-            self.index.zip(file.filter(|file| file.header().begin_offset < end))
-        else {
-            return Ok(None);
-        };
+        let Some(index) = self.index else { return Ok(None) };
+        let file = index.file_from(number).filter(|file| file.header().begin_offset < end);
+        let Some(file) = file else { return Ok(None) };
         let mut check = if file.number() == number { check } else { LinkCheck::default() };
         match check.step(&file).or_io("read", file.path()) {
             Ok(None) => Ok(Some((file.number(), check))),
@@ -88,52 +89,59 @@ impl Scrub<'_> {
     /// Checks about `len` bytes in one file of the log.
     fn check_log(&self, mut pass: Pass, len: i64) -> Result<Pass, StoreError> {
         let Repair { log, queues, .. } = self.repair;
-        (pass.at, pass.end) = (pass.at.max(log.min()), pass.end.min(self.dispatch.progress.to()));
+        pass.at = pass.at.max(log.min());
+        pass.end = pass.end.min(self.dispatch.progress.to());
         let Some(file) = log.segments.find(pass.at) else {
             return Ok(Pass { at: pass.end, ..pass });
         };
-        let (mut sums, mut expected, mut unindexed) = (Records::new(log), Expected::new(), None);
+        let mut sums = Records::new(log);
+        // By `Queue::uid`.
+        let mut expected = BTreeMap::<u64, ExpectedUnits>::new();
+        let mut unindexed = None;
         let limit = pass.at.plus(len).min(pass.end).min(file.end());
         let index = self.index.filter(|index| !index.is_behind());
-        let end = Scan::new(log, limit, true).at_damage(AtDamage::Search).run(
-            pass.at,
-            &mut |scanned| {
-                let (at, record) = (scanned.offset, &scanned.record);
-                pass.lacks_sums |= sums.sum(at).is_none();
-                if record.is_lost() {
-                    self.repair.count_lost(at, record.place());
-                } else if !queues.deleted_topics.covers(record.topic, at) {
-                    if let Some((topic, id, offset)) = record.place()
-                        && let Some(queue) = queues
-                            .find(topic, id)
-                            .filter(|queue| (0..queue.max().0).contains(&offset.0))
-                    {
-                        expected
-                            .entry(queue.uid())
-                            .or_insert((queue, Vec::new()))
-                            .1
-                            .push((offset, unit_of(self.config, &scanned)));
-                    }
-                    if unindexed.is_none()
-                        && let Some(index) = index
-                        && !index.finds(&keys_of(&scanned))?
-                    {
-                        unindexed = Some(at);
-                    }
-                }
-                Ok(true)
-            },
-        )?;
-        expected.values().try_for_each(|(queue, units)| self.check_units(queue, units))?;
+        let mut scan = Scan::new(log, limit, true).at_damage(AtDamage::Search);
+        let end = scan.run(pass.at, &mut |scanned| {
+            let at = scanned.offset;
+            let record = &scanned.record;
+            pass.lacks_sums |= sums.sum(at).is_none();
+            if record.is_lost() {
+                self.repair.count_lost(at, record.place());
+                return Ok(true);
+            }
+            if queues.deleted_topics.covers(record.topic, at) {
+                return Ok(true);
+            }
+            if let Some((topic, id, offset)) = record.place()
+                && let Some(queue) = queues.find(topic, id)
+                && (0..queue.max().0).contains(&offset.0)
+            {
+                let uid = queue.uid();
+                let of_queue =
+                    expected.entry(uid).or_insert(ExpectedUnits { queue, units: Vec::new() });
+                of_queue.units.push((offset, unit_of(self.config, &scanned)));
+            }
+            if unindexed.is_none()
+                && let Some(index) = index
+                && !index.finds(&keys_of(&scanned))?
+            {
+                unindexed = Some(at);
+            }
+            Ok(true)
+        })?;
+        for ExpectedUnits { queue, units } in expected.values() {
+            self.check_units(queue, units)?;
+        }
         if let Some((index, at)) = index.zip(unindexed) {
             self.rebuild_index(index, at)?;
         }
         pass.at = end.at.max(limit);
-        if pass.at >= file.end().min(pass.end)
-            && std::mem::take(&mut pass.lacks_sums)
-            && let Err(error) = self.complete_sums(file.base, pass.at.min(log.kept_to()))
-        {
-            tracing::warn!(%error, "missing checksums are left to the next pass");
+        let is_file_checked = pass.at >= file.end().min(pass.end);
+        if is_file_checked && pass.lacks_sums {
+            pass.lacks_sums = false;
+            if let Err(error) = self.complete_sums(file.base, pass.at.min(log.kept_to())) {
+                tracing::warn!(%error, "missing checksums are left to the next pass");
+            }
         }
         Ok(pass)
     }
@@ -147,7 +155,7 @@ impl Scrub<'_> {
         let read = |first: QueueOffset, len: usize| {
             queues.files.read_damaged(queue, first..first.plus(len as i64))
         };
-        for run in expected.chunk_by(|a, b| a.0.plus(1) == b.0) {
+        for run in expected.chunk_by(|(earlier, _), (later, _)| earlier.plus(1) == *later) {
             let (first, unit) = run[0];
             // Without a checksum, the offset in the record proves nothing.
             if first < queue.min() && UnitReader::new(log, queue).has_sum_of(first, &unit) {
@@ -160,11 +168,9 @@ impl Scrub<'_> {
                 // The rebuild of a neighbour may have mended the unit.
                 let found = read(offset, 1)?[0];
                 // A topic that was created again has two records for this offset.
+                let mut reader = UnitReader::new(log, queue);
                 let is_other = found.physical_offset != expected.physical_offset
-                    && matches!(
-                        UnitReader::new(log, queue).follow(offset, &found),
-                        Target::Message(_)
-                    );
+                    && matches!(reader.follow(offset, &found), Target::Message(_));
                 if !is_other && !is_as_good(queue.topic(), &found, &expected) {
                     Rebuild { config: self.config, log, queues, queue, goes_on: self.goes_on }
                         .around(offset)?;
@@ -191,21 +197,18 @@ impl Scrub<'_> {
         let log = &self.repair.log;
         tracing::warn!(file = %base, "checksums are missing or damaged, and are computed from the commit log");
         log.segments.checksums.rewrite(base, || {
-            let (mut known, mut entries) = (Records::new(log), Vec::new());
-            Scan::new(log, end, true).at_damage(AtDamage::Search).run_noting(
-                base,
-                &mut |item| {
-                    let (at, sum) = match item {
-                        ScanItem::Record(record) => (
-                            record.offset,
-                            known.sum(record.offset).or_else(|| Some(Sum::of(record.bytes))),
-                        ),
-                        ScanItem::Damage(damage) => (damage.at, known.sum(damage.at)),
-                    };
-                    entries.extend(sum.map(|sum| sum.encode(at.since(base) as u32)));
-                    Ok((self.goes_on)(at.since(base)))
-                },
-            )?;
+            let mut known = Records::new(log);
+            let mut entries = Vec::new();
+            let mut scan = Scan::new(log, end, true).at_damage(AtDamage::Search);
+            scan.run_noting(base, &mut |item| {
+                let (at, bytes) = match item {
+                    ScanItem::Record(record) => (record.offset, Some(record.bytes)),
+                    ScanItem::Damage(damage) => (damage.at, None),
+                };
+                let sum = known.sum(at).or_else(|| bytes.map(Sum::of));
+                entries.extend(sum.map(|sum| sum.encode(at.since(base) as u32)));
+                Ok((self.goes_on)(at.since(base)))
+            })?;
             Ok(entries)
         })
     }

@@ -29,11 +29,17 @@ pub struct Rebuild<'a> {
     pub goes_on: &'a dyn Fn(i64) -> bool,
 }
 
+/// What a search in the log has found for some offsets of a queue.
+struct FoundUnits {
+    /// For each offset, the unit of its record.
+    units: Vec<Option<Unit>>,
+    /// The first damage in the log, where the missing records may be.
+    damage: Option<PhysicalOffset>,
+}
+
 /// The unit that dispatch writes for a record.
-pub fn unit_of(
-    config: &StoreConfig,
-    ScannedRecord { offset, len, record, .. }: &ScannedRecord<'_>,
-) -> Unit {
+pub fn unit_of(config: &StoreConfig, scanned: &ScannedRecord<'_>) -> Unit {
+    let ScannedRecord { offset, len, record, .. } = scanned;
     Unit { physical_offset: *offset, size: *len as i32, tags_code: tags_code_of(config, record) }
 }
 
@@ -41,18 +47,21 @@ impl Rebuild<'_> {
     /// Rebuilds the unit at `offset` and its damaged neighbours. Returns the offset of damage in the log if
     /// the record of a unit may be there.
     pub fn around(&self, offset: QueueOffset) -> Result<Option<PhysicalOffset>, StoreError> {
-        let (queue, files) = (self.queue, &self.queues.files);
+        let queue = self.queue;
+        let files = &self.queues.files;
         let held = queue.min()..queue.max();
         if !held.contains(&offset) {
             return Ok(None);
         }
-        let (before, after) = (self.fitting(offset, -1, &held)?, self.fitting(offset, 1, &held)?);
+        let before = self.fitting(offset, -1, &held)?;
+        let after = self.fitting(offset, 1, &held)?;
         let first = before.map_or(held.start, |(at, _)| at.plus(1)).max(offset.plus(-REACH));
         let end = after.map_or(held.end, |(at, _)| at).min(offset.plus(REACH));
         let from = before.map_or(self.log.min(), |(_, unit)| unit.end());
         let limit = after.map_or(self.log.readable_end(), |(_, unit)| unit.physical_offset);
         let old = files.read_damaged(queue, first..end)?;
-        let (found, damage) = self.search(first..end, from..limit, before.is_some())?;
+        let FoundUnits { units: found, damage } =
+            self.search(first..end, from..limit, before.is_some())?;
         let choose = |(old, found): (&Unit, &Option<Unit>)| match found {
             Some(found) if !is_as_good(queue.topic(), old, found) => *found,
             None if damage.is_none() => Unit::BLANK,
@@ -61,10 +70,12 @@ impl Rebuild<'_> {
         let new: Vec<Unit> = old.iter().zip(&found).map(choose).collect();
         let changed = old.iter().zip(&new).filter(|(old, new)| old != new).count();
         let missing = found.iter().filter(|found| found.is_none()).count();
+        let position = offset.since(first) as usize;
         if changed == 0 {
             // The reader may have met a page that was unreadable for a while.
-            let file = self.log.segments.find(old[offset.since(first) as usize].physical_offset);
-            file.map_or(Ok(()), |file| self.log.segments.remap(&file, file.file.clone()))?;
+            if let Some(file) = self.log.segments.find(old[position].physical_offset) {
+                self.log.segments.remap(&file, file.file.clone())?;
+            }
         } else if files.rewrite(queue, first, &old, &new)? {
             tracing::error!(topic = %queue.topic(), queue = %queue.id(), from = %first, to = %end, changed, missing, "damaged entries of a consume queue are rebuilt from the commit log");
             self.queues.count_rebuilt(changed as u64);
@@ -73,7 +84,7 @@ impl Rebuild<'_> {
                 files.correct_min(queue, self.log.min())?;
             }
         }
-        Ok(damage.filter(|_| found[offset.since(first) as usize].is_none()))
+        Ok(damage.filter(|_| found[position].is_none()))
     }
 
     /// A fitting unit near `offset` in the given `direction`, searched in growing steps.
@@ -84,9 +95,8 @@ impl Rebuild<'_> {
         held: &Range<QueueOffset>,
     ) -> Result<Option<(QueueOffset, Unit)>, StoreError> {
         let mut reader = UnitReader::new(self.log, self.queue);
-        for at in
-            (0..62).map(|power| offset.plus(direction << power)).take_while(|at| held.contains(at))
-        {
+        let candidates = (0..62).map(|power| offset.plus(direction << power));
+        for at in candidates.take_while(|at| held.contains(at)) {
             let unit = self.queues.files.read_damaged(self.queue, at..at.plus(1))?[0];
             if matches!(reader.follow(at, &unit), Target::Message(_)) {
                 return Ok(Some((at, unit)));
@@ -102,10 +112,12 @@ impl Rebuild<'_> {
         offsets: Range<QueueOffset>,
         part: Range<PhysicalOffset>,
         is_current: bool,
-    ) -> Result<(Vec<Option<Unit>>, Option<PhysicalOffset>), StoreError> {
-        let (queue, mut found) =
-            (self.queue, vec![None; offsets.end.since(offsets.start) as usize]);
-        let (mut damage, mut is_done, newest) = (None, false, queue.physical_end());
+    ) -> Result<FoundUnits, StoreError> {
+        let queue = self.queue;
+        let mut found = vec![None; offsets.end.since(offsets.start) as usize];
+        let mut damage = None;
+        let mut is_done = false;
+        let newest = queue.physical_end();
         let mut scan = Scan::new(self.log, part.end, true).at_damage(AtDamage::Search);
         let end = scan.run_noting(part.start, &mut |item| {
             let scanned = match item {
@@ -116,7 +128,8 @@ impl Rebuild<'_> {
                 }
             };
             if let Some((topic, id, offset)) = scanned.record.place()
-                && (topic, id) == (queue.topic().as_str(), queue.id())
+                && topic == queue.topic().as_str()
+                && id == queue.id()
                 && !self.queues.deleted_topics.covers(topic, scanned.offset)
                 && offsets.contains(&offset)
             {
@@ -129,6 +142,6 @@ impl Rebuild<'_> {
         if !is_done && end.at < part.end {
             return Err(Fault::Rebuilding.reading(self.queues.files.root()));
         }
-        Ok((found, damage))
+        Ok(FoundUnits { units: found, damage })
     }
 }
