@@ -83,9 +83,9 @@ fn group_on_broker(broker: &Broker, group: GroupName, topics: Vec<TopicName>) ->
     let consumers = &broker.consumers;
     let mut limits = Vec::new();
     for topic in &topics {
-        limits.extend(report(broker, (OwnerKind::Topic, topic), Rate::RECEIVING));
+        limits.extend(report(broker, OwnerKind::Topic, topic, Rate::RECEIVING));
     }
-    limits.extend(report(broker, (OwnerKind::Group, &group), Rate::RECEIVING));
+    limits.extend(report(broker, OwnerKind::Group, &group, Rate::RECEIVING));
     let mut losses = broker.offsets.losses.of_group(&group);
     for (topic, _, loss) in &mut losses {
         loss.acknowledged |= loss.cause == LossCause::Expired && consumers.has_left(&group, topic);
@@ -179,13 +179,14 @@ fn find_message_in_listener(broker: &Broker, group: &str, topic: &str, queue: &m
 
 /// Whether a limit for receiving was reached in the last minute that applies to the members of `group`.
 fn is_limited(broker: &Broker, group: &str, topic: &str) -> bool {
-    let is_reached =
-        |owner| report(broker, owner, Rate::RECEIVING).iter().any(|limit| limit.reached);
+    let is_reached = |kind, name: &str| {
+        report(broker, kind, name, Rate::RECEIVING).iter().any(|limit| limit.reached)
+    };
     let members = broker.consumers.members(group);
     let mut accounts = members.iter().filter_map(|member| member.access_key.as_deref());
-    is_reached((OwnerKind::Group, group))
-        || is_reached((OwnerKind::Topic, topic))
-        || accounts.any(|account| is_reached((OwnerKind::Account, account)))
+    is_reached(OwnerKind::Group, group)
+        || is_reached(OwnerKind::Topic, topic)
+        || accounts.any(|account| is_reached(OwnerKind::Account, account))
 }
 
 /// See [`ConsumedTopic::wants_none`]. False in doubt, and for a lag that is too long to look at.

@@ -9,9 +9,7 @@ use crate::engine::util::monitor::Metrics;
 
 pub fn limits(broker: &Broker, metrics: &mut Metrics) {
     let all = Vec::from_iter(
-        all_policies(broker)
-            .keys()
-            .flat_map(|own| report(broker, (own.kind, &own.name), Rate::ALL)),
+        all_policies(broker).keys().flat_map(|own| report(broker, own.kind, &own.name, Rate::ALL)),
     );
     let labels = |own: &Limit| {
         vec![

@@ -142,7 +142,7 @@ fn run(
     let began = Instant::now();
     let pulled = |next| LastPull { connection: connection.id(), time: began, next };
     let note_no_read = || note_pull(broker, &header, pulled(header.queue_offset), None);
-    let meter = for_pulling(broker, (&topic_config, &group), account_of(broker, frame).as_deref());
+    let meter = for_pulling(broker, &topic_config, &group, account_of(broker, frame).as_deref());
     if meter.has_limits()
         && header.queue_offset < broker.store.max_offset(topic, queue)
         && let Some(debt) = meter.pause()

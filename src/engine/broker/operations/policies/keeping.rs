@@ -20,6 +20,13 @@ use crate::engine::store::Store;
 /// All pairs of a topic and a marked group whose unread messages in that topic are kept.
 pub type Kept = BTreeSet<(TopicName, GroupName)>;
 
+/// The messages of a topic that a group has not finished.
+pub struct Backlog {
+    /// The log offset of the oldest one.
+    pub oldest: PhysicalOffset,
+    pub messages: i64,
+}
+
 /// A shorter time says too little about the growth of the log.
 const SHORTEST_SAMPLE_MS: i64 = 10_000;
 
@@ -36,14 +43,9 @@ pub fn kept_topics(broker: &Broker) -> Kept {
         if topics.is_empty() {
             topics = broker.offsets.topics_of(group);
             topics.extend(broker.marks.consumed(group));
-            topics.extend(
-                broker
-                    .consumers
-                    .connections(group)
-                    .iter()
-                    .flat_map(|online| online.shared_topics())
-                    .cloned(),
-            );
+            if let Some(online) = broker.consumers.connections(group) {
+                topics.extend(online.shared_topics().cloned());
+            }
         }
         topics.push(TopicName::from(&*retry_topic(group)));
         kept.extend(topics.into_iter().map(|topic| (topic, group.clone())));
@@ -75,19 +77,26 @@ pub fn kept_offsets(broker: &Broker, place: GroupQueue<'_>) -> Range<QueueOffset
     kept
 }
 
-/// The log offset of the oldest message of `topic` that `group` has not finished, and the number of all.
-/// A message that cannot be looked up counts as the first one of the log. Blocks.
-pub fn unread(broker: &Broker, topic: &str, group: &str) -> Option<(PhysicalOffset, i64)> {
+/// What `group` has not finished of `topic`; `None` if that is nothing. A message that cannot be looked
+/// up counts as the first one of the log. Blocks.
+pub fn backlog(broker: &Broker, topic: &str, group: &str) -> Option<Backlog> {
     let store = &broker.store;
     let in_queues = store.queue_ids(topic).into_iter().filter_map(|queue| {
-        let waiting =
-            Some(kept_offsets(broker, (group, topic, queue))).filter(|own| !own.is_empty())?;
-        let first =
-            store.units(topic, queue, waiting.start, 1).ok().and_then(|mut units| units.pop());
-        let at = first.map(|unit| unit.physical_offset).unwrap_or_default();
-        Some((at.max(store.min_physical_offset()), waiting.end.since(waiting.start)))
+        let waiting = kept_offsets(broker, (group, topic, queue));
+        if waiting.is_empty() {
+            return None;
+        }
+        let log_start = store.min_physical_offset();
+        let oldest = match store.units(topic, queue, waiting.start, 1).as_deref() {
+            Ok([.., unit]) => unit.physical_offset.max(log_start),
+            Ok([]) | Err(_) => log_start,
+        };
+        Some(Backlog { oldest, messages: waiting.end.since(waiting.start) })
     });
-    in_queues.reduce(|all, own| (all.0.min(own.0), all.1 + own.1))
+    in_queues.reduce(|all, one| Backlog {
+        oldest: all.oldest.min(one.oldest),
+        messages: all.messages + one.messages,
+    })
 }
 
 /// Whether the log before `end` must stay. Blocks.
@@ -96,26 +105,30 @@ pub fn holds_log(broker: &Broker, end: PhysicalOffset) -> bool {
         mark_notes::follow(broker);
     }
     let holds = |(topic, group): &(TopicName, GroupName)| {
-        unread(broker, topic, group).is_some_and(|(at, _)| at < end)
+        backlog(broker, topic, group).is_some_and(|backlog| backlog.oldest < end)
     };
-    let gives_up =
-        broker.live_config.added().delete_unread_when_disk_full && broker.store.is_short_of_room();
-    !gives_up && (marks_are_lost(broker) || kept_topics(broker).iter().any(holds))
+    if broker.live_config.added().delete_unread_when_disk_full && broker.store.is_short_of_room() {
+        return false;
+    }
+    marks_are_lost(broker) || kept_topics(broker).iter().any(holds)
 }
 
 /// What `group` keeps of `topic`. Blocks.
 pub fn hold(broker: &Broker, topic: &TopicName, group: &str) -> Option<Hold> {
-    let ((from, messages), store) = (unread(broker, topic, group)?, &*broker.store);
-    let stored = store
-        .record_at(from, None)
-        .ok()
-        .flatten()
-        .and_then(|bytes| Some(Record::decode(&bytes).ok()?.store_timestamp));
+    let store = &*broker.store;
+    let Backlog { oldest, messages } = backlog(broker, topic, group)?;
+    let record = store.record_at(oldest, None).ok().flatten();
+    let stored = record.and_then(|bytes| Some(Record::decode(&bytes).ok()?.store_timestamp));
     let age_ms = stored.map_or(0, |stored| store.now().since(stored).max(0));
-    let log_bytes = store.max_physical_offset().since(from);
-    let left_ms = room_after(store, from, broker.live_config.added().delete_unread_when_disk_full)
-        .filter(|room| *room == 0 || age_ms >= SHORTEST_SAMPLE_MS)
-        .map(|room| (room as f64 / log_bytes.max(1) as f64 * age_ms as f64) as i64);
+    let log_bytes = store.max_physical_offset().since(oldest);
+    let deletes = broker.live_config.added().delete_unread_when_disk_full;
+    let left_ms = match room_after(store, oldest, deletes) {
+        Some(0) => Some(0),
+        Some(room) if age_ms >= SHORTEST_SAMPLE_MS => {
+            Some((room as f64 / log_bytes.max(1) as f64 * age_ms as f64) as i64)
+        }
+        Some(_) | None => None,
+    };
     Some(Hold { topic: topic.clone(), messages, log_bytes, age_ms, left_ms })
 }
 

@@ -46,20 +46,17 @@ pub fn for_sending(
 /// Like [`for_receiving`], without any lookup if there can be no limit.
 pub fn for_pulling(
     broker: &Broker,
-    (topic, group): (&TopicConfig, &SubscriptionGroupConfig),
+    topic: &TopicConfig,
+    group: &SubscriptionGroupConfig,
     account: Option<&str>,
 ) -> Meter {
     if account.is_none() && !has_policy(&topic.attributes) && !has_policy(&group.attributes) {
         return Meter::default();
     }
-    for_receiving(broker, (&topic.topic_name, &group.group_name), account)
+    for_receiving(broker, &topic.topic_name, &group.group_name, account)
 }
 
-pub fn for_receiving(
-    broker: &Broker,
-    (topic, group): (&str, &str),
-    account: Option<&str>,
-) -> Meter {
+pub fn for_receiving(broker: &Broker, topic: &str, group: &str, account: Option<&str>) -> Meter {
     meter(broker, &[(OwnerKind::Topic, topic), (OwnerKind::Group, group)], account, Rate::RECEIVING)
 }
 
@@ -70,9 +67,9 @@ fn meter(
     rates: [Rate; 2],
 ) -> Meter {
     let mut meter = Meter::default();
-    for (kind, name) in owners.iter().copied().chain(account.map(|name| (OwnerKind::Account, name)))
-    {
-        for (rate, limit) in limits_of(broker, (kind, name), rates) {
+    let account = account.map(|name| (OwnerKind::Account, name));
+    for (kind, name) in owners.iter().copied().chain(account) {
+        for (rate, limit) in limits_of(broker, kind, name, rates) {
             broker.limiters.add_to(&mut meter, (kind.named(name), rate), limit);
         }
     }
@@ -87,7 +84,8 @@ pub fn attribute_of_account(attribute: &str, account: &str) -> String {
 /// Those of `rates` that an owner has a limit for.
 fn limits_of<const N: usize>(
     broker: &Broker,
-    (kind, name): (OwnerKind, &str),
+    kind: OwnerKind,
+    name: &str,
     rates: [Rate; N],
 ) -> impl Iterator<Item = (Rate, u64)> + use<N> {
     let read = |attributes: &Attributes| {
@@ -110,18 +108,19 @@ fn limits_of<const N: usize>(
 /// The state of the limits that an owner has for `rates`.
 pub fn report<const N: usize>(
     broker: &Broker,
-    (kind, name): (OwnerKind, &str),
+    kind: OwnerKind,
+    name: &str,
     rates: [Rate; N],
 ) -> Vec<Limit> {
-    limits_of(broker, (kind, name), rates)
+    limits_of(broker, kind, name, rates)
         .map(|(rate, limit)| broker.limiters.report((kind.named(name), rate), limit))
         .collect()
 }
 
 pub fn forget_removed(broker: &Broker) {
-    broker.limiters.retain(|owner, rate| {
-        limits_of(broker, (owner.kind, &owner.name), [rate]).next().is_some()
-    });
+    broker
+        .limiters
+        .retain(|owner, rate| limits_of(broker, owner.kind, &owner.name, [rate]).next().is_some());
 }
 
 pub fn all_policies(broker: &Broker) -> BTreeMap<Owner, Attributes> {
@@ -132,11 +131,11 @@ pub fn all_policies(broker: &Broker) -> BTreeMap<Owner, Attributes> {
     for group in broker.groups.table().select(|group| has_policy(&group.attributes)) {
         all.insert(OwnerKind::Group.named(&group.group_name), policies_in(&group.attributes));
     }
-    for (name, value) in all.remove(&OwnerKind::Group.named(ACCOUNT_LIMITS)).into_iter().flatten() {
+    let of_accounts = all.remove(&OwnerKind::Group.named(ACCOUNT_LIMITS));
+    for (name, value) in of_accounts.into_iter().flatten() {
         if let Some((attribute, account)) = name.split_once(' ') {
-            all.entry(OwnerKind::Account.named(account))
-                .or_default()
-                .insert(attribute.to_owned(), value);
+            let of_account = all.entry(OwnerKind::Account.named(account)).or_default();
+            of_account.insert(attribute.to_owned(), value);
         }
     }
     all

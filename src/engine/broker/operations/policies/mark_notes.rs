@@ -106,7 +106,8 @@ fn current_marks(broker: &Broker, noted: &MarkList) -> MarkList {
 fn restore_lost(broker: &Broker, noted: &MarkList) {
     for (name, NotedMark { mark, .. }) in noted.iter().filter(|(_, own)| own.is_lost) {
         broker.groups.table().change(|groups| {
-            let group = groups.entry(name.clone()).or_insert_with(|| Arc::new(SubscriptionGroupConfig::new(name.clone())));
+            let new_group = || Arc::new(SubscriptionGroupConfig::new(name.clone()));
+            let group = groups.entry(name.clone()).or_insert_with(new_group);
             if group.attributes.contains_key(KEEP_UNREAD) {
                 return false;
             }

@@ -132,7 +132,7 @@ pub fn survey(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
         let covered = topics.filter(|topic| broker.topics.get(topic).is_some()).cloned().collect();
         let holds = own.filter_map(|(topic, group)| hold(broker, topic, group)).collect();
         Ok(PoliciesOnBroker {
-            limits: report(broker, (owner.kind, &owner.name), Rate::ALL),
+            limits: report(broker, owner.kind, &owner.name, Rate::ALL),
             holds,
             covered: Some(covered),
             owner,

@@ -12,6 +12,7 @@ use crate::engine::broker::operations::retry::{bury, put_again};
 use crate::engine::broker::parts::appends::NotPut;
 use crate::engine::broker::parts::pop::Progress;
 use crate::engine::broker::parts::pop::cursor::Cursor;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{ClientId, QueueId, QueueOffset, retry_topic};
 use crate::engine::util::clock::TimestampMs;
@@ -37,10 +38,9 @@ pub fn first_awaited(
         let stored = broker.store.min_offset(topic, queue)..end;
         let awaited =
             |cursor: &Cursor| cursor.in_flight_in(stored).next().map(|(offset, _)| offset);
-        first = progress
-            .inspect(&broker.offsets, queue, awaited)
-            .flatten()
-            .map_or(first, |own| own.min(first));
+        if let Some(offset) = progress.inspect(&broker.offsets, queue, awaited).flatten() {
+            first = first.min(offset);
+        }
     }
     first
 }
@@ -65,36 +65,39 @@ fn move_abandoned(
     };
     for (offset, open) in progress.inspect(&broker.offsets, queue, abandoned).unwrap_or_default() {
         let unit = broker.store.units(topic, queue, offset, 1).map_err(|_| NotPut::Unknown)?.pop();
-        let record = unit
-            .map(|unit| broker.store.record_of(&unit))
-            .transpose()
-            .map_err(|_| NotPut::Unknown)?;
-        // The ledger counts a message that is damaged.
-        if let Some(record) = record.flatten() {
-            // The copy counts one further attempt.
-            let message =
-                Message { queue, offset, record, earlier_deliveries: open.deliveries - 1 };
-            let record = message.counted_record();
-            if open.deliveries > settings.retry_max_times {
-                bury(broker, &settings, &record)?;
-            } else {
-                let retries = broker.announcer().create(
-                    &retry_topic(group),
-                    settings.retry_queue_nums.max(1),
-                    0,
-                );
-                let retries = retries.ok_or(NotPut::Unknown)?;
-                let record = Record::decode(&record).map_err(|_| NotPut::Unknown)?;
-                put_again(broker, &record, (&retries.topic_name, QueueId(0)), 0)?
-                    .first_blocking()?;
+        let record = match unit {
+            Some(unit) => broker.store.record_of(&unit).map_err(|_| NotPut::Unknown)?,
+            None => None,
+        };
+        match record {
+            Some(record) => {
+                // The copy counts one further attempt.
+                let earlier_deliveries = open.deliveries - 1;
+                let message = Message { queue, offset, record, earlier_deliveries };
+                match open.deliveries > settings.retry_max_times {
+                    true => bury(broker, &settings, &message.counted_record())?,
+                    false => put_in_retry_topic(broker, &settings, &message.counted_record())?,
+                }
             }
-        } else {
-            broker.bookkeeper().count_damaged((group, topic, queue), offset);
+            None => broker.bookkeeper().count_damaged((group, topic, queue), offset),
         }
         // If a member has just taken the message, it stays open, and arrives twice.
         progress.update(&broker.offsets, queue, |cursor| {
             cursor.close_unless_taken(offset, open.popped)
         });
     }
+    Ok(())
+}
+
+fn put_in_retry_topic(
+    broker: &Broker,
+    group: &SubscriptionGroupConfig,
+    record: &[u8],
+) -> Result<(), NotPut> {
+    let name = retry_topic(&group.group_name);
+    let queues = group.retry_queue_nums.max(1);
+    let topic = broker.announcer().create(&name, queues, 0).ok_or(NotPut::Unknown)?;
+    let record = Record::decode(record).map_err(|_| NotPut::Unknown)?;
+    put_again(broker, &record, (&topic.topic_name, QueueId(0)), 0)?.first_blocking()?;
     Ok(())
 }

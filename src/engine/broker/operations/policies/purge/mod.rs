@@ -26,8 +26,10 @@ use crate::engine::util::clock::TimestampMs;
 
 /// Longest wait until the whole log is in the consume queues.
 const DISPATCH: Duration = Duration::from_secs(3);
-/// Most queues in one entry of a note, and the most bytes that such an entry has.
-const ENTRY: (usize, u64) = (64, 2048);
+/// Most queues in one entry of a note.
+const ENTRY_QUEUES: usize = 64;
+/// Most bytes that such an entry has.
+const ENTRY_LEN: u64 = 2048;
 /// Most bytes in a note.
 const NOTE_LEN: u64 = 256 << 10;
 
@@ -45,10 +47,12 @@ pub fn follow_or_warn(broker: &Broker) {
 
 /// Tells what [`purge`] would take.
 pub fn preview(broker: &Broker, asked: &PurgeHeader) -> Result<PurgeEffect, Reply> {
-    let delivered =
-        broker.timers.state.lock().get_or_insert_with(|| broker.load_timers()).delivered().clone();
+    let mut timers = broker.timers.state.lock();
+    let delivered = timers.get_or_insert_with(|| broker.load_timers()).delivered().clone();
+    drop(timers);
     let purge = plan(broker, asked)?;
-    Ok(effect(broker, &purge, &Waiting::count(broker, &delivered, &purge)?))
+    let waiting = HiddenCounts::of_purge(broker, &delivered, &purge)?;
+    Ok(effect(broker, &purge, &waiting))
 }
 
 /// Purges messages. Returns when the note is on disk, and in a failover group when a majority has it.
@@ -56,21 +60,23 @@ pub fn purge(broker: &Broker, asked: &PurgeHeader) -> Result<PurgeEffect, Reply>
     // A waiting message that was delivered or rescued meanwhile would escape.
     let mut timers = broker.timers.state.lock();
     let state = timers.get_or_insert_with(|| broker.load_timers());
-    broker
-        .rescue()
-        .restore(state)
-        .map_err(|error| unavailable(format!("nothing is purged: {error}")))?;
+    if let Err(error) = broker.rescue().restore(state) {
+        return Err(unavailable(format!("nothing is purged: {error}")));
+    }
     let purge = plan(broker, asked)?;
-    let waiting = Waiting::count(broker, state.delivered(), &purge)?;
+    let waiting = HiddenCounts::of_purge(broker, state.delivered(), &purge)?;
     let effect = effect(broker, &purge, &waiting);
     let unconfirmed = |error: NotPut| {
         unavailable(format!("the purge is not confirmed, and may be incomplete: {error}"))
     };
     let notes = notes(broker, &[purge]);
     // Twice, so that one damaged record does not bring the messages back.
-    store_notes(broker, Purger::Operator, &[&notes[..]; 2].concat()).map_err(unconfirmed)?;
+    let twice = [notes.clone(), notes].concat();
+    store_notes(broker, Purger::Operator, &twice).map_err(unconfirmed)?;
     for Unread { group, .. } in &effect.unread {
-        broker.bookkeeper().count_unqueued((group, &asked.topic), waiting.of(&asked.topic, group));
+        broker
+            .bookkeeper()
+            .count_unqueued((group, &asked.topic), waiting.for_group(&asked.topic, group));
     }
     follow(broker)?;
     broker.bookkeeper().publish();
@@ -81,32 +87,35 @@ fn unavailable(remark: String) -> Reply {
     Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
 }
 
-fn plan(
-    broker: &Broker,
-    PurgeHeader { topic, queue_id, offset, timestamp }: &PurgeHeader,
-) -> Result<Purge, Reply> {
-    let (store, invalid) =
-        (&broker.store, |remark| Reply::refuse(ResponseCode::SystemError, remark));
-    let missing =
-        || Reply::refuse(ResponseCode::TopicNotExist, format!("the topic {topic} does not exist"));
-    let settings = broker.topics.get(topic).ok_or_else(missing)?;
+fn plan(broker: &Broker, asked: &PurgeHeader) -> Result<Purge, Reply> {
+    let PurgeHeader { topic, queue_id, offset, timestamp } = asked;
+    let store = &broker.store;
+    let Some(settings) = broker.topics.get(topic) else {
+        let remark = format!("the topic {topic} does not exist");
+        return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
+    };
     if !store.wait_for_whole_log(DISPATCH) {
         return Err(unavailable("nothing is purged: the queues lag behind the log".to_owned()));
     }
-    let ids = store.queue_ids(topic);
-    if let Some(id) =
-        queue_id.filter(|id| !ids.contains(id) && !(0..settings.read_queue_nums).contains(&id.0))
-    {
-        return Err(invalid(format!("the topic {topic} has no queue {id}")));
+    let mut ids = store.queue_ids(topic);
+    if let Some(only) = queue_id {
+        if !ids.contains(only) && !(0..settings.read_queue_nums).contains(&only.0) {
+            let remark = format!("the topic {topic} has no queue {only}");
+            return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        }
+        ids.retain(|id| id == only);
     }
     let mut starts = Vec::new();
-    for id in ids.into_iter().filter(|id| queue_id.is_none_or(|only| only == *id)) {
-        let by_time =
-            timestamp.map(|time| store.first_stored_since((topic, id), time)).transpose()?;
-        starts.push((
-            id,
-            by_time.into_iter().chain(*offset).fold(store.max_offset(topic, id), Ord::min),
-        ));
+    for id in ids {
+        // Each limit of the request can only make the purge smaller.
+        let mut start = store.max_offset(topic, id);
+        if let Some(time) = timestamp {
+            start = start.min(store.first_stored_since((topic, id), *time)?);
+        }
+        if let Some(offset) = offset {
+            start = start.min(*offset);
+        }
+        starts.push((id, start));
     }
     // Other copies can still have the messages that this one has cleaned. Their times are unknown
     // here, so a purge by time takes all of them.
@@ -129,9 +138,10 @@ fn purge_up_to(
     topic: &Arc<TopicConfig>,
     starts: Vec<(QueueId, QueueOffset)>,
 ) -> Option<Purge> {
-    let (name, log_end) = (&topic.topic_name, broker.store.max_physical_offset());
-    Arc::ptr_eq(&broker.topics.get(name)?, topic).then(|| Purge {
-        topic: name.clone(),
+    let log_end = broker.store.max_physical_offset();
+    let current = broker.topics.get(&topic.topic_name)?;
+    Arc::ptr_eq(&current, topic).then(|| Purge {
+        topic: topic.topic_name.clone(),
         starts,
         waiting_before: PhysicalOffset(0),
         log_end,
@@ -144,27 +154,28 @@ fn first_waiting_since(
     topic: &str,
     time: TimestampMs,
 ) -> Result<PhysicalOffset, StoreError> {
-    let (store, mut first) = (&broker.store, broker.store.dispatched_to());
-    let retries =
-        Vec::from_iter(broker.offsets.groups_of(topic).iter().map(|group| retry_topic(group)));
+    let store = &broker.store;
+    let mut first = store.dispatched_to();
+    let groups = broker.offsets.groups_of(topic);
+    let retry_topics = Vec::from_iter(groups.iter().map(|group| retry_topic(group)));
     let mut queues: Vec<(&str, QueueId)> = hidden_queues(store, &broker.delay).collect();
-    queues.extend(
-        retries
-            .iter()
-            .flat_map(|name| store.queue_ids(name).into_iter().map(move |id| (&**name, id))),
-    );
+    for name in &retry_topics {
+        queues.extend(store.queue_ids(name).into_iter().map(|id| (&**name, id)));
+    }
     for (name, id) in queues {
-        let unit = store.units(name, id, store.first_stored_since((name, id), time)?, 1)?.pop();
-        first = unit.map_or(first, |unit| first.min(unit.physical_offset));
+        let offset = store.first_stored_since((name, id), time)?;
+        if let Some(unit) = store.units(name, id, offset, 1)?.pop() {
+            first = first.min(unit.physical_offset);
+        }
     }
     Ok(first)
 }
 
 /// The number of hidden messages that a purge takes, by the topic for which they wait.
-struct Waiting(BTreeMap<String, i64>);
+struct HiddenCounts(BTreeMap<String, i64>);
 
-impl Waiting {
-    fn count(broker: &Broker, delivered: &Delivered, purge: &Purge) -> Result<Self, StoreError> {
+impl HiddenCounts {
+    fn of_purge(broker: &Broker, delivered: &Delivered, purge: &Purge) -> Result<Self, StoreError> {
         let mut counts = BTreeMap::new();
         broker.rescue().visit_waiting(delivered, purge.waiting_before, |record| {
             if let topics @ [Some(real), _] = topics_behind(record)
@@ -177,32 +188,35 @@ impl Waiting {
     }
 
     /// Those that `group` would have got.
-    fn of(&self, topic: &str, group: &str) -> i64 {
+    fn for_group(&self, topic: &str, group: &str) -> i64 {
+        let count = |topic: &str| self.0.get(topic).copied().unwrap_or(0);
         let retries = retry_topic(group);
-        self.0
-            .iter()
-            .filter(|(real, _)| [topic, &retries].contains(&real.as_str()))
-            .map(|(_, count)| count)
-            .sum()
+        if *topic == *retries { count(topic) } else { count(topic) + count(&retries) }
     }
 }
 
-fn effect(broker: &Broker, Purge { topic, starts, .. }: &Purge, waiting: &Waiting) -> PurgeEffect {
-    let (Broker { store, offsets, .. }, kept) = (broker, kept_topics(broker));
+fn effect(broker: &Broker, purge: &Purge, waiting: &HiddenCounts) -> PurgeEffect {
+    let Purge { topic, starts, .. } = purge;
+    let Broker { store, offsets, .. } = broker;
+    let kept = kept_topics(broker);
     let purged_from = |from: &dyn Fn(QueueId) -> QueueOffset| -> i64 {
         starts.iter().map(|(id, start)| start.since(from(*id)).max(0)).sum()
     };
-    let unread = readers_of(broker, &kept, topic).into_iter().map(|group| Unread {
-        messages: purged_from(&|id| waiting_offsets(offsets, store, (&group, topic, id)).start)
-            + waiting.of(topic, &group),
-        is_kept: keepers_of(&kept, topic).any(|keeper| *keeper == group),
-        group,
-    });
+    let mut unread = Vec::new();
+    for group in readers_of(broker, &kept, topic) {
+        let in_queues =
+            purged_from(&|id| waiting_offsets(offsets, store, (&group, topic, id)).start);
+        let messages = in_queues + waiting.for_group(topic, &group);
+        if messages > 0 {
+            let is_kept = keepers_of(&kept, topic).any(|keeper| *keeper == group);
+            unread.push(Unread { group, messages, is_kept });
+        }
+    }
     PurgeEffect {
         stored: store.messages_in(topic),
         purged: purged_from(&|id| store.min_offset(topic, id)),
         waiting: waiting.0.values().sum(),
-        unread: unread.filter(|unread| unread.messages > 0).collect(),
+        unread,
     }
 }
 
@@ -211,23 +225,23 @@ fn notes(broker: &Broker, purges: &[Purge]) -> Vec<Vec<u8>> {
     let mut entries = Vec::new();
     for purge in purges {
         let without_queues = Purge { starts: Vec::new(), topic: purge.topic.clone(), ..*purge };
-        entries.extend(
-            purge
-                .starts
-                .chunks(ENTRY.0)
-                .map(|some| Purge { starts: some.to_vec(), ..without_queues.clone() }),
-        );
-        entries.extend(purge.starts.is_empty().then_some(without_queues));
+        for starts in purge.starts.chunks(ENTRY_QUEUES) {
+            entries.push(Purge { starts: starts.to_vec(), ..without_queues.clone() });
+        }
+        if purge.starts.is_empty() {
+            entries.push(without_queues);
+        }
     }
-    let in_note = (NOTE_LEN.min(broker.store.log_file_size() / 2) / ENTRY.1).max(1);
-    entries.chunks(in_note as usize).map(|some| Purge::encode(some.to_vec())).collect()
+    let note_len = NOTE_LEN.min(broker.store.log_file_size() / 2);
+    let entries_in_note = (note_len / ENTRY_LEN).max(1) as usize;
+    entries.chunks(entries_in_note).map(|some| Purge::encode(some.to_vec())).collect()
 }
 
 /// Returns when the notes are flushed and readable. They also fit onto a full disk, which a purge can relieve.
 fn store_notes(broker: &Broker, purger: Purger, notes: &[Vec<u8>]) -> Result<(), NotPut> {
-    notes.iter().try_for_each(|note| {
-        broker.appender.store_note((PURGE_TOPIC, purger.queue()), note).map(drop)
-    })?;
+    for note in notes {
+        broker.appender.store_note((PURGE_TOPIC, purger.queue()), note)?;
+    }
     if broker.store.flush_log() && broker.store.wait_for_dispatch(DISPATCH) {
         Ok(())
     } else {

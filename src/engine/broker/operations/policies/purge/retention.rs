@@ -30,16 +30,17 @@ fn note_expired(broker: &Broker) -> Result<(), NotPut> {
     if topics.is_empty() || marks_are_lost(broker) {
         return Ok(());
     }
-    let (kept, now) = (kept_topics(broker), broker.store.trusted_now());
-    let mut bodies = notes(
-        broker,
-        &Vec::from_iter(topics.iter().filter_map(|topic| expired(broker, &kept, topic, now))),
-    );
+    let kept = kept_topics(broker);
+    let now = broker.store.trusted_now();
+    let purges: Vec<Purge> =
+        topics.iter().filter_map(|topic| expired(broker, &kept, topic, now)).collect();
+    let mut bodies = notes(broker, &purges);
     if bodies.is_empty() {
         return Ok(());
     }
-    let (written, period) =
-        (broker.store.max_offset(PURGE_TOPIC, Purger::Retention.queue()).0, RETENTION_NOTES / 4);
+    // Only the newest notes count, so all that is in effect is repeated several times within them.
+    let period = RETENTION_NOTES / 4;
+    let written = broker.store.max_offset(PURGE_TOPIC, Purger::Retention.queue()).0;
     if (written + bodies.len() as i64) / period > written / period {
         bodies.extend(notes(broker, &in_effect(broker)));
     }
@@ -54,29 +55,47 @@ fn expired(
     settings: &Arc<TopicConfig>,
     now: TimestampMs,
 ) -> Option<Purge> {
-    let store = &broker.store;
     let topic = &*settings.topic_name;
-    let oldest = TimestampMs(
-        now.0.saturating_sub(retention_of(&settings.attributes)?.as_millis().try_into().ok()?),
-    );
-    let start_of = |id| {
-        let by_age = first_young(store, (topic, id), oldest)
-            .inspect_err(|error| tracing::warn!(%error, topic, "messages outlive their retention"))
-            .ok()?;
-        let unread =
-            keepers_of(kept, topic).map(|group| kept_offsets(broker, (group, topic, id)).start);
-        let first = store.min_offset(topic, id);
-        let start = Some(unread.fold(by_age, Ord::min)).filter(|start| *start > first)?;
-        Some((id, first_awaited(broker, topic, id, start))).filter(|(_, start)| *start > first)
-    };
-    purge_up_to(broker, settings, store.queue_ids(topic).into_iter().filter_map(start_of).collect())
-        .filter(|purge| !purge.starts.is_empty())
+    let retention_ms = i64::try_from(retention_of(&settings.attributes)?.as_millis()).ok()?;
+    let oldest = TimestampMs(now.0.saturating_sub(retention_ms));
+    let mut starts = Vec::new();
+    for id in broker.store.queue_ids(topic) {
+        match first_spared(broker, kept, topic, id, oldest) {
+            Ok(Some(start)) => starts.push((id, start)),
+            Ok(None) => {}
+            Err(error) => tracing::warn!(%error, topic, "messages outlive their retention"),
+        }
+    }
+    purge_up_to(broker, settings, starts).filter(|purge| !purge.starts.is_empty())
+}
+
+/// The first message of a queue that its retention leaves; `None` if it leaves all.
+fn first_spared(
+    broker: &Broker,
+    kept: &Kept,
+    topic: &str,
+    id: QueueId,
+    oldest: TimestampMs,
+) -> Result<Option<QueueOffset>, StoreError> {
+    // Young messages stay.
+    let mut start = first_young(&broker.store, topic, id, oldest)?;
+    // So do those that a marked group has not read.
+    for group in keepers_of(kept, topic) {
+        start = start.min(kept_offsets(broker, (group, topic, id)).start);
+    }
+    // So do those that wait for their next attempt.
+    let first = broker.store.min_offset(topic, id);
+    if start > first {
+        start = first_awaited(broker, topic, id, start);
+    }
+    Ok((start > first).then_some(start))
 }
 
 /// The first message from the time `oldest` on. Most queues need no search.
 fn first_young(
     store: &Store,
-    (topic, id): (&str, QueueId),
+    topic: &str,
+    id: QueueId,
     oldest: TimestampMs,
 ) -> Result<QueueOffset, StoreError> {
     let first = store.min_offset(topic, id);
@@ -89,16 +108,13 @@ fn first_young(
 
 /// What all earlier notes say about queues, also about those of topics that no longer have a retention.
 fn in_effect(broker: &Broker) -> Vec<Purge> {
+    let store = &broker.store;
     let of_topic = |topic: &Arc<TopicConfig>| {
-        let queues = broker
-            .store
-            .queue_ids(&topic.topic_name)
-            .into_iter()
-            .filter_map(|id| broker.store.find_queue(&topic.topic_name, id));
-        let starts = queues
-            .filter(|queue| queue.purged_to() > queue.min())
-            .map(|queue| (queue.id(), queue.purged_to()));
-        purge_up_to(broker, topic, starts.collect()).filter(|purge| !purge.starts.is_empty())
+        let name = &topic.topic_name;
+        let queues = store.queue_ids(name).into_iter().filter_map(|id| store.find_queue(name, id));
+        let purged = queues.filter(|queue| queue.purged_to() > queue.min());
+        let starts = purged.map(|queue| (queue.id(), queue.purged_to())).collect();
+        purge_up_to(broker, topic, starts).filter(|purge| !purge.starts.is_empty())
     };
     broker.topics.snapshot().entries.values().filter_map(of_topic).collect()
 }

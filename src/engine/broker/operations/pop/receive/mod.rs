@@ -429,7 +429,8 @@ impl Request {
         let (broker, is_own) = (&self.broker, Arc::ptr_eq(progress, &self.own));
         let meter = limits::for_receiving(
             broker,
-            (&self.own.topic, &progress.group),
+            &self.own.topic,
+            &progress.group,
             self.account.as_deref(),
         );
         if let Some(debt) = meter.pause() {
