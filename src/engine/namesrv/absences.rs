@@ -37,7 +37,7 @@ struct Saved {
 pub struct Absences {
     /// `None` for a name server without a fixed port.
     file: Option<PathBuf>,
-    /// Whether the file was unreadable at the start.
+    /// Whether the file was unreadable at the start. The list is then incomplete, which the doctor reports.
     pub has_forgotten: bool,
     current: Mutex<Saved>,
     /// Locked during a save.
@@ -53,11 +53,15 @@ impl Absences {
         let file = (port != 0)
             .then(|| config.kv_config_path.with_file_name(format!("vanished-{port}.json")));
         let loaded = file.as_ref().map_or(Ok(None), |file| versioned::load::<Saved>(file));
-        let loaded = loaded.inspect_err(
-            |error| tracing::error!(%error, "the brokers that had vanished are forgotten"),
-        );
         let has_forgotten = loaded.is_err();
-        let saved = loaded.ok().flatten().unwrap_or_default();
+        let saved = match loaded {
+            Ok(Some(saved)) => saved,
+            Ok(None) => Saved::default(),
+            Err(error) => {
+                tracing::error!(%error, "the brokers that had vanished are forgotten");
+                Saved::default()
+            }
+        };
         Self {
             file,
             has_forgotten,

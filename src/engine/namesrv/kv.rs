@@ -15,7 +15,7 @@ use super::NameServer;
 use crate::engine::protocol::bodies::json::fastjson;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::bodies::lists::{KvConfigFile, KvTable};
-use crate::engine::protocol::bodies::{Body, decode_file};
+use crate::engine::protocol::bodies::{Body, DecodedFile};
 use crate::engine::protocol::headers::kv::{
     GetKvConfigReply, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
 };
@@ -51,9 +51,12 @@ impl KvConfig {
     /// Loads the file at `path`. If there is none, the configuration is empty.
     pub fn load(path: PathBuf) -> io::Result<Self> {
         let file = text_file::load(&path, |text| {
-            decode_file::<KvConfigFile>(text, &path).map(|file| (file, text.len()))
+            DecodedFile::<KvConfigFile>::new(text).map(|file| (file, text.len()))
         })?;
-        let ((file, unknown_keys), len) = file.unwrap_or_default();
+        let (unknown_keys, file, len) = match file {
+            Some((file, len)) => (file.unknown_keys(&path)?, file.content, len),
+            None => Default::default(),
+        };
         let current = RwLock::new(Arc::new(file));
         Ok(Self {
             path,

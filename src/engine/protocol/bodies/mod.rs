@@ -11,6 +11,7 @@ pub mod consume_queue;
 pub mod data_version;
 pub(crate) mod five;
 pub mod groups;
+pub(crate) mod health;
 pub mod json;
 pub mod lists;
 pub(crate) mod policy;
@@ -25,6 +26,7 @@ use crate::engine::protocol::bodies::json::fastjson::to_standard;
 use crate::engine::util::text::unknown_keys::UnknownKeys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::io;
 use std::path::Path;
 
 use self::json::fastjson::{Form, read, write};
@@ -69,14 +71,37 @@ impl BodyError {
     }
 }
 
-/// Decodes `text`, the content of the file at `path`. Also returns and logs its unknown keys.
-pub(crate) fn decode_file<T: Body>(text: &str, path: &Path) -> Result<(T, UnknownKeys), BodyError> {
-    let file = T::decode(text.as_bytes())?;
-    // The search takes several times as long as the decoding.
-    if file.encode_as(Form::Pretty) == text.as_bytes() {
-        return Ok((file, UnknownKeys::default()));
+/// The content of a JSON file.
+pub(crate) struct DecodedFile<T> {
+    pub content: T,
+    /// The text of the file, unless this release would write exactly this text. Such a file has no
+    /// unknown keys, the search for which takes several times as long as the decoding.
+    pub foreign_text: Option<String>,
+}
+
+impl<T: Body> DecodedFile<T> {
+    pub fn new(text: &str) -> Result<Self, BodyError> {
+        let content = T::decode(text.as_bytes())?;
+        let is_own = content.encode_as(Form::Pretty) == text.as_bytes();
+        Ok(Self { content, foreign_text: (!is_own).then(|| text.to_owned()) })
     }
-    let json = to_standard(text.as_bytes()).unwrap_or_default();
-    let unknown = UnknownKeys::of_file(path, &json, &file.encode_as(Form::Strict));
-    Ok((file, unknown))
+
+    /// Finds and logs the keys of the file at `path` that the content lacks.
+    pub fn unknown_keys(&self, path: &Path) -> io::Result<UnknownKeys> {
+        match &self.foreign_text {
+            Some(text) => unknown_keys(path, text, &self.content.encode_as(Form::Strict)),
+            None => Ok(UnknownKeys::default()),
+        }
+    }
+}
+
+/// Like [`UnknownKeys::of_file`], for a `text` that may be in fastjson's dialect. After an error, the
+/// file must not be rewritten, because that would drop its unknown keys.
+pub(crate) fn unknown_keys(path: &Path, text: &str, understood: &[u8]) -> io::Result<UnknownKeys> {
+    let invalid = |problem: &dyn std::fmt::Display| {
+        let problem = format!("{}: its unknown keys cannot be kept: {problem}", path.display());
+        io::Error::new(io::ErrorKind::InvalidData, problem)
+    };
+    let json = to_standard(text.as_bytes()).map_err(|error| invalid(&error))?;
+    UnknownKeys::of_file(path, &json, understood).map_err(|error| invalid(&error))
 }

@@ -46,14 +46,14 @@ impl UnknownKeys {
 
     /// Finds and logs the unknown keys in `file`, the text of `path`. `understood` is this text after this
     /// release has decoded it and encoded it again.
-    pub(crate) fn of_file(path: &Path, file: &[u8], understood: &[u8]) -> Self {
-        let both = serde_json::from_slice(file).ok().zip(serde_json::from_slice(understood).ok());
-        let mut unknown =
-            both.map_or_else(Self::default, |(file, known)| Self::between(&file, &known));
+    pub(crate) fn of_file(path: &Path, file: &[u8], understood: &[u8]) -> serde_json::Result<Self> {
+        let file = serde_json::from_slice(file)?;
+        let understood = serde_json::from_slice(understood)?;
+        let mut unknown = Self::between(&file, &understood);
         // An object that is missing among the entries of a table was dropped on purpose.
         unknown.0.get_mut().retain(|key| key.parents.len() != 1 || !key.value.is_object());
         unknown.report(path);
-        unknown
+        Ok(unknown)
     }
 
     /// Returns `text`, a JSON object with a key and in Apache's indented form, with the keys.
@@ -106,7 +106,8 @@ mod tests {
             "t".as_ref(),
             br#"{"a":{},"new":[1],"off":false}"#,
             br#"{"a":{}}"#,
-        );
+        )
+        .unwrap();
         let text = keys.added_to(b"{\n\t\"a\":{0:1},\n\t\"off\":true\n}".to_vec());
         assert_eq!(text, b"{\n\t\"new\":[1],\n\t\"a\":{0:1},\n\t\"off\":true\n}");
     }

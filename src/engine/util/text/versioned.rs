@@ -95,10 +95,18 @@ pub(crate) fn save_large(path: &Path, value: &impl Serialize) -> io::Result<()> 
     text_file::replace_private(path, &serde_json::to_string(&Versioned { format: FORMAT, value })?)
 }
 
-/// The text of the file; empty if it cannot be read. Fails if it is newer.
+/// The text of the file; empty if it is missing or is no text. Fails if it is newer, or if it cannot be
+/// read and so may be newer.
 fn current(path: &Path) -> io::Result<String> {
-    let text = std::fs::read_to_string(path).unwrap_or_default();
-    check(&text).map(|()| text)
+    let text = match std::fs::read_to_string(path) {
+        Ok(text) => text,
+        Err(error) => match error.kind() {
+            io::ErrorKind::NotFound | io::ErrorKind::InvalidData => String::new(),
+            kind => return Err(io::Error::new(kind, format!("{}: {error}", path.display()))),
+        },
+    };
+    check(&text)?;
+    Ok(text)
 }
 
 #[cfg(test)]
@@ -114,6 +122,16 @@ mod tests {
     struct Tree {
         #[serde(default)]
         parts: BTreeMap<String, Tree>,
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_read_is_not_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.json");
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        let error = save(&path, &Tree::default()).unwrap_err();
+        assert!(error.to_string().contains("x.json: "), "{error}");
+        assert!(path.is_symlink());
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! The table is persisted in `config/topics.json` (`versioned_table.rs`).
 
+mod found_files;
 pub mod groups;
 pub mod losses;
 pub mod new_topics;
@@ -12,6 +13,7 @@ pub mod seal;
 pub mod settings;
 pub mod slave_progress;
 pub mod starts;
+mod surviving_copy;
 pub mod system_topics;
 pub mod table_file;
 pub mod versioned_table;

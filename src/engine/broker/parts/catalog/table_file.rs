@@ -2,14 +2,7 @@
 //!
 //! The file `X` has Apache's format, without a checksum. After each save of `X`, the broker therefore
 //! writes a sealed copy (`seal.rs`): `X.sealed`, which a member of a group keeps beside its journal. If
-//! the two differ at a start, the backup `X.bak` shows why, because every broker moves `X` there when it
-//! saves:
-//!
-//! | `X.bak` | `X` | cause | used |
-//! |---|---|---|---|
-//! | has changed | valid | Apache, an earlier release, or a crash between the two writes | `X` |
-//! | unchanged | valid, new, of another length | an operator | `X`, except in a group |
-//! | unchanged | anything else | damage | the sealed copy |
+//! the files differ at a start, `surviving_copy.rs` decides which one is used.
 //!
 //! Without an intact version, the table is *lost*. Another broker must then supply it.
 
@@ -23,9 +16,11 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use parking_lot::Mutex;
 
+use super::found_files::{Best, FoundFiles, Trust};
 use super::seal::Seal;
+use super::surviving_copy::{Diagnosis, Rewrite};
 use crate::engine::broker::config::BrokerConfig;
-use crate::engine::protocol::bodies::{Body, decode_file};
+use crate::engine::protocol::bodies::{Body, DecodedFile};
 use crate::engine::store::GROUP_DIR;
 use crate::engine::util::text::unknown_keys::UnknownKeys;
 use crate::engine::util::text_file::{Replacement, backup_path, set_aside, with_suffix};
@@ -57,18 +52,10 @@ struct State {
     repair: Option<Repair>,
 }
 
-/// The files that must be written besides the sealed copy, so that all agree with `text`.
+/// The writes after which all files agree with `text`.
 struct Repair {
     text: Vec<u8>,
-    of_table: bool,
-    of_backup: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
-    Table,
-    SealedCopy,
-    Backup,
+    rewrite: Rewrite,
 }
 
 impl TableFile {
@@ -121,79 +108,59 @@ impl TableFile {
         &mut self,
         decode: impl Fn(&str) -> Result<T, E>,
     ) -> io::Result<Option<T>> {
-        let (table, backup) = (read(&self.path)?, read(&backup_path(&self.path))?);
-        let sealed = read(&self.sealed_path())?;
-        (self.had_table, self.had_seal) = (table.is_some() || backup.is_some(), sealed.is_some());
-        let [table, backup, sealed] = [table, backup, sealed].map(Option::unwrap_or_default);
-        let decoded = Seal::decode(&sealed);
-        let is_sealed = decoded.as_ref().is_some_and(|(seal, copy)| seal.fits(copy));
-        let (mut seal, copy) = decoded.unwrap_or_default();
-        let mut problem = None;
-        let found = self.versions(&seal, [&table, copy, &backup]).find_map(|(source, bytes)| {
-            let text = str::from_utf8(bytes).map_err(|error| error.to_string());
-            let value = text.and_then(|text| decode(text).map_err(|error| error.to_string()));
-            Some((source, bytes, value.map_err(|error| _ = problem.get_or_insert(error)).ok()?))
-        });
-        let (source, text) = found.as_ref().map(|(source, text, _)| (*source, *text)).unzip();
-        let text = text.unwrap_or_default();
-        if found.is_none() && !self.is_replica && (problem.is_some() || !seal.is_empty()) {
-            let problem = problem.unwrap_or_else(|| "it is damaged, and so are its copies".into());
-            let problem = format!("{}: {problem}", self.path.display());
-            return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
-        }
-        let is_unchanged = is_sealed && seal.fits(text);
-        let has_bad_backup =
-            is_unchanged && seal.has_history() && !seal.is_earlier(&backup) && backup != text;
-        let is_gone = source.is_none() && (self.had_table || !seal.is_empty());
-        if seal.is_lost || is_gone || (source == Some(Source::Backup) && !seal.fits(text)) {
-            self.note_loss();
-        } else if table != text {
-            let (path, copy) = (self.path.display(), self.sealed_path());
-            tracing::error!(%path, copy = %copy.display(), "the file is damaged, missing or old, and is \
-                restored from its copy. To change the file by hand, delete the copy too");
-            self.was_mended.store(true, SeqCst);
-        } else if has_bad_backup {
-            self.note_mended(&backup_path(&self.path));
-        } else if self.had_seal && !is_sealed {
-            self.note_mended(&self.sealed_path());
-        } else if is_sealed && !is_unchanged {
-            tracing::warn!(path = %self.path.display(), "the file is newer than its sealed copy");
-        }
-        let of_backup = has_bad_backup || backup == text || (!is_unchanged && backup.is_empty());
-        if !of_backup && !backup.is_empty() {
-            seal.earlier.add(crc32fast::hash(&backup));
-        }
-        let of_table = table != text || is_gone;
-        let repair = (!is_unchanged || of_table || (of_backup && found.is_some()))
-            .then(|| Repair { text: text.to_vec(), of_table, of_backup: of_backup || is_gone });
-        *self.state.get_mut() = State { seal, repair };
-        Ok(found.map(|(.., value)| value))
+        let table = read(&self.path)?;
+        let backup = read(&backup_path(&self.path))?;
+        let sealed_copy = read(&self.sealed_path())?;
+        let files = FoundFiles::new(table, backup, sealed_copy);
+        self.had_table = files.has_table;
+        self.had_seal = files.has_sealed_copy;
+
+        let trust =
+            Trust { allows_backup: !self.is_secret, allows_edits: self.group_dir.is_none() };
+        let (survivor, value) = match files.decode_best(trust, decode) {
+            Best::Decoded(survivor, value) => (Some(survivor), Some(value)),
+            // No other broker would supply the table, and an empty one would hide the loss.
+            Best::Unusable(problem) if !self.is_replica => return Err(self.invalid(&problem)),
+            Best::Unusable(_) | Best::Empty => (None, None),
+        };
+
+        let agreement = files.agreement(survivor);
+        self.report(agreement.diagnosis());
+        let text = files.text_of(survivor);
+        let repair = agreement.rewrite().map(|rewrite| Repair { text: text.to_vec(), rewrite });
+        *self.state.get_mut() = State { seal: files.into_seal(agreement.backup), repair };
+        Ok(value)
     }
 
     /// Like [`TableFile::load`] for a JSON object. Also returns its unknown keys. Without a
     /// file, the table is empty.
     pub(crate) fn load_json<T: Body + Default>(&mut self) -> io::Result<(T, UnknownKeys)> {
-        let path = self.path.clone();
-        Ok(self.load(|text| decode_file(text, &path))?.unwrap_or_default())
+        let Some(file) = self.load(DecodedFile::<T>::new)? else { return Ok(Default::default()) };
+        let unknown = file.unknown_keys(&self.path)?;
+        Ok((file.content, unknown))
     }
 
-    /// The versions that may be used if they can be decoded, best first.
-    fn versions<'t>(
-        &self,
-        seal: &Seal,
-        [table, copy, backup]: [&'t [u8]; 3],
-    ) -> impl Iterator<Item = (Source, &'t [u8])> + use<'t> {
-        let is_rewritten = seal.is_empty() || !(backup.is_empty() || seal.is_earlier(backup));
-        let is_edited = || self.group_dir.is_none() && !seal.may_have_decayed_to(table);
-        let versions = [
-            (Source::Table, table, seal.fits(table) || is_rewritten || is_edited()),
-            (Source::Backup, backup, is_rewritten && !self.is_secret),
-            (Source::SealedCopy, copy, seal.fits(copy)),
-            (Source::Backup, backup, !is_rewritten && !self.is_secret),
-        ];
-        versions.into_iter().filter_map(|(source, text, is_trusted)| {
-            (is_trusted && !text.trim_ascii().is_empty()).then_some((source, text))
-        })
+    fn invalid(&self, problem: &str) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, format!("{}: {problem}", self.path.display()))
+    }
+
+    fn report(&self, diagnosis: Diagnosis) {
+        let path = self.path.display();
+        match diagnosis {
+            Diagnosis::Lost => self.note_loss(),
+            Diagnosis::TableDamaged => {
+                let copy = self.sealed_path();
+                tracing::error!(%path, copy = %copy.display(), "the file is damaged, missing or old, and is \
+                    restored from its copy. To change the file by hand, delete the copy too");
+                self.was_mended.store(true, SeqCst);
+            }
+            Diagnosis::BackupDamaged => self.note_mended(&backup_path(&self.path)),
+            Diagnosis::SealedCopyDamaged => self.note_mended(&self.sealed_path()),
+            Diagnosis::TableIsNewer => {
+                tracing::warn!(%path, "the file is newer than its sealed copy");
+            }
+            Diagnosis::Sound => {}
+        }
     }
 
     /// Writes the files that the start has found damaged or missing.
@@ -202,7 +169,7 @@ impl TableFile {
     }
 
     fn repair(&self, State { seal, repair }: &mut State) -> io::Result<()> {
-        let Some(Repair { text, of_table, of_backup }) = repair else { return Ok(()) };
+        let Some(Repair { text, rewrite }) = repair else { return Ok(()) };
         if let Some(dir) = &self.group_dir {
             DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
             // A copy from the time before the group would be outdated after it.
@@ -213,22 +180,25 @@ impl TableFile {
         }
         // The line end makes the next save of another broker change the backup.
         let backup = [text, &b"\n"[..]].concat();
-        if *of_backup && !text.is_empty() {
+        if rewrite.backup && !text.is_empty() {
             seal.earlier.add(crc32fast::hash(&backup));
         }
         // First, so that a crash cannot hide a loss.
         self.write_sealed(seal, text)?;
-        if *of_table {
+        if rewrite.table {
+            // The file is kept for an operator, who may know more than the checksums.
             set_aside(&self.path)?;
             if !text.is_empty() {
                 self.begin(&self.path)?.finish_without_backup(text)?;
             }
-            *of_table = false;
+            rewrite.table = false;
         }
-        match (*of_backup, backup_path(&self.path)) {
-            (true, path) if text.is_empty() => set_aside(&path)?,
-            (true, path) => self.begin(&path)?.finish_without_backup(&backup)?,
-            (false, _) => {}
+        if rewrite.backup {
+            let path = backup_path(&self.path);
+            match text.is_empty() {
+                true => set_aside(&path)?,
+                false => self.begin(&path)?.finish_without_backup(&backup)?,
+            }
         }
         *repair = None;
         Ok(())

@@ -24,9 +24,9 @@ use parking_lot::{Mutex, RwLock};
 use super::recent_changes::RecentChanges;
 use super::settings::{Entries, Listed, Settings, Snapshot};
 use super::table_file::TableFile;
-use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::json::fastjson::Form;
+use crate::engine::protocol::bodies::{Body, DecodedFile, unknown_keys};
 use crate::engine::protocol::names::check_len;
 use crate::engine::remoting::frame::MAX_FRAME_LEN;
 use crate::engine::util::text::unknown_keys::UnknownKeys;
@@ -82,7 +82,7 @@ impl<V: Settings> VersionedTable<V> {
         built_in: impl IntoIterator<Item = (V::Name, V)>,
     ) -> io::Result<Self> {
         let recent = RecentChanges::of(&file);
-        let Loaded { listed: (version, loaded), mut is_saved, own_len } =
+        let Loaded { listed: (version, loaded), mut is_saved, origin } =
             load::<V>(&mut file, &recent)?;
         let path = file.path();
         let mut entries: Entries<V> = shared(built_in).collect();
@@ -98,12 +98,12 @@ impl<V: Settings> VersionedTable<V> {
         entries.extend(shared(loaded));
         let table = Snapshot { version, entries };
         let body = || V::to_file(&table).encode();
-        let (len, unknown) = match own_len {
-            Ok(len) if is_saved => (len + built_in_len, UnknownKeys::default()),
-            Ok(_) => (body().len(), UnknownKeys::default()),
-            Err(text) => {
+        let (len, unknown) = match origin {
+            Origin::Own { len } if is_saved => (len + built_in_len, UnknownKeys::default()),
+            Origin::Own { .. } => (body().len(), UnknownKeys::default()),
+            Origin::Foreign { text } => {
                 let body = body();
-                (body.len(), UnknownKeys::of_file(path, text.as_bytes(), &body))
+                (body.len(), unknown_keys(path, &text, &body)?)
             }
         };
         Ok(Self {
@@ -403,23 +403,33 @@ struct Loaded<V: Settings> {
     listed: Listed<V>,
     /// Whether the main file has everything.
     is_saved: bool,
-    /// Bytes of the main file without its indentation, if this release would write exactly this file.
-    /// Then it has no unknown keys, the search for which takes several times as long as the decoding.
-    /// Otherwise the text of the file.
-    own_len: Result<usize, String>,
+    origin: Origin,
+}
+
+/// Who has written the main file.
+enum Origin {
+    /// This release would write exactly this file. `len` is its length without the indentation.
+    Own { len: usize },
+    /// The file can have unknown keys.
+    Foreign { text: String },
 }
 
 fn load<V: Settings>(table: &mut TableFile, recent: &RecentChanges) -> io::Result<Loaded<V>> {
     let decode = |text: &str| {
-        V::File::decode(text.as_bytes()).map(|file| {
-            let is_own = file.encode_as(Form::Pretty) == text.as_bytes();
-            let len = || text.bytes().filter(|byte| !matches!(byte, b'\t' | b'\n')).count();
-            (is_own.then(len).ok_or_else(|| text.to_owned()), file)
+        DecodedFile::<V::File>::new(text).map(|file| {
+            let is_indentation = |byte: &u8| matches!(byte, b'\t' | b'\n');
+            let origin = match file.foreign_text {
+                Some(text) => Origin::Foreign { text },
+                None => {
+                    Origin::Own { len: text.bytes().filter(|byte| !is_indentation(byte)).count() }
+                }
+            };
+            (file.content, origin)
         })
     };
-    let Some((own_len, file)) = table.load(decode)? else {
+    let Some((file, origin)) = table.load(decode)? else {
         let listed = (DataVersion::start(), Vec::new());
-        return Ok(Loaded { listed, is_saved: false, own_len: Ok(0) });
+        return Ok(Loaded { listed, is_saved: false, origin: Origin::Own { len: 0 } });
     };
     let (mut version, mut entries) = V::from_file(file);
     let changes = recent.load::<V>(table)?;
@@ -440,7 +450,7 @@ fn load<V: Settings>(table: &mut TableFile, recent: &RecentChanges) -> io::Resul
             version = version.next();
         }
     }
-    Ok(Loaded { listed: (version, entries), is_saved, own_len })
+    Ok(Loaded { listed: (version, entries), is_saved, origin })
 }
 
 /// Bytes of a table with one entry in a request.
@@ -453,4 +463,31 @@ fn shared<V: Settings>(
     entries: impl IntoIterator<Item = (V::Name, V)>,
 ) -> impl Iterator<Item = (V::Name, Arc<V>)> {
     entries.into_iter().map(|(name, value)| (name, Arc::new(value.within_limits())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::VersionedTable;
+    use crate::engine::broker::parts::catalog::system_topics::plain_topic;
+    use crate::engine::protocol::bodies::topic_config::TopicConfig;
+
+    #[test]
+    fn unknown_keys_are_kept_or_the_file_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = |name: &str, text: &str| {
+            std::fs::write(dir.path().join(name), text).unwrap();
+            VersionedTable::<TopicConfig>::open(dir.path().join(name), [])
+        };
+        // fastjson writes numbers as keys without quotes.
+        let table = open("dialect.json", r#"{"future":{0:"x"},"topicConfigTable":{}}"#).unwrap();
+        table.put("T".into(), plain_topic("T", 1, 6));
+        let saved = std::fs::read_to_string(table.file.path()).unwrap();
+        assert!(saved.contains(r#""future":{"0":"x"}"#), "{saved}");
+
+        let error = open("huge.json", r#"{"future":1e999,"topicConfigTable":{}}"#).err().unwrap();
+        assert!(
+            error.to_string().contains("huge.json: its unknown keys cannot be kept"),
+            "{error}"
+        );
+    }
 }

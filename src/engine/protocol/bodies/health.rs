@@ -1,0 +1,179 @@
+//! What a broker of rmq knows about its own health, as one value from the broker to its readers.
+//!
+//! It travels as further keys in the answer to GET_BROKER_RUNTIME_INFO. A sound broker adds none of
+//! them, so Apache's tools print what they print for Apache, and Apache's brokers count as sound.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use super::BodyError;
+use crate::engine::util::clock::TimestampMs;
+
+const DAMAGED_BYTES: &str = "damagedBytes";
+const REPAIRED_BYTES: &str = "repairedBytes";
+const REBUILT_QUEUE_ENTRIES: &str = "rebuiltQueueEntries";
+const LOST_MESSAGES: &str = "lostMessages";
+const LOST_MESSAGES_AT: &str = "lostMessagesAt";
+const SCRUB_PASSES: &str = "scrubPasses";
+const SCRUB_REMAINING_BYTES: &str = "scrubRemainingBytes";
+const TABLES_MENDED: &str = "tablesMended";
+const TABLES_LOST: &str = "tablesLost";
+const TABLES_UNSAVED: &str = "tablesUnsaved";
+const PURGES_MISSED: &str = "purgesMissed";
+const NAMESRV_UNREACHED: &str = "namesrvUnreached";
+const CERTIFICATE_EXPIRES: &str = "certificateExpires";
+const GROUP_ABSTAINS: &str = "groupAbstains";
+
+type Figures = BTreeMap<String, String>;
+
+/// The health of a broker. The default is a sound one. Counts of repairs begin at its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct HealthReport {
+    /// Bytes of the commit log that wait for a repair.
+    pub damaged_bytes: u64,
+    pub repaired_bytes: u64,
+    pub rebuilt_queue_entries: u64,
+    /// Messages of which no copy was intact.
+    pub lost_messages: u64,
+    /// Topics, queues and offsets of the first of them, as text for users.
+    pub lost_messages_at: Option<String>,
+    /// Only on request. The numbers above then have their keys even if they are 0.
+    pub scrub: Option<ScrubProgress>,
+    /// File names of the tables that were restored from a copy.
+    pub tables_mended: Vec<String>,
+    /// File names of the tables that may lack entries.
+    pub tables_lost: Vec<String>,
+    /// File names of the tables whose last save has failed.
+    pub tables_unsaved: Vec<String>,
+    /// Whether a purge could not be applied, so that its messages may be readable.
+    pub misses_purges: bool,
+    /// Addresses of the name servers at which the broker cannot register.
+    pub unreached_name_servers: Vec<String>,
+    pub certificate_expires: Option<TimestampMs>,
+    /// Why this member of a failover group does not vote.
+    pub abstention: Option<String>,
+}
+
+/// Progress of the background check of the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ScrubProgress {
+    pub passes: u64,
+    pub remaining_bytes: u64,
+}
+
+impl HealthReport {
+    /// Adds the keys of this report to the runtime information of a broker.
+    pub fn add_to(&self, figures: &mut Figures) {
+        let mut put = |key: &str, value: Option<String>| {
+            figures.extend(value.map(|value| (key.to_owned(), value)));
+        };
+        let count = |count: u64| (count > 0 || self.scrub.is_some()).then(|| count.to_string());
+        let list =
+            |names: &[String], separator: &str| (!names.is_empty()).then(|| names.join(separator));
+        put(DAMAGED_BYTES, count(self.damaged_bytes));
+        put(REPAIRED_BYTES, count(self.repaired_bytes));
+        put(REBUILT_QUEUE_ENTRIES, count(self.rebuilt_queue_entries));
+        put(LOST_MESSAGES, count(self.lost_messages));
+        put(LOST_MESSAGES_AT, self.lost_messages_at.clone());
+        put(SCRUB_PASSES, self.scrub.map(|scrub| scrub.passes.to_string()));
+        put(SCRUB_REMAINING_BYTES, self.scrub.map(|scrub| scrub.remaining_bytes.to_string()));
+        put(TABLES_MENDED, list(&self.tables_mended, ","));
+        put(TABLES_LOST, list(&self.tables_lost, ","));
+        put(TABLES_UNSAVED, list(&self.tables_unsaved, ","));
+        put(PURGES_MISSED, self.misses_purges.then(|| "true".to_owned()));
+        put(NAMESRV_UNREACHED, list(&self.unreached_name_servers, ";"));
+        put(CERTIFICATE_EXPIRES, self.certificate_expires.map(|time| time.0.to_string()));
+        put(GROUP_ABSTAINS, self.abstention.clone());
+    }
+
+    /// Reads the report from the runtime information of a broker. Fails if a value is invalid.
+    pub fn from_figures(figures: &Figures) -> Result<Self, BodyError> {
+        let count = |key| parse::<u64>(figures, key).map(Option::unwrap_or_default);
+        let list = |key: &str, separator: char| match figures.get(key) {
+            Some(names) => names.split(separator).map(str::to_owned).collect(),
+            None => Vec::new(),
+        };
+        let scrub = match parse(figures, SCRUB_REMAINING_BYTES)? {
+            Some(remaining_bytes) => {
+                Some(ScrubProgress { passes: count(SCRUB_PASSES)?, remaining_bytes })
+            }
+            None => None,
+        };
+        Ok(Self {
+            damaged_bytes: count(DAMAGED_BYTES)?,
+            repaired_bytes: count(REPAIRED_BYTES)?,
+            rebuilt_queue_entries: count(REBUILT_QUEUE_ENTRIES)?,
+            lost_messages: count(LOST_MESSAGES)?,
+            lost_messages_at: figures.get(LOST_MESSAGES_AT).cloned(),
+            scrub,
+            tables_mended: list(TABLES_MENDED, ','),
+            tables_lost: list(TABLES_LOST, ','),
+            tables_unsaved: list(TABLES_UNSAVED, ','),
+            misses_purges: figures.contains_key(PURGES_MISSED),
+            unreached_name_servers: list(NAMESRV_UNREACHED, ';'),
+            certificate_expires: parse(figures, CERTIFICATE_EXPIRES)?.map(TimestampMs),
+            abstention: figures.get(GROUP_ABSTAINS).cloned(),
+        })
+    }
+}
+
+/// The number under `key`; `None` without this key.
+fn parse<T: FromStr>(figures: &Figures, key: &str) -> Result<Option<T>, BodyError> {
+    let Some(text) = figures.get(key) else { return Ok(None) };
+    let invalid =
+        |_| BodyError::new::<HealthReport>(format!("{key} is `{text}`, expected a number"));
+    text.parse().map(Some).map_err(invalid)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Figures, HealthReport, ScrubProgress, TimestampMs};
+
+    fn figures_of(report: &HealthReport) -> Figures {
+        let mut figures = Figures::new();
+        report.add_to(&mut figures);
+        assert_eq!(HealthReport::from_figures(&figures).as_ref(), Ok(report));
+        figures
+    }
+
+    #[test]
+    fn a_sound_broker_adds_only_the_keys_that_are_requested() {
+        assert_eq!(figures_of(&HealthReport::default()), Figures::new());
+        let scrub = Some(ScrubProgress { passes: 0, remaining_bytes: 0 });
+        assert_eq!(figures_of(&HealthReport { scrub, ..HealthReport::default() }).len(), 6);
+    }
+
+    #[test]
+    fn each_value_has_its_released_key() {
+        let names = |names: &[&str]| names.iter().map(ToString::to_string).collect();
+        let figures = figures_of(&HealthReport {
+            damaged_bytes: 1,
+            repaired_bytes: 2,
+            rebuilt_queue_entries: 3,
+            lost_messages: 4,
+            lost_messages_at: Some("T".into()),
+            scrub: Some(ScrubProgress { passes: 5, remaining_bytes: 6 }),
+            tables_mended: names(&["a", "b"]),
+            tables_lost: names(&["c"]),
+            tables_unsaved: names(&["d"]),
+            misses_purges: true,
+            unreached_name_servers: names(&["n:1", "n:2"]),
+            certificate_expires: Some(TimestampMs(7)),
+            abstention: Some("why".into()),
+        });
+        let pairs = Vec::from_iter(figures.iter().map(|(key, value)| format!("{key}={value}")));
+        assert_eq!(
+            pairs.join(" "),
+            "certificateExpires=7 damagedBytes=1 groupAbstains=why lostMessages=4 lostMessagesAt=T \
+             namesrvUnreached=n:1;n:2 purgesMissed=true rebuiltQueueEntries=3 repairedBytes=2 \
+             scrubPasses=5 scrubRemainingBytes=6 tablesLost=c tablesMended=a,b tablesUnsaved=d"
+        );
+    }
+
+    #[test]
+    fn an_invalid_number_is_no_sound_broker() {
+        let figures = Figures::from([("damagedBytes".to_owned(), "many".to_owned())]);
+        let error = HealthReport::from_figures(&figures).unwrap_err();
+        assert_eq!(error.reason, "damagedBytes is `many`, expected a number");
+    }
+}
