@@ -37,7 +37,9 @@ pub(crate) fn abridged(mut lines: Vec<String>) -> String {
 impl Printer {
     pub(crate) fn note_gaps(&self, gaps: Gaps) {
         gaps.cut.iter().for_each(|text| self.warn(text));
-        self.gaps.lock().extend(gaps.unknown);
+        let mut causes: Vec<String> = gaps.unknown.into_iter().map(|gap| gap.cause).collect();
+        causes.dedup();
+        self.gaps.lock().extend(causes);
     }
 
     /// For a preview, which has to succeed so that the change can be made on the servers that answer.

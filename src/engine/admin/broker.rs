@@ -8,8 +8,9 @@ use super::servers::outcome::{Failure, Outcome};
 use super::servers::{BrokerAt, Target};
 use super::view::BrokerConfigRow;
 use super::{Admin, for_all};
-use crate::engine::client::error::Result;
+use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::groups::connections::ProducerTable;
+use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::stats::ConsumeStatsList;
 use crate::engine::protocol::headers::groups::GetBrokerConsumeStatsHeader;
@@ -145,12 +146,13 @@ impl Admin {
         self.on_each(brokers, Request::bare(what.code())).await
     }
 
-    /// Returns the runtime figures of the broker at `address`, with all those about damage.
-    pub(crate) async fn damage_figures(&self, address: &str) -> Result<BTreeMap<String, String>> {
+    /// Returns the health of the broker at `address`, with the progress of the check of its store.
+    pub(crate) async fn health_report(&self, address: &str) -> Result<HealthReport> {
         let mut request = Request::bare(RequestCode::GetBrokerRuntimeInfo);
         request.fields.set(ALL_DAMAGE_FIGURES, "true".to_owned());
-        let table: KvTable = self.body_of(address, None, &request, self.timeout()).await?;
-        Ok(table.table)
+        let figures: KvTable = self.body_of(address, None, &request, self.timeout()).await?;
+        HealthReport::from_figures(&figures.table)
+            .map_err(|error| ClientError::bad_answer(request.code, address, error))
     }
 
     /// Starts a check for damage on each of `brokers`.

@@ -53,13 +53,22 @@ pub struct Admin {
     gaps: Option<Arc<Mutex<Gaps>>>,
 }
 
-/// Why the results of an inquiry are incomplete. Each entry is a sentence for the user.
+/// Why the results of an inquiry are incomplete.
 #[derive(Default)]
 pub(crate) struct Gaps {
     /// What could not be found out.
-    pub(crate) unknown: BTreeSet<String>,
-    /// Searches that have reached their limit.
+    pub(crate) unknown: BTreeSet<Gap>,
+    /// A sentence for each search that has reached its limit.
     pub(crate) cut: BTreeSet<String>,
+}
+
+/// Something that an inquiry could not find out.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Gap {
+    /// A sentence for the user.
+    pub(crate) cause: String,
+    /// Address of the server that has failed, if the cause is a single server.
+    pub(crate) server: Option<String>,
 }
 
 impl Admin {

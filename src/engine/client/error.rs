@@ -167,6 +167,22 @@ pub struct SendAttempt {
 }
 
 impl ClientError {
+    /// Address of the server that has failed; `None` if the error is not about a single server.
+    pub(crate) fn server(&self) -> Option<&str> {
+        match self {
+            Self::NoRoute { namesrv: address, .. }
+            | Self::Broker { address, .. }
+            | Self::BadAnswer { address, .. }
+            | Self::Remoting(
+                CallError::Connect { address, .. }
+                | CallError::Handshake { address, .. }
+                | CallError::Timeout { address, .. }
+                | CallError::Closed { address },
+            ) => Some(address),
+            _ => None,
+        }
+    }
+
     /// Code with which a server rejected the request. For a failed send, that of the last attempt.
     pub fn response_code(&self) -> Option<ResponseCode> {
         match self {

@@ -9,6 +9,7 @@ use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::policy::PoliciesOnBroker;
 use crate::engine::protocol::bodies::stats::{ConsumeStats, OffsetWrapper};
 use crate::engine::protocol::bodies::survey::AbsentBroker;
@@ -186,6 +187,21 @@ impl Facts {
     /// The masters that answered, with what they returned.
     pub fn masters(&self) -> impl Iterator<Item = (&Broker, &Told)> {
         self.told().filter(|(broker, _)| broker.is_master())
+    }
+
+    /// The brokers that answered, with their health. An unreadable report is a gap ([`Further::gaps`]).
+    pub(super) fn health(&self) -> impl Iterator<Item = (&Broker, HealthReport)> {
+        self.told().filter_map(|(broker, told)| {
+            Some((broker, HealthReport::from_figures(&told.figures.0).ok()?))
+        })
+    }
+
+    /// Whether the broker or name server at `address` did not answer.
+    pub(super) fn has_failed(&self, address: &str) -> bool {
+        let is_broker = |broker: &Broker| broker.at.address == address && broker.told.is_err();
+        let is_name_server =
+            |server: &NameServer| server.address == address && server.known.is_err();
+        self.brokers.iter().any(is_broker) || self.name_servers.iter().any(is_name_server)
     }
 
     /// The name servers that answered.

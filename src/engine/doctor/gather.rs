@@ -13,13 +13,15 @@ use crate::engine::admin::cluster::{group_place, log_end};
 use crate::engine::admin::groups::survey::Survey;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::{Admin, for_all};
+use crate::engine::admin::{Admin, Gap, for_all};
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::doctor::facts::Further;
+use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::name_rules::CHECK_MAX_TIME_TOPIC;
 use crate::engine::protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, TopicName};
+use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
@@ -122,24 +124,37 @@ async fn further(admin: &Admin, facts: &Facts, survey: Survey, seen: &[AbsentBro
     further.vanished.order_by_key(AbsentBroker::label);
     further.vanished.dedup_by_key(|absent| absent.label());
 
-    let failures = survey
-        .failures
-        .iter()
-        .map(|(_, failure)| failure)
-        .chain(further.groups.values().flat_map(|own| &own.failure));
-    further.gaps = admin.take_gaps().unknown;
-    further.gaps.extend(failures.map(|failure| failure.message.clone()));
-    // A server that has failed altogether is a finding of its own.
-    let brokers =
-        facts.brokers.iter().filter(|broker| broker.told.is_err()).map(|broker| &broker.at.address);
-    for address in brokers
-        .chain(facts.name_servers.iter().filter(|own| own.known.is_err()).map(|own| &own.address))
-    {
-        further.gaps.retain(|gap| !gap.contains(address));
+    let mut gaps = admin.take_gaps().unknown;
+    for (broker, failure) in survey.failures {
+        gaps.insert(Gap { cause: failure.message, server: Some(broker.address) });
     }
+    for group in further.groups.values() {
+        let Some(failure) = &group.failure else { continue };
+        gaps.insert(Gap { cause: failure.message.clone(), server: group.failed_broker.clone() });
+    }
+    further.gaps = gaps_to_report(facts, gaps);
     further
 }
 
+/// The causes of `gaps`, and the health reports that cannot be read. A server that has failed
+/// altogether is a finding of its own, so its gaps are left out.
+pub(super) fn gaps_to_report(facts: &Facts, gaps: BTreeSet<Gap>) -> BTreeSet<String> {
+    let mut causes = BTreeSet::new();
+    for Gap { cause, server } in gaps {
+        if !server.is_some_and(|address| facts.has_failed(&address)) {
+            causes.insert(cause);
+        }
+    }
+    for (broker, told) in facts.told() {
+        if let Err(error) = HealthReport::from_figures(&told.figures.0) {
+            let code = RequestCode::GetBrokerRuntimeInfo;
+            causes.insert(
+                ClientError::bad_answer(code, &broker.at.address, error.reason).to_string(),
+            );
+        }
+    }
+    causes
+}
 pub(super) async fn name_servers(admin: &Admin) -> Result<Vec<NameServer>> {
     let answers = for_all(admin.name_servers().await?, |address| {
         let admin = admin.clone();

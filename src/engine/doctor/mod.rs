@@ -60,9 +60,15 @@ pub(crate) async fn check_up(
     seen: std::result::Result<Vec<AbsentBroker>, String>,
     examiner: Examiner<'_>,
 ) -> Result<Checkup> {
-    let (unreadable, seen) = (seen.as_ref().err(), seen.as_deref().unwrap_or_default());
+    let (seen, unreadable) = match &seen {
+        Ok(seen) => (seen.as_slice(), None),
+        Err(cause) => (&[][..], Some(cause)),
+    };
     let (facts, mut further) = gather::gather(&Admin::for_inquiry(config), seen, examiner).await?;
-    further.gaps.extend(unreadable.filter(|_| !further.is_remembered).cloned());
+    // The list matters only behind name servers that remember no brokers.
+    if !further.is_remembered {
+        further.gaps.extend(unreadable.cloned());
+    }
     let examination =
         Examination { findings: findings(&facts, &further, wanted), counts: facts.counts() };
     let present = facts.told().map(|(broker, told)| {

@@ -99,19 +99,17 @@ impl View for DamageRow {
 async fn damage_of(admin: &Admin, brokers: &[BrokerAt]) -> CommandResult<Vec<DamageRow>> {
     let mut rows = Vec::new();
     for broker in brokers.iter().cloned() {
-        let figures = admin.damage_figures(&broker.address).await?;
+        let health = admin.health_report(&broker.address).await?;
         let unknown = || {
             CommandError::failed(format!("{} does not check its store", broker.address))
             .hint("this needs rmq 0.1.1 or newer; `rmq store verify` checks the store of any stopped broker")
         };
-        let number =
-            |key: &str| figures.get(key).and_then(|text| text.parse().ok()).ok_or_else(unknown);
         rows.push(DamageRow {
-            remaining_bytes: number("scrubRemainingBytes")?,
-            damaged_bytes: number("damagedBytes")?,
-            repaired_bytes: number("repairedBytes")?,
-            rebuilt_queue_entries: number("rebuiltQueueEntries")?,
-            lost_messages: number("lostMessages")?,
+            remaining_bytes: health.scrub.ok_or_else(unknown)?.remaining_bytes,
+            damaged_bytes: health.damaged_bytes,
+            repaired_bytes: health.repaired_bytes,
+            rebuilt_queue_entries: health.rebuilt_queue_entries,
+            lost_messages: health.lost_messages,
             broker_name: broker.name,
             broker_id: broker.id,
             address: broker.address,

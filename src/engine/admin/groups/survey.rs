@@ -42,6 +42,8 @@ pub(crate) struct GroupState {
     pub(crate) is_on_apache: bool,
     /// Why queues are missing, apart from [`Survey::failures`].
     pub(crate) failure: Option<Failure>,
+    /// Address of the broker with that failure.
+    pub(crate) failed_broker: Option<String>,
     /// Empty unless the members were asked. An error is a member that did not answer in time.
     pub(crate) answers: MemberInfos,
     /// The members that were not asked, because that could have stalled them.
@@ -156,10 +158,13 @@ impl Admin {
     ) {
         let reported: Vec<_> = state.queues().map(|(queue, ..)| queue).collect();
         for part in missing.of(group, &reported, state.online().map(|(online, _)| online)).await {
-            let Ok(stats) =
-                part.map(ConsumeStats::from).map_err(|failed| state.failure = failed.error)
-            else {
-                continue;
+            let stats = match part {
+                Ok(stats) => ConsumeStats::from(stats),
+                Err(failed) => {
+                    state.failure = failed.error;
+                    state.failed_broker = Some(failed.address);
+                    continue;
+                }
             };
             let name = stats.offset_table.keys().next().map(|queue| &queue.broker_name);
             let Some(broker) = brokers.iter().find(|broker| Some(&broker.name) == name) else {
@@ -167,7 +172,10 @@ impl Admin {
             };
             match self.completed(&broker.address, group.clone(), vec![stats]).await {
                 Ok(part) => state.parts.push((broker.clone(), part)),
-                Err(error) => state.failure = Some(Failure::from(&error)),
+                Err(error) => {
+                    state.failure = Some(Failure::from(&error));
+                    state.failed_broker = Some(broker.address.clone());
+                }
             }
         }
     }

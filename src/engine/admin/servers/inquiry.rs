@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
-use crate::engine::admin::{Admin, Gaps};
+use crate::engine::admin::{Admin, Gap, Gaps};
 use crate::engine::client::error::{ClientError, Result, none_on, unreadable_body};
 use crate::engine::client::session::config::ClientConfig;
 use crate::engine::protocol::bodies::Body;
@@ -23,15 +23,26 @@ impl Admin {
 
     /// Notes that a result lacks something. Outside an inquiry, it is logged.
     pub(crate) fn note_gap(&self, cause: &dyn std::fmt::Display) {
+        self.add_gap(Gap { cause: cause.to_string(), server: None });
+    }
+
+    fn add_gap(&self, gap: Gap) {
         match &self.gaps {
-            Some(gaps) => drop(gaps.lock().unknown.insert(cause.to_string())),
-            None => tracing::error!(error = %cause, "a result is incomplete"),
+            Some(gaps) => drop(gaps.lock().unknown.insert(gap)),
+            None => tracing::error!(error = %gap.cause, "a result is incomplete"),
         }
     }
 
     /// The value of a part without which the rest is still of use. Notes its error as a gap.
     pub(crate) fn or_gap<T>(&self, part: Result<T>) -> Option<T> {
-        part.inspect_err(|error| self.note_gap(error)).ok()
+        match part {
+            Ok(value) => Some(value),
+            Err(error) => {
+                let server = error.server().map(str::to_owned);
+                self.add_gap(Gap { cause: error.to_string(), server });
+                None
+            }
+        }
     }
 
     pub(crate) fn take_gaps(&self) -> Gaps {

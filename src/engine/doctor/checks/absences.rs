@@ -61,9 +61,9 @@ pub(in crate::engine::doctor) fn not_checked(_: &Facts, further: &Further) -> Ve
 }
 
 pub(in crate::engine::doctor) fn certificates(facts: &Facts, further: &Further) -> Vec<Hit> {
-    let of_brokers = facts.told().filter_map(|(broker, told)| {
-        Some((broker.label(), TimestampMs(told.figures.number("certificateExpires")?)))
-    });
+    let of_brokers = facts
+        .health()
+        .filter_map(|(broker, health)| Some((broker.label(), health.certificate_expires?)));
     let hits = of_brokers.chain(further.certificates.clone()).filter_map(|(server, end)| match end
         .since(TimestampMs::now())
     {

@@ -1,17 +1,18 @@
 //! Checks what brokers report about damage in their stores.
 
 use super::bytes;
-use crate::engine::doctor::facts::{Facts, Figures};
+use crate::engine::doctor::facts::Facts;
 use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::bodies::health::HealthReport;
 
 /// A hit for each broker of which `describe` says something.
 pub(super) fn hits(
     facts: &Facts,
     severity: Severity,
-    describe: impl Fn(&Figures) -> Vec<Option<String>>,
+    describe: impl Fn(HealthReport) -> Vec<Option<String>>,
 ) -> Vec<Hit> {
-    let hits = facts.told().filter_map(|(broker, told)| {
-        let found: Vec<String> = describe(&told.figures).into_iter().flatten().collect();
+    let hits = facts.health().filter_map(|(broker, health)| {
+        let found: Vec<String> = describe(health).into_iter().flatten().collect();
         (!found.is_empty()).then(|| {
             Hit::new(severity, broker.label(), found.join("; ")).with("BROKER", &broker.at.address)
         })
@@ -19,45 +20,46 @@ pub(super) fn hits(
     hits.collect()
 }
 
-fn positive(figures: &Figures, key: &str) -> Option<i64> {
-    figures.number(key).filter(|number| *number > 0)
+fn positive(count: u64) -> Option<i64> {
+    (count > 0).then(|| i64::try_from(count).unwrap_or(i64::MAX))
+}
+
+fn joined(names: &[String]) -> Option<String> {
+    (!names.is_empty()).then(|| names.join(","))
 }
 
 pub(in crate::engine::doctor) fn waiting(facts: &Facts) -> Vec<Hit> {
-    hits(facts, Severity::Error, |figures| {
-        vec![
-            positive(figures, "damagedBytes")
-                .map(|len| format!("{} of the commit log are damaged", bytes(len))),
-        ]
+    hits(facts, Severity::Error, |health| {
+        let damaged = positive(health.damaged_bytes);
+        vec![damaged.map(|len| format!("{} of the commit log are damaged", bytes(len)))]
     })
 }
 
 pub(in crate::engine::doctor) fn lost(facts: &Facts) -> Vec<Hit> {
-    hits(facts, Severity::Error, |figures| {
+    hits(facts, Severity::Error, |health| {
         vec![
-            positive(figures, "lostMessages").map(|count| format!("{count} lost")),
-            figures.0.get("lostMessagesAt").cloned(),
+            positive(health.lost_messages).map(|count| format!("{count} lost")),
+            health.lost_messages_at,
         ]
     })
 }
 
 pub(in crate::engine::doctor) fn mended(facts: &Facts) -> Vec<Hit> {
-    hits(facts, Severity::Warning, |figures| {
+    hits(facts, Severity::Warning, |health| {
         vec![
-            positive(figures, "repairedBytes")
-                .map(|len| format!("{} of the commit log", bytes(len))),
-            positive(figures, "rebuiltQueueEntries")
+            positive(health.repaired_bytes).map(|len| format!("{} of the commit log", bytes(len))),
+            positive(health.rebuilt_queue_entries)
                 .map(|count| format!("entries of consume queues: {count}")),
-            figures.0.get("tablesMended").cloned(),
+            joined(&health.tables_mended),
         ]
     })
 }
 
 pub(in crate::engine::doctor) fn tables(facts: &Facts) -> Vec<Hit> {
-    hits(facts, Severity::Error, |figures| {
+    hits(facts, Severity::Error, |health| {
         vec![
-            figures.0.get("tablesLost").map(|names| format!("lost: {names}")),
-            figures.0.get("tablesUnsaved").map(|names| format!("not saved: {names}")),
+            joined(&health.tables_lost).map(|names| format!("lost: {names}")),
+            joined(&health.tables_unsaved).map(|names| format!("not saved: {names}")),
         ]
     })
 }

@@ -17,13 +17,11 @@ pub(in crate::engine::doctor) fn silent(facts: &Facts) -> Vec<Hit> {
 
 /// Finds the name servers at which brokers of rmq cannot register.
 pub(in crate::engine::doctor) fn unreached(facts: &Facts) -> Vec<Hit> {
-    let is_silent = |address: &str| {
-        facts.name_servers.iter().any(|server| server.address == address && server.known.is_err())
-    };
     let mut hits = Vec::new();
-    for (broker, told) in facts.told() {
-        let Some(addresses) = told.figures.0.get("namesrvUnreached") else { continue };
-        for address in addresses.split(';').filter(|address| !is_silent(address)) {
+    for (broker, health) in facts.health() {
+        for address in
+            health.unreached_name_servers.iter().filter(|address| !facts.has_failed(address))
+        {
             let found = format!("broker {} cannot register there", broker.label());
             hits.push(
                 Hit::new(Severity::Warning, address, found).with("ADDRESS", &broker.at.address),

@@ -108,8 +108,8 @@ pub(in crate::engine::doctor) fn limits(_: &Facts, further: &Further) -> Vec<Hit
 }
 
 pub(in crate::engine::doctor) fn without_effect(facts: &Facts, further: &Further) -> Vec<Hit> {
-    let mut hits = damage::hits(facts, Severity::Warning, |figures| {
-        vec![figures.0.contains_key("purgesMissed").then(|| "a purge could not be read".to_owned())]
+    let mut hits = damage::hits(facts, Severity::Warning, |health| {
+        vec![health.misses_purges.then(|| "a purge could not be read".to_owned())]
     });
     for (at, PoliciesOnBroker { owner, policies, .. }) in &further.policies {
         let invalid =

@@ -86,9 +86,9 @@ pub(in crate::engine::doctor) fn members_silent(facts: &Facts) -> Vec<Hit> {
 }
 
 pub(in crate::engine::doctor) fn members_abstain(facts: &Facts) -> Vec<Hit> {
-    let abstaining = facts.told().filter_map(|(broker, told)| {
-        let figures = &told.figures.0;
-        let found = format!("{}: {}", figures.get("groupMember")?, figures.get("groupAbstains")?);
+    let abstaining = facts.health().filter_map(|(broker, health)| {
+        let member = broker.told.as_ref().ok()?.figures.0.get("groupMember")?;
+        let found = format!("{member}: {}", health.abstention?);
         Some(Hit::new(Severity::Warning, &broker.at.name, found))
     });
     abstaining.collect()

@@ -1,6 +1,7 @@
 //! Tests the rules of `rmq doctor` with constructed facts about clusters. Each rule must find the
 //! problem that it describes, and no rule may find a problem in a healthy cluster.
 
+mod gaps;
 mod groups;
 
 use std::collections::{BTreeMap, BTreeSet};

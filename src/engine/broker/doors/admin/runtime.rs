@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use super::stats::reads_fields_of_5;
 use crate::engine::broker::Broker;
-use crate::engine::broker::doors::peers::repair;
 use crate::engine::broker::parts::catalog::table_file::TableFile;
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::broker::stats::Stats;
 use crate::engine::broker::stats::broker_rates::java_double;
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::health::{HealthReport, ScrubProgress};
 use crate::engine::protocol::bodies::lists::KvTable;
-use crate::engine::protocol::headers::own::RMQ_VERSION;
+use crate::engine::protocol::headers::own::{ALL_DAMAGE_FIGURES, RMQ_VERSION};
 use crate::engine::protocol::version::{CURRENT_VERSION, CURRENT_VERSION_NAME};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
@@ -23,34 +23,25 @@ use crate::engine::store::{DiskSpace, StoreError};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::platform;
 
-/// GET_BROKER_RUNTIME_INFO (28). Keys and formats: `broker.md` 5.12. `timerMessages` and the keys that
-/// begin with `group`, `namesrv` or `tables` are from rmq.
+/// Most runs of lost messages that the answer names.
+const MOST_NAMED: usize = 20;
+
+/// GET_BROKER_RUNTIME_INFO (28). Keys and formats: `broker.md` 5.12. `timerMessages`, the keys that
+/// begin with `group` and those of [`HealthReport`] are from rmq.
 pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
     let mut table = Table::default();
     counters(&broker.stats, &mut table);
     lanes(broker, &mut table);
     store(broker, &mut table);
-    damaged_tables(&broker.table_files(), &mut table);
-    table.0.extend(repair::requests::figures(&broker.store.mender().health(), request));
+    health(broker, request).add_to(&mut table.0);
     if matches!(request.fields().get(RMQ_VERSION), Ok(Some(_))) {
         table.put(RMQ_VERSION, env!("CARGO_PKG_VERSION"));
-    }
-    if broker.store.misses_purges() {
-        table.put("purgesMissed", true);
-    }
-    let unreached = broker.registration.failing();
-    if !unreached.is_empty() {
-        table.put("namesrvUnreached", unreached.join(";"));
-    }
-    if let Some(time) = broker.tls.expires() {
-        table.put("certificateExpires", time);
     }
     if reads_fields_of_5(request) {
         keys_of_version_5(broker, &mut table);
     }
     if let Some(group) = broker.group.get() {
         table.0.extend(group.figures());
-        table.0.extend(group.member.abstention().map(|why| ("groupAbstains".to_owned(), why)));
         table.put("groupPeers", group.peers());
     }
     Reply::with_body(KvTable { table: table.0 }.encode())
@@ -65,18 +56,30 @@ impl Table {
     }
 }
 
-/// Names the tables that were mended since the start, are lost, or are not saved, if there are any.
-fn damaged_tables(files: &[&TableFile], table: &mut Table) {
-    let mut put = |key, applies: fn(&TableFile) -> bool| {
-        let names: Vec<_> =
-            files.iter().filter(|file| applies(file)).map(|file| file.name()).collect();
-        if !names.is_empty() {
-            table.put(key, names.join(","));
-        }
+fn health(broker: &Broker, request: &Frame) -> HealthReport {
+    let store = broker.store.mender().health();
+    let lost: Vec<String> = store.lost.iter().take(MOST_NAMED).map(ToString::to_string).collect();
+    let wants_scrub = matches!(request.fields().get(ALL_DAMAGE_FIGURES), Ok(Some(_)));
+    let scrub = ScrubProgress { passes: store.scrub_passes, remaining_bytes: store.scrub_left };
+    let tables = |applies: fn(&TableFile) -> bool| {
+        let files = broker.table_files().into_iter();
+        files.filter(|file| applies(file)).map(TableFile::name).collect()
     };
-    put("tablesMended", TableFile::was_mended);
-    put("tablesLost", TableFile::is_lost);
-    put("tablesUnsaved", |file| !file.is_saved());
+    HealthReport {
+        damaged_bytes: store.damaged_bytes,
+        repaired_bytes: store.repaired_bytes,
+        rebuilt_queue_entries: store.rebuilt_units,
+        lost_messages: store.lost_messages(),
+        lost_messages_at: (!lost.is_empty()).then(|| lost.join("; ")),
+        scrub: wants_scrub.then_some(scrub),
+        tables_mended: tables(TableFile::was_mended),
+        tables_lost: tables(TableFile::is_lost),
+        tables_unsaved: tables(|file| !file.is_saved()),
+        misses_purges: broker.store.misses_purges(),
+        unreached_name_servers: broker.registration.failing(),
+        certificate_expires: broker.tls.expires(),
+        abstention: broker.group.get().and_then(|group| group.member.abstention()),
+    }
 }
 
 fn counters(stats: &Stats, table: &mut Table) {

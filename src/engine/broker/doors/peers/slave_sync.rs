@@ -33,6 +33,7 @@ use crate::engine::broker::parts::catalog::offsets::{MarkedTable, key_of};
 use crate::engine::broker::parts::failover::GroupPlace;
 use crate::engine::protocol::bodies::groups::offsets::{ConsumerOffsetTable, DelayOffsetTable};
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
+use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
 use crate::engine::protocol::bodies::users::UserTable;
@@ -306,9 +307,9 @@ async fn copy_settings(
         topics.as_ref().map_or(of_topics, |table| table.data_version.counter),
         groups.as_ref().map_or(of_groups, |table| table.data_version.counter),
     ];
-    let lacks =
-        info.table.contains_key("tablesLost") || versions[0] < of_topics || versions[1] < of_groups;
-    if lacks && before.is_some() {
+    let has_lost_tables = !HealthReport::from_figures(&info.table)?.tables_lost.is_empty();
+    let has_older_tables = versions[0] < of_topics || versions[1] < of_groups;
+    if (has_lost_tables || has_older_tables) && before.is_some() {
         exchange_offsets(broker, (client, master), trust, true).await?;
         broker.offsets.set_master_versions(versions);
         return Err(NotCopied::MasterLacks);

@@ -1,9 +1,9 @@
-//! Handles the requests about damage in the store, and reports the damage as figures.
+//! Handles the requests about damage in the store, and reports the damage as metrics.
 
 use std::sync::Arc;
 
 use crate::engine::broker::Broker;
-use crate::engine::protocol::headers::own::{ALL_DAMAGE_FIGURES, ReadLogHeader};
+use crate::engine::protocol::headers::own::ReadLogHeader;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
@@ -12,9 +12,6 @@ use crate::engine::util::monitor::Metrics;
 
 /// Most bytes in an answer to READ_LOG, which must arrive in time over a slow link.
 const MOST_BYTES: i64 = 512 << 10;
-
-/// Most runs of lost messages that the figures name.
-const MOST_NAMED: usize = 20;
 
 /// READ_LOG (51110).
 pub fn read_log(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
@@ -47,27 +44,6 @@ pub fn skip(broker: &Broker, connection: &Arc<Connection>, _: &Frame) -> Result<
         repair.notes.get().copies = 0;
     }
     Ok(Reply::success())
-}
-
-/// The keys for GET_BROKER_RUNTIME_INFO. Unless `request` asks for all, a sound store has none, so
-/// that Apache's tools print what they print for Apache.
-pub fn figures(health: &Health, request: &Frame) -> impl Iterator<Item = (String, String)> {
-    let named: Vec<String> = health.lost.iter().take(MOST_NAMED).map(ToString::to_string).collect();
-    let named = (!named.is_empty()).then(|| ("lostMessagesAt".to_owned(), named.join("; ")));
-    let numbers = [
-        ("damagedBytes", health.damaged_bytes),
-        ("repairedBytes", health.repaired_bytes),
-        ("lostMessages", health.lost_messages()),
-        ("rebuiltQueueEntries", health.rebuilt_units),
-    ];
-    let progress =
-        [("scrubPasses", health.scrub_passes), ("scrubRemainingBytes", health.scrub_left)];
-    let wants_all = matches!(request.fields().get(ALL_DAMAGE_FIGURES), Ok(Some(_)));
-    let numbers = numbers.into_iter().filter(move |(_, value)| wants_all || *value > 0);
-    numbers
-        .chain(progress.into_iter().filter(move |_| wants_all))
-        .map(|(key, value)| (key.to_owned(), value.to_string()))
-        .chain(named)
 }
 
 pub fn metrics(health: &Health, metrics: &mut Metrics) {
