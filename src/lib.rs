@@ -65,9 +65,14 @@
 //!
 //! `examples/` has programs with transactions, ordered consumption and administration.
 //!
-//! [`engine`] has protocol, storage, servers and clients, and [`commands`] is the command line on
-//! top. `ARCHITECTURE.md` in the repository describes both.
+//! [`engine::client`] and [`engine::admin`] have all of the clients and of the administration, and
+//! [`engine::protocol`] has the names, messages and bodies that they exchange.
+//!
+//! The servers, the store and the command line are in this crate too, but not on these pages.
+//! `ARCHITECTURE.md` in the repository describes them, and
+//! `RUSTDOCFLAGS='--cfg rmq_internals' cargo doc` documents them.
 
+#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod commands;
 pub mod engine;
 #[cfg(test)]

@@ -11,6 +11,7 @@ pub mod headers;
 
 pub mod bodies;
 
+#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod grpc;
 
 pub mod delay_level;

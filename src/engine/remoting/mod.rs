@@ -3,21 +3,27 @@
 
 pub mod frame;
 
+#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod socket;
 
+#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod unread;
 
+#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod outbox;
 
 pub mod connection;
 
 mod stalled;
 
+#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod http;
 pub(crate) mod limits;
 
+#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod server;
 
+#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod exporter;
 
 pub mod client;
