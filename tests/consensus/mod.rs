@@ -2,6 +2,7 @@
 
 mod damage;
 mod flushes;
+mod format;
 mod group;
 mod local;
 mod logs;

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::format;
 use super::types::{LogId, MemberId};
 use crate::engine::protocol::names::PhysicalOffset;
 
@@ -29,7 +30,7 @@ pub enum Doubt {
     MayLack,
     /// So many members may lack entries that the others are no majority. It only votes for a member
     /// that has at least this entry, the last one that any member has.
-    VotesFrom(Option<LogId>),
+    VotesFrom(#[serde(with = "format")] Option<LogId>),
 }
 
 impl Doubt {
@@ -53,6 +54,7 @@ pub struct Progress {
     /// The end of its commit log.
     pub log_end: PhysicalOffset,
     /// Its last entry.
+    #[serde(with = "format")]
     pub last: Option<LogId>,
     /// The latest term in which it has voted or followed a leader.
     pub term: u64,

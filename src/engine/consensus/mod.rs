@@ -18,6 +18,7 @@
 pub mod catch_up;
 pub mod copying;
 pub mod doubt;
+mod format;
 pub mod journal;
 pub mod leader;
 pub mod local;

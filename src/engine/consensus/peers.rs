@@ -8,9 +8,11 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use openraft::type_config::alias::SnapshotMetaOf;
 use serde::{Deserialize, Serialize};
 
 use super::doubt::Progress;
+use super::format;
 use super::machine::LogStart;
 use super::types::{MemberId, Piece, Types, Vote, bytes_of};
 use crate::engine::protocol::names::PhysicalOffset;
@@ -28,21 +30,25 @@ pub struct OlderMessages {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
     /// Entries with the bytes of their pieces, or none as a sign of life.
-    Append(AppendEntriesRequest<Types>),
+    Append(#[serde(with = "format")] AppendEntriesRequest<Types>),
     /// Asks for a vote.
-    Vote(VoteRequest<Types>),
+    Vote(#[serde(with = "format")] VoteRequest<Types>),
     /// Asks whether the member would vote for the candidate.
-    PreVote(VoteRequest<Types>),
+    PreVote(#[serde(with = "format")] VoteRequest<Types>),
     /// The start of the commit log, for a member that lacks removed entries.
-    Start(Vote, openraft::type_config::alias::SnapshotMetaOf<Types>, LogStart),
+    Start(
+        #[serde(with = "format")] Vote,
+        #[serde(with = "format")] SnapshotMetaOf<Types>,
+        LogStart,
+    ),
     /// Makes the receiver, or another member, the leader.
-    Transfer(TransferLeaderRequest<Types>),
+    Transfer(#[serde(with = "format")] TransferLeaderRequest<Types>),
     /// Asks how far the member is.
     Progress,
     /// Asks which messages from before the group the member has (`copying.rs`).
     Older,
     /// Sends the next piece of them.
-    Copy(Vote, Piece),
+    Copy(#[serde(with = "format")] Vote, Piece),
 }
 
 impl Request {
@@ -60,13 +66,13 @@ impl Request {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Response {
     /// To [`Request::Append`].
-    Append(AppendEntriesResponse<Types>),
+    Append(#[serde(with = "format")] AppendEntriesResponse<Types>),
     /// To [`Request::Vote`] and [`Request::PreVote`].
-    Vote(VoteResponse<Types>),
+    Vote(#[serde(with = "format")] VoteResponse<Types>),
     /// To [`Request::Start`].
-    Start(SnapshotResponse<Types>),
+    Start(#[serde(with = "format")] SnapshotResponse<Types>),
     /// To [`Request::Transfer`].
-    Transfer(TransferLeaderResponse<Types>),
+    Transfer(#[serde(with = "format")] TransferLeaderResponse<Types>),
     /// To [`Request::Progress`].
     Progress(Progress),
     /// To [`Request::Older`].

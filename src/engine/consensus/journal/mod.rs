@@ -33,6 +33,7 @@ use self::mark::Mark;
 use self::record::{Kind, RECORD_LEN, Record};
 pub use self::state::Complete;
 use self::state::{State, StateFiles};
+use super::format::{HasForm, PayloadForm};
 use super::types::{Change, Entry, LogId, StoredMembership, Vote, bytes_of};
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::{Disk, DiskFile, FlushMode};
@@ -139,7 +140,8 @@ impl Journal {
                 if crc32fast::hash(&content) != record.checksum {
                     return Ok(None);
                 }
-                postcard::from_bytes(&content).map_err(io::Error::other)?
+                let form: PayloadForm = postcard::from_bytes(&content).map_err(io::Error::other)?;
+                EntryPayload::from_form(form).map_err(io::Error::other)?
             }
         };
         Ok(Some(Entry { log_id: record.id, payload }))
@@ -364,7 +366,8 @@ impl Journal {
             }
             EntryPayload::Normal(Change::Piece(_) | Change::Nothing) => record.kind = Kind::Nothing,
             EntryPayload::Normal(Change::Settings(_)) | EntryPayload::Membership(_) => {
-                let content = postcard::to_allocvec(&entry.payload).map_err(io::Error::other)?;
+                let content =
+                    postcard::to_allocvec(&entry.payload.to_form()).map_err(io::Error::other)?;
                 file.write_at(&mut [IoSlice::new(&content)], content_end)?;
                 record.len = u32::try_from(content.len()).map_err(io::Error::other)?;
                 record.content_end += u64::from(record.len);

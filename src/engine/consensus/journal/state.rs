@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::mark::read_small;
+use crate::engine::consensus::format;
 use crate::engine::consensus::types::{LogId, StoredMembership, Vote};
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::Disk;
@@ -19,12 +20,15 @@ pub(super) const FORMAT: u32 = 1;
 pub(super) struct State {
     #[serde(default)]
     pub format: u32,
+    #[serde(default, with = "format")]
     pub vote: Option<Vote>,
     /// The last entry that was removed from the start of the journal.
+    #[serde(default, with = "format")]
     pub removed: Option<LogId>,
     /// End of the commit log after that entry.
     pub removed_end: PhysicalOffset,
     /// Membership after that entry.
+    #[serde(with = "format")]
     pub membership: StoredMembership,
     pub complete: Complete,
     /// Whether the commit log has messages from before the group, and none of the group yet.
@@ -42,7 +46,7 @@ pub(super) struct State {
     #[serde(default)]
     pub is_vote_lost: bool,
     /// A member that fell back to an earlier membership could take itself for a majority.
-    #[serde(default)]
+    #[serde(default, with = "format")]
     pub latest_membership: StoredMembership,
     /// Differs between the files of this member and copies of them.
     pub identity: Option<u64>,
