@@ -54,6 +54,17 @@ fn a_backup_has_the_policies_and_none_of_the_purged_messages() {
 }
 
 #[test]
+fn a_command_waits_for_a_limit_longer_than_the_broker_holds_its_pull() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders --queues 1");
+    world.ok(&format!("produce Orders {}", "x".repeat(3900)));
+    world.ok("limit set topic Orders --receive-bytes 1000");
+    for _ in 0..2 {
+        assert_eq!(rows(&world, "message list Orders").len(), 1);
+    }
+}
+
+#[test]
 fn a_team_cannot_lift_its_limits_and_purges_only_what_it_may_delete() {
     let world = World::with_users();
     world.ok("topic create Orders --queues 2");

@@ -109,7 +109,7 @@ async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
         session.heartbeats.register(&address).await;
     }
     let request = Request::new(code, &pull_header(pull, id));
-    let answer = match session.client.call(&address, &request, pull.timeout).await {
+    let answer = match session.pull_within_limits(&address, &request, pull.timeout).await {
         Ok(answer) => answer,
         Err(error) => {
             // The master may have failed, and the name server may have a newer route.

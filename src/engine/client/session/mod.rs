@@ -31,9 +31,11 @@ use self::namesrv::NameServers;
 use self::route::RouteTable;
 use self::router::ClientRouter;
 use super::error::{ClientError, Result};
+use crate::engine::protocol::bodies::policy::RATE_LIMIT;
 use crate::engine::protocol::names::{BrokerName, ClientId};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::client::Client;
+use crate::engine::remoting::connection::CallError;
 use crate::engine::remoting::frame::{Frame, Request};
 use crate::engine::util::generics::boxed;
 
@@ -140,6 +142,24 @@ impl Session {
         match answer.response_code() {
             ResponseCode::Success => Ok(answer),
             _ => Err(ClientError::refused(request.code, &answer, address, broker)),
+        }
+    }
+
+    /// Sends a pull, and returns the answer with any code. A rate limit is no fault, so it is waited for
+    /// without an end: the broker holds the pull for a while, and the pull is then sent again.
+    pub(crate) async fn pull_within_limits(
+        &self,
+        address: &str,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Frame, CallError> {
+        loop {
+            let answer = self.client.call(address, request, timeout).await?;
+            let is_limited = answer.response_code() == ResponseCode::SystemBusy
+                && answer.remark.as_ref().is_some_and(|remark| remark.contains(RATE_LIMIT));
+            if !is_limited {
+                return Ok(answer);
+            }
         }
     }
 

@@ -168,7 +168,7 @@ impl Site {
             (RequestCode::PullMessage, &queue.broker_name, self.admin.session());
         let (request, timeout) = (&Request::new(code, &header), wait + session.config.call_timeout);
         let pull = |address: String| async move {
-            let answer = session.client.call(&address, request, timeout).await?;
+            let answer = session.pull_within_limits(&address, request, timeout).await?;
             if !matches!(
                 answer.response_code(),
                 ResponseCode::Success
