@@ -162,10 +162,9 @@ async fn a_mark_outlasts_the_loss_of_tables() {
         let mut machine = with_marked_group(&Clock::new()).await;
         fill(&machine, 4).await;
         machine.stop(Stop::Clean).await;
-        for file in std::fs::read_dir(machine.root.path().join("config")).unwrap() {
-            let file = file.unwrap();
-            if file.file_name().to_str().unwrap().starts_with(lost) && file.path().is_file() {
-                std::fs::remove_file(file.path()).unwrap();
+        for file in machine.disk.files(&machine.root.path().join("config")) {
+            if file.file_name().unwrap().to_str().unwrap().starts_with(lost) {
+                machine.disk.lose(&file);
             }
         }
         machine.start_again().await.unwrap();

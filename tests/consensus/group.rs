@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -17,27 +19,57 @@ use rmq::engine::consensus::local::{LocalLog, LocalSettings, Scope, Work};
 use rmq::engine::consensus::member::{Member, Timing};
 use rmq::engine::consensus::storage::Storage;
 use rmq::engine::consensus::types::runtime::Runtime;
-use rmq::engine::store::FlushMode;
+use rmq::engine::store::{Disk, FlushMode};
+use rmq::engine::util::clock::TimestampMs;
+use tempfile::TempDir;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::local::{Files, Model, SimLog, SlowFlush};
 use super::logs::{FileLog, StoreLog, records};
 use super::network::{Net, SimDial};
-use super::settings::SimSettings;
+use super::settings::{QueueEnds, Role, SimSettings, new_home};
 use crate::store::disk::faults::Failing;
-use crate::store::disk::{Crash, MemDisk};
+use crate::store::disk::{Crash, ENOSPC, Hook, MemDisk, Op, Verdict};
 
 /// Heartbeats within which a group must do what a test waits for.
 const PATIENCE: u32 = 900;
 
+/// Whether `path` belongs to a table, or is a folder of tables.
+pub fn is_of_table(path: &Path) -> bool {
+    path.starts_with("/config") || path.starts_with("/group/tables")
+}
+
+/// The faults of a disk. Its clock stands still, because the tables contain the time.
+struct Conditions {
+    failing: Arc<Failing>,
+    refuses_tables: Arc<AtomicBool>,
+}
+
+impl Hook for Conditions {
+    fn before(&self, disk: &MemDisk, op: Op, path: &Path) -> Verdict {
+        if op.changes() && is_of_table(path) && self.refuses_tables.load(Ordering::SeqCst) {
+            return Verdict::Fail(ENOSPC);
+        }
+        self.failing.before(disk, op, path)
+    }
+
+    fn now(&self) -> TimestampMs {
+        TimestampMs(1_700_000_000_000)
+    }
+}
+
 /// What outlives the process of a member.
 pub struct Machine {
+    /// Has the journal, the tables and a [`FileLog`].
     pub disk: MemDisk,
     pub failing: Arc<Failing>,
+    pub refuses_tables: Arc<AtomicBool>,
     /// The disk of a real store.
     pub store: MemDisk,
-    pub settings: Arc<SimSettings>,
+    /// With the account files, from the first start of a member that has accounts.
+    home: Option<Arc<TempDir>>,
+    queue_ends: Arc<Mutex<QueueEnds>>,
     /// What the queues of a [`FileLog`] say is committed.
     pub committed: u64,
     /// Changes when the disk is restored from a copy.
@@ -47,9 +79,23 @@ pub struct Machine {
 
 impl Machine {
     pub fn new() -> Self {
-        let (failing, settings, committed, identity, boots) = Default::default();
-        let (disk, store) = (MemDisk::new(false), MemDisk::new(false));
-        Self { disk, failing, store, settings, committed, identity, boots }
+        Self {
+            disk: MemDisk::new(false),
+            failing: Arc::default(),
+            refuses_tables: Arc::default(),
+            store: MemDisk::new(false),
+            home: None,
+            queue_ends: Arc::default(),
+            committed: 0,
+            identity: 0,
+            boots: 0,
+        }
+    }
+
+    /// Ends all faults of the disk.
+    pub fn heal(&self) {
+        self.failing.end();
+        self.refuses_tables.store(false, Ordering::SeqCst);
     }
 
     /// A copy with what `crash` leaves.
@@ -58,7 +104,9 @@ impl Machine {
             disk: MemDisk::from_image(&self.disk.image(crash, random)),
             failing: Arc::default(),
             store: MemDisk::from_image(&self.store.image(Crash::Kill, random)),
-            settings: Arc::new(self.settings.saved()),
+            refuses_tables: Arc::default(),
+            home: self.home.clone(),
+            queue_ends: Arc::new(Mutex::new(self.queue_ends.lock().clone())),
             committed: self.committed,
             identity: self.identity,
             boots: self.boots + u64::from(crash == Crash::PowerCut),
@@ -87,6 +135,7 @@ pub struct Group {
     pub heartbeat: Duration,
     pub per_file: u64,
     pub has_real_stores: bool,
+    pub has_accounts: bool,
     /// The members that have a new address.
     pub moved: BTreeSet<u64>,
 }
@@ -109,6 +158,7 @@ pub fn simulate<T>(seed: u64, size: u64, history: impl AsyncFnOnce(Group) -> T) 
         heartbeat: Timing::default().heartbeat,
         per_file: 128,
         has_real_stores: false,
+        has_accounts: false,
         moved: BTreeSet::new(),
     };
     let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -123,7 +173,7 @@ impl Group {
     /// Starts those of `ids` that do not run, on disks that work.
     pub async fn start(&mut self, ids: impl IntoIterator<Item = u64>) -> Result<(), String> {
         for id in ids {
-            self.machines[&id].failing.end();
+            self.machines[&id].heal();
             self.try_start(id)
                 .await
                 .map_err(|error| format!("member {id} does not start: {error}"))?;
@@ -136,9 +186,26 @@ impl Group {
             return Ok(());
         }
         tracing::info!(id, flush = ?self.flush, "start");
-        let (machine, seed) = (&self.machines[&id], self.random.random());
+        let machine = self.machines.get_mut(&id).unwrap();
+        let seed = self.random.random();
         machine.disk.seed(seed);
-        machine.disk.set_hook(machine.failing.clone());
+        machine.disk.set_hook(Arc::new(Conditions {
+            failing: machine.failing.clone(),
+            refuses_tables: machine.refuses_tables.clone(),
+        }));
+        if self.has_accounts && machine.home.is_none() {
+            machine.home = Some(Arc::new(new_home()));
+        }
+        let home = machine.home.as_ref().map(|home| home.path());
+        let (to_do, work) = mpsc::unbounded_channel();
+        let settings = SimSettings::open(
+            &machine.disk,
+            Role::Member,
+            home,
+            machine.queue_ends.clone(),
+            to_do.clone(),
+        )?;
+        settings.tables.check(machine.disk.exists(Path::new("/group/state.json"))?);
         let mut journal =
             Journal::open(Arc::new(machine.disk.clone()), "/group".into(), self.per_file)?;
         journal.note_identity(machine.identity)?;
@@ -146,8 +213,8 @@ impl Group {
             true => Files::Real(StoreLog::open(&machine.store)),
             false => Files::Simple(FileLog::open(&machine.disk, machine.committed)?),
         };
-        let (to_do, work) = mpsc::unbounded_channel();
-        let (settings, model) = (machine.settings.clone(), self.model.clone());
+        let settings = Arc::new(settings);
+        let model = self.model.clone();
         let log =
             Arc::new(SimLog { member: id, files, settings, model, to_do, state: Mutex::default() });
         let storage = Storage {
@@ -188,8 +255,11 @@ impl Group {
             member.stop().await;
             close_store(&log);
         }
-        if crash.is_none() && log.flush().is_ok() {
-            member.closed();
+        if crash.is_none() {
+            log.settings.tables.save();
+            if log.flush().is_ok() {
+                member.closed();
+            }
         }
         let mut next = self.machines[&id].after(crash.unwrap_or(Crash::Kill), &mut self.random);
         let has_queues = crash.is_none() || self.random.random();
@@ -213,9 +283,25 @@ impl Group {
         node.tasks.spawn(async move { member.clean(&to_do).await });
     }
 
+    /// Lets a member save its tables, and copy the offsets of its leader if it can reach that.
+    pub fn tend_tables(&self, id: u64) {
+        let Some(node) = self.nodes.get(&id) else { return };
+        node.log.settings.tables.save();
+        let Some(leader) = node.leadership.borrow().leader.filter(|leader| *leader != id) else {
+            return;
+        };
+        let is_cut =
+            [(id, leader), (leader, id)].iter().any(|link| self.net.lock().cut.contains(link));
+        let leader = self.nodes.get(&leader).filter(|leader| leader.leadership.borrow().is_mine);
+        if let Some(leader) = leader.filter(|_| !is_cut) {
+            node.log.settings.tables.copy_offsets(&leader.log.settings.tables);
+        }
+    }
+
     /// Does what brokers and their supervisors do from time to time.
     async fn tend(&mut self) -> Result<(), String> {
         for id in self.nodes.keys().copied().collect::<Vec<_>>() {
+            self.tend_tables(id);
             let Node { member, log, .. } = &self.nodes[&id];
             if let Some(leader) = self.leader().filter(|_| !log.settings.is_complete()) {
                 drop(leader.log.to_do.send(Work::Settings(Scope::All)));

@@ -7,9 +7,11 @@ mod group;
 mod local;
 mod logs;
 mod network;
+mod operator;
 mod settings;
 mod simulation;
 mod storage;
+mod table_crashes;
 
 #[test]
 fn the_watch_channel_passes_the_tests_of_the_raft_library() {

@@ -1,109 +1,165 @@
-//! The settings of a simulated member: the real table of consumer groups, in real files, and the ends of
-//! the queues. Each change adds a group whose name is a number.
-//!
-//! Entries only have these numbers. The encoding of a broker contains the time, so that a seed would not
-//! repeat its history.
+//! The settings of a simulated member: the real tables of a broker on the simulated disk, and the ends of
+//! the queues.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use rand::prelude::*;
-use rmq::engine::broker::config::BrokerConfig;
-use rmq::engine::broker::topics::groups::Groups;
-use rmq::engine::consensus::local::{LocalSettings, Scope};
+use rmq::engine::broker::config::added::BrokerSettings;
+use rmq::engine::broker::simulated::MemberTables;
+use rmq::engine::broker::topics::system_topics::plain_topic;
+use rmq::engine::consensus::local::{LocalSettings, Scope, Work};
 use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use tempfile::TempDir;
+use rmq::engine::protocol::names::{QueueId, QueueOffset};
+use tokio::sync::mpsc::UnboundedSender;
 
-use crate::support::damage::Damage;
+use crate::store::disk::MemDisk;
 
 /// Time in which settings are encoded or saved.
 const SETTINGS_TIME: Duration = Duration::from_millis(3);
-const FILES: [&str; 3] = [
-    "config/subscriptionGroup.json",
-    "config/subscriptionGroup.json.bak",
-    "group/tables/subscriptionGroup.json.sealed",
-];
+const ACCOUNT_FILE: &str = "conf/plain_acl.yml";
+const ADMIN: &str = "administrator";
+/// A table with more entries saves new ones in a second file.
+const LARGE_TABLE: usize = 1001;
 
 /// The end of the last record of each queue.
 pub type QueueEnds = BTreeMap<u64, u64>;
-/// The content of those [`FILES`] that exist.
-type Contents = [Option<Vec<u8>>; 3];
 
-pub struct SimSettings {
-    root: TempDir,
-    groups: Groups,
-    changed: Mutex<BTreeSet<u64>>,
-    pub ends: Mutex<QueueEnds>,
+/// What an operator can change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Table {
+    Topics,
+    Groups,
+    Users,
+    Accounts,
+    Ledger,
+    /// The consumer groups that were moved.
+    Moves,
 }
 
-impl Default for SimSettings {
-    fn default() -> Self {
-        Self::open(None, QueueEnds::new())
-    }
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Outside a group.
+    Master,
+    Member,
+}
+
+pub struct SimSettings {
+    pub tables: MemberTables,
+    pub ends: Arc<Mutex<QueueEnds>>,
+}
+
+fn account_file<'n>(names: impl IntoIterator<Item = &'n str>) -> String {
+    let account =
+        |name| format!("- accessKey: {name}\n  secretKey: a-long-secret\n  admin: true\n");
+    format!("accounts:\n{}", String::from_iter(names.into_iter().map(account)))
+}
+
+/// A home directory with one account. Operators edit these files, so they are not on the simulated disk.
+pub fn new_home() -> tempfile::TempDir {
+    let home = tempfile::tempdir().unwrap();
+    fs::create_dir(home.path().join("conf")).unwrap();
+    fs::write(home.path().join(ACCOUNT_FILE), account_file([ADMIN])).unwrap();
+    home
 }
 
 impl SimSettings {
-    /// Starts as a broker does, on a new disk or on a `used` one.
-    fn open(used: Option<Contents>, ends: QueueEnds) -> Self {
-        let root = tempfile::tempdir().unwrap();
-        for (name, content) in FILES.iter().zip(used.clone().unwrap_or_default()) {
-            let path = root.path().join(name);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            content.inspect(|content| fs::write(path, content).unwrap());
+    /// Loads the tables. Only a member with a `home` has accounts.
+    pub fn open(
+        disk: &MemDisk,
+        role: Role,
+        home: Option<&Path>,
+        ends: Arc<Mutex<QueueEnds>>,
+        to_do: UnboundedSender<Work>,
+    ) -> io::Result<Self> {
+        let first_user = format!(r#"{{"username":"{ADMIN}","password":"secret"}}"#);
+        let mut settings = BrokerSettings::default();
+        for (key, value) in [
+            ("storePathRootDir", "/"),
+            ("brokerName", "broker-a"),
+            ("authenticationEnabled", "true"),
+            ("initAuthenticationUser", &first_user),
+        ] {
+            settings.set(key, value).unwrap();
         }
-        let config = BrokerConfig {
-            store_path_root_dir: root.path().to_str().unwrap().into(),
-            enable_dleger_commit_log: true,
-            ..BrokerConfig::default()
-        };
-        let groups = Groups::open(&config).unwrap();
-        if used.is_some() {
-            groups.table().file().expect_seal();
+        if role == Role::Member {
+            settings.set("enableDLegerCommitLog", "true").unwrap();
+            settings.set("brokerRole", "SLAVE").unwrap();
         }
-        groups.table().file().mend().unwrap();
-        Self { root, groups, changed: Mutex::default(), ends: ends.into() }
+        if let Some(home) = home {
+            settings.set("aclEnable", "true").unwrap();
+            settings.set("rocketmqHome", home.to_str().unwrap()).unwrap();
+        }
+        let tables = MemberTables::open(disk, &settings, to_do).map_err(io::Error::other)?;
+        Ok(Self { tables, ends })
     }
 
-    fn reopen(&self, edit: impl FnOnce(&mut Contents)) -> Self {
-        let mut contents = FILES.map(|name| fs::read(self.root.path().join(name)).ok());
-        edit(&mut contents);
-        Self::open(Some(contents), self.ends.lock().clone())
-    }
-
-    /// What is left after a crash.
-    pub fn saved(&self) -> Self {
-        self.reopen(|_| {})
-    }
-
-    pub fn lost(&self) -> Self {
-        self.reopen(|contents| *contents = Contents::default())
-    }
-
-    /// What is left after damage to one file. The old copy is the backup.
-    pub fn damaged(&self, damage: Damage, seed: u64) -> Self {
-        self.reopen(|contents| {
-            let (random, old) = (&mut StdRng::seed_from_u64(seed), contents[1].clone());
-            let content = contents.choose_mut(random).unwrap();
-            *content =
-                content.take().and_then(|content| damage.apply(&content, old.as_deref(), random));
-        })
-    }
-
-    pub fn fail_saves(&self, fails: bool) {
-        let scratch = self.root.path().join(format!("{}.tmp", FILES[0]));
-        if fails {
-            fs::create_dir_all(scratch).unwrap();
-        } else if fs::remove_dir(scratch).is_ok() {
-            self.groups.save_if_behind();
+    pub fn names(&self, table: Table) -> BTreeSet<String> {
+        let tables = &self.tables;
+        match table {
+            Table::Topics => {
+                tables.topics().snapshot().entries.keys().map(|t| t.to_string()).collect()
+            }
+            Table::Groups => {
+                tables.groups().snapshot().entries.keys().map(|g| g.to_string()).collect()
+            }
+            Table::Users => tables.users().into_iter().collect(),
+            Table::Accounts => {
+                let files = tables.accounts().map(|acl| acl.files()).unwrap_or_default();
+                let lines = files.iter().flat_map(|(_, text)| text.lines());
+                lines
+                    .filter_map(|line| line.strip_prefix("- accessKey: "))
+                    .map(str::to_owned)
+                    .collect()
+            }
+            Table::Ledger => tables.groups_with_losses().iter().map(|g| g.to_string()).collect(),
+            Table::Moves => tables.offsets().pairs().iter().map(|(_, g)| g.to_string()).collect(),
         }
     }
 
-    pub fn all(&self) -> BTreeSet<u64> {
-        self.groups.snapshot().entries.keys().filter_map(|name| name.parse().ok()).collect()
+    /// What must be equal on all members. A former leader can keep a move that was not confirmed.
+    pub fn all(&self) -> [BTreeSet<String>; 5] {
+        [Table::Topics, Table::Groups, Table::Users, Table::Accounts, Table::Ledger]
+            .map(|table| self.names(table))
+    }
+
+    /// Adds or removes `name`, as the request of an operator does. Returns whether the broker would
+    /// confirm that as soon as a majority has it.
+    pub fn change(&self, table: Table, name: &str, exists: bool) -> bool {
+        let tables = &self.tables;
+        match (table, exists) {
+            (Table::Topics, true) => {
+                drop(tables.topics().create_all(vec![plain_topic(name, 1, 6)]))
+            }
+            (Table::Topics, false) => _ = tables.topics().remove(name),
+            (Table::Groups, true) => tables.groups().put(SubscriptionGroupConfig::new(name)),
+            (Table::Groups, false) => _ = tables.groups().remove(name),
+            (Table::Users, _) => tables.set_user(name, exists),
+            (Table::Accounts, _) => self.set_account(name, exists),
+            (Table::Ledger, true) => tables.count_loss(name),
+            (Table::Moves, true) => tables.move_group(name),
+            (Table::Ledger | Table::Moves, false) => {}
+        }
+        self.names(table).contains(name) == exists && tables.may_confirm()
+    }
+
+    fn set_account(&self, name: &str, exists: bool) {
+        let Some(accounts) = self.tables.accounts() else { return };
+        let others = self.names(Table::Accounts);
+        let others = others.iter().map(String::as_str).filter(|other| *other != name);
+        accounts
+            .adopt(&[(ACCOUNT_FILE.into(), account_file(others.chain(exists.then_some(name))))]);
+    }
+
+    pub fn add_many_topics(&self) {
+        let topics =
+            (0..LARGE_TABLE).map(|number| plain_topic(format!("T{number}").as_str(), 1, 6));
+        self.tables.topics().create_all(topics.collect());
     }
 
     pub fn continue_queues(&self, later: QueueEnds) {
@@ -113,55 +169,34 @@ impl SimSettings {
             *known = end.max(*known);
         }
     }
-
-    pub fn add(&self, change: u64) {
-        self.put([change].into());
-        self.changed.lock().insert(change);
-    }
-
-    fn put(&self, numbers: BTreeSet<u64>) {
-        let names = numbers.iter().map(u64::to_string);
-        let entries =
-            names.map(|name| (name.as_str().into(), SubscriptionGroupConfig::new(name.as_str())));
-        self.groups.table().put_all(entries.collect());
-    }
 }
 
 impl LocalSettings for SimSettings {
     fn encode(&self, scope: Scope) -> BoxFuture<'_, Vec<u8>> {
-        let changed = std::mem::take(&mut *self.changed.lock());
-        let is_all = scope == Scope::All;
-        let numbers = if is_all { self.all() } else { changed };
-        let ends = if is_all { self.ends.lock().clone() } else { QueueEnds::new() };
-        let content = postcard::to_allocvec(&(is_all, numbers, ends)).unwrap();
-        Box::pin(tokio::time::sleep(SETTINGS_TIME).map(|()| content))
+        let ends = self.ends.lock().clone().into_iter();
+        let ends =
+            ends.map(|(queue, end)| ("T".into(), QueueId(queue as i32), QueueOffset(end as i64)));
+        let entry = self.tables.encode(scope, ends.collect());
+        Box::pin(tokio::time::sleep(SETTINGS_TIME).map(|()| entry))
     }
 
     fn adopt(&self, content: Vec<u8>) -> BoxFuture<'_, ()> {
-        let (is_all, numbers, ends): (bool, BTreeSet<u64>, _) =
-            postcard::from_bytes(&content).unwrap();
-        let table = self.groups.table();
-        self.continue_queues(ends);
-        table.retain(|name| {
-            !is_all || name.parse().ok().is_none_or(|number| numbers.contains(&number))
+        self.tables.adopt(&content, &|ends| {
+            let ends = ends.iter().map(|(_, queue, end)| (queue.0 as u64, end.0 as u64));
+            self.continue_queues(ends.collect());
         });
-        self.put(numbers);
-        if is_all {
-            table.file().note_complete();
-            table.save_if_behind();
-        }
         Box::pin(tokio::time::sleep(SETTINGS_TIME))
     }
 
     fn is_all(&self, content: &[u8]) -> bool {
-        postcard::from_bytes(content).unwrap()
+        MemberTables::has_all_settings(content)
     }
 
     fn is_saved(&self) -> bool {
-        self.groups.table().file().is_saved()
+        self.tables.is_saved()
     }
 
     fn is_complete(&self) -> bool {
-        !self.groups.table().file().is_lost()
+        self.tables.is_complete()
     }
 }

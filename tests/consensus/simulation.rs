@@ -6,27 +6,27 @@
 //! which repeats its history exactly, and shows the log of the members.
 #![allow(clippy::print_stdout, reason = "a run prints its seeds")]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rmq::engine::consensus::doubt::Doubt;
-use rmq::engine::consensus::local::{LocalLog, LocalSettings, Scope, Work};
+use rmq::engine::consensus::local::{LocalLog, LocalSettings};
 use rmq::engine::consensus::members::Step;
 use rmq::engine::consensus::peers::Dial;
 use rmq::engine::store::FlushMode;
 use tokio::time::sleep;
 
-use super::group::{Group, Machine, simulate};
+use super::group::{Group, Machine, is_of_table, simulate};
 use super::local::Files;
 use super::logs::{FileLog, LOG_FILE, LOG_SIZE, offset, record};
 use super::network::SimDial;
+use super::operator::Operator;
 use crate::store::disk::faults::Calls;
-use crate::store::disk::{Crash, Image};
+use crate::store::disk::{Crash, Image, MemDisk};
 use crate::support::damage::Damage;
 use crate::support::runs::sized;
 
@@ -46,6 +46,7 @@ enum Fault {
     DamagedTable,
     FailingCalls,
     FailingSaves,
+    LargeTable,
     UnreadableLog,
     OneWayCut,
     DeadConnections,
@@ -57,7 +58,7 @@ enum Fault {
 }
 use Fault::*;
 
-const FAULTS: [Fault; 21] = [
+const FAULTS: [Fault; 22] = [
     PowerCut,
     PowerCut,
     NewDisk,
@@ -79,6 +80,7 @@ const FAULTS: [Fault; 21] = [
     Cleaning,
     Cleaning,
     LateMember,
+    LargeTable,
 ];
 
 struct History {
@@ -91,7 +93,7 @@ struct History {
     backups: BTreeMap<u64, Image>,
     /// A copy of each machine, taken after a stop.
     copies: BTreeMap<u64, Machine>,
-    confirmed_settings: Arc<Mutex<BTreeSet<u64>>>,
+    operator: Operator,
 }
 
 impl History {
@@ -103,6 +105,11 @@ impl History {
         group.heartbeat = Duration::from_millis(*[30, 70, 70, 70, 1000].choose(random).unwrap());
         group.per_file = *[8, 128].choose(random).unwrap();
         group.has_real_stores = random.random_ratio(1, 5);
+        group.has_accounts = random.random_ratio(1, 4);
+        let flushes_folders_singly = random.random();
+        for machine in group.machines.values_mut() {
+            machine.disk = MemDisk::new(flushes_folders_singly);
+        }
         group.net.lock().noise = (*[0.0, 0.0, 0.02].choose(random).unwrap(), 0.02);
         if !group.has_real_stores && random.random_ratio(1, 5) {
             // A member with older messages that the leader no longer has is refused, and needs an operator.
@@ -119,8 +126,8 @@ impl History {
         }
         let longest_message = if faults.contains(&SlowLink) { 5000 } else { 300 };
         let hurt = (0..group.size).map(|id| (id, 0)).collect();
-        let (backups, copies, confirmed_settings) = Default::default();
-        Self { group, faults, longest_message, hurt, backups, copies, confirmed_settings }
+        let (backups, copies, operator) = Default::default();
+        Self { group, faults, longest_message, hurt, backups, copies, operator }
     }
 
     async fn run(&mut self) -> Result<(), String> {
@@ -128,14 +135,20 @@ impl History {
         for _ in 0..3 {
             for _ in 0..30 {
                 self.send().await;
+                self.check_changes()?;
                 self.step().await?;
                 self.group.check()?;
             }
             let sound = self.majority();
             self.heal(&sound).await?;
             self.group.acknowledge("an acknowledgement by a sound majority").await?;
+            self.check_changes()?;
         }
         self.finish().await
+    }
+
+    fn check_changes(&self) -> Result<(), String> {
+        self.group.leader().map_or(Ok(()), |leader| self.operator.check(leader))
     }
 
     async fn send(&mut self) {
@@ -161,7 +174,7 @@ impl History {
     async fn step(&mut self) -> Result<(), String> {
         let group = &mut self.group;
         let [id, other] = [(); 2].map(|()| group.random.random_range(0..group.size));
-        match (group.random.random_range(0..40), group.leader()) {
+        match (group.random.random_range(0..46), group.leader()) {
             (0, _) => group.stop(id, None).await,
             (1, _) => group.stop(id, Some(Crash::Kill)).await,
             (2..8, _) => {
@@ -174,14 +187,11 @@ impl History {
             }
             (11..16, _) => group.net.lock().cut.clear(),
             (16, Some(leader)) => drop(leader.member.raft.trigger().transfer_leader(id).await),
-            (17..22, Some(leader)) => {
-                let (change, confirmed) = (group.next_message, self.confirmed_settings.clone());
-                leader.log.settings.add(change);
-                let report = Box::new(move || _ = confirmed.lock().insert(change));
-                for work in [Work::Settings(Scope::Changed), Work::Confirm(report)] {
-                    drop(leader.log.to_do.send(work));
-                }
+            (17..22 | 40..44, Some(leader)) => {
+                let leader = &group.nodes[&leader.log.member];
+                self.operator.act(leader, &mut group.random);
             }
+            (44..46, _) => group.tend_tables(id),
             (22..26, _) => group.clean(id),
             (26..29, _) => {
                 self.backups
@@ -218,7 +228,10 @@ impl History {
                 group.machines[&id].failing.begin(calls, share, group.random.random());
                 drop(group.try_start(id).await);
             }
-            (FailingSaves, Some(node)) => node.log.settings.fail_saves(true),
+            (FailingSaves, _) => group.machines[&id].refuses_tables.store(true, Ordering::SeqCst),
+            (LargeTable, _) => {
+                _ = group.leader().inspect(|leader| leader.log.settings.add_many_topics())
+            }
             (UnreadableLog, Some(node)) => node.log.state.lock().is_unreadable ^= true,
             (OneWayCut, _) => {
                 let is_deaf = group.random.random();
@@ -265,8 +278,12 @@ impl History {
         let old =
             self.backups.remove(&id).unwrap_or_else(|| machine.disk.image(Crash::Kill, random));
         let mut files = machine.disk.files(Path::new("/"));
-        files.retain(|file| file.to_string_lossy().starts_with("/group"));
-        let (file, damage) = (files.choose(random).unwrap(), *Damage::ALL.choose(random).unwrap());
+        files.retain(|file| match fault {
+            DamagedTable => is_of_table(file),
+            _ => file.to_string_lossy().starts_with("/group"),
+        });
+        let Some(file) = files.choose(random) else { return };
+        let damage = *Damage::ALL.choose(random).unwrap();
         tracing::info!(?file, ?damage, "drawn");
         match (fault, damage) {
             (OldDisk, _) => {
@@ -277,11 +294,15 @@ impl History {
                 }
             }
             (NewDisk, _) => *machine = Machine::new(),
-            (LostSettings, _) => machine.settings = Arc::new(machine.settings.lost()),
-            (DamagedTable, _) => {
-                machine.settings = Arc::new(machine.settings.damaged(damage, random.random()))
+            (LostSettings, _) => {
+                machine.disk.lose(Path::new("/config"));
+                if random.random() {
+                    machine.disk.lose(Path::new("/group/tables"));
+                }
             }
-            (DamagedJournal, _) => _ = machine.disk.damage(file, damage, &old, random),
+            (DamagedJournal | DamagedTable, _) => {
+                _ = machine.disk.damage(file, damage, &old, random)
+            }
             (LostFolder, Damage::OldCopy | Damage::Zeros) => {
                 for inside in machine.disk.files(file.parent().unwrap()) {
                     machine.disk.damage(&inside, damage, &old, random);
@@ -313,7 +334,7 @@ impl History {
         tracing::info!(?sound, "healing");
         let group = &mut self.group;
         group.net.lock().cut.retain(|(from, to)| !sound.contains(from) || !sound.contains(to));
-        sound.iter().for_each(|id| group.machines[id].settings.fail_saves(false));
+        sound.iter().for_each(|id| group.machines[id].heal());
         group.nodes.values().for_each(|node| node.log.state.lock().is_unreadable = false);
         // A broker hands over if its store refuses messages, which is not a matter of consensus.
         group.machines.values().for_each(|machine| machine.failing.end());
@@ -350,9 +371,7 @@ impl History {
         sleep(group.heartbeat * 5).await;
         group.settle().await?;
         let leader = group.leader().unwrap();
-        if !leader.log.settings.all().is_superset(&self.confirmed_settings.lock()) {
-            return Err("confirmed settings are lost".to_owned());
-        }
+        self.operator.check(leader)?;
         let mut leadership = leader.leadership.clone();
         leadership.mark_unchanged();
         let changed = tokio::time::timeout(group.heartbeat * 15, leadership.changed()).await;

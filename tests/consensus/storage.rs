@@ -19,7 +19,7 @@ use rmq::engine::store::FlushMode;
 
 use crate::consensus::local::SlowFlush;
 use crate::consensus::logs::FileLog;
-use crate::consensus::settings::SimSettings;
+use crate::consensus::settings::{Role, SimSettings};
 use crate::store::disk::MemDisk;
 
 struct Empty;
@@ -28,11 +28,13 @@ impl StoreBuilder<Types, LogStore, Machine> for Empty {
     async fn build(&self) -> Result<((), LogStore, Machine), StorageError<Types>> {
         let disk = MemDisk::new(false);
         let log = FileLog::open(&disk, 0).unwrap();
+        let (to_do, _) = tokio::sync::mpsc::unbounded_channel();
+        let settings = SimSettings::open(&disk, Role::Member, None, Arc::default(), to_do).unwrap();
         let storage = Arc::new(Storage {
             member: 0,
             journal: Mutex::new(Journal::open(Arc::new(disk), "/consensus".into(), 8).unwrap()),
             log: Arc::new(log),
-            settings: Arc::new(SimSettings::default()),
+            settings: Arc::new(settings),
             applied: 0.into(),
             led: 0.into(),
             // Otherwise a write that fails is repeated forever.

@@ -126,10 +126,6 @@ impl Files {
         self.0.iter().map(|(path, content)| (&**path, &*content.0))
     }
 
-    pub fn retain(&mut self, keeps: impl Fn(&Path) -> bool) {
-        self.0.retain(|path, _| keeps(path));
-    }
-
     /// Replaces the content of `folder`, of which this is a copy. Files are overwritten in place,
     /// because a member of a group takes new files for a restored backup.
     pub fn restore(&self, folder: &Path) {

@@ -16,6 +16,8 @@ pub mod filter;
 mod operations;
 mod parts;
 mod released;
+#[doc(hidden)]
+pub mod simulated;
 pub mod start;
 pub mod stats;
 
@@ -45,6 +47,7 @@ use self::parts::pop::Pops;
 use self::parts::pop::journal::Journal;
 use self::parts::registration::Registration;
 use self::parts::registration::announcer::Announcer;
+use self::parts::tables::Tables;
 use self::parts::timers::Timers;
 use self::parts::timers::levels::Delay;
 use self::parts::transactions::Transactions;
@@ -177,6 +180,20 @@ impl Broker {
     #[doc(hidden)]
     pub fn group_member(&self) -> Option<Arc<Member>> {
         self.group.get().map(|group| group.member.clone())
+    }
+
+    /// The registry of the tables.
+    fn tables(&self) -> Tables<'_> {
+        Tables {
+            topics: &self.topics,
+            groups: &self.groups,
+            offsets: &self.offsets,
+            delay: &self.delay,
+            filters: &self.filters,
+            users: self.users.as_deref(),
+            accounts: self.acl.as_deref().filter(|acl| acl.confirmed_file().is_some()),
+            log: &*self.store,
+        }
     }
 
     fn announcer(&self) -> Announcer<'_> {

@@ -53,8 +53,12 @@ pub use self::append::replica::Replica;
 pub use self::append::replica::error::ReplicaError;
 pub use self::append::waiting_groups::{AppendedBy, WaitingAppends};
 pub use self::cleaning::rules::{CleaningRules, Moment};
-pub(crate) use self::disk::data_len;
+#[doc(hidden)]
+pub use self::disk::Replacing;
 pub use self::disk::mmap::{WritableRegion, release_free_memory, resolve_without_plugins};
+pub(crate) use self::disk::{
+    create_dir_durably, data_len, durable_file, envelope, newest_copy, two_copies,
+};
 pub use self::dispatch::dispatcher::{Arrival, ArrivalListener, Arrivals, unit_tag};
 pub(crate) use self::layout::{AUDIT_DIR, GROUP_MARKS_DIR, timer_code};
 pub use self::layout::{GROUP_DIR, RECALL_NOTE};

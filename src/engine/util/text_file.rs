@@ -29,6 +29,11 @@ pub fn backup_path(path: &Path) -> PathBuf {
     with_suffix(path, ".bak")
 }
 
+/// Path at which a file that is no longer used is kept for an operator.
+pub(crate) fn damaged_path(path: &Path) -> PathBuf {
+    with_suffix(path, ".damaged")
+}
+
 /// Appends to a log. A file of `max_len` bytes gets the suffix `.1`, and older ones the next number, up to 4.
 pub(crate) fn append_rotating(path: &Path, lines: &[u8], max_len: u64) -> io::Result<()> {
     const OLD_FILES: u32 = 4;
@@ -91,7 +96,11 @@ impl Replacement {
     /// Waits until no other process replaces `path`. Creates the directory if it is missing.
     pub fn begin(path: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory_of(path))?;
-        let temporary = with_suffix(path, ".tmp");
+        Self::begin_with(path, with_suffix(path, ".tmp"))
+    }
+
+    /// Like [`Replacement::begin`], with the temporary file at `temporary`. The directory must exist.
+    pub(crate) fn begin_with(path: &Path, temporary: PathBuf) -> io::Result<Self> {
         let lock = FileLock::lock(&temporary)?;
         let replacement = Self { path: path.to_owned(), temporary, lock, is_done: false };
         if let Ok(old) = fs::metadata(path) {
@@ -153,7 +162,7 @@ impl Drop for Replacement {
 
 /// Renames `X` to `X.damaged`, if it exists.
 pub(crate) fn set_aside(path: &Path) -> io::Result<()> {
-    match fs::rename(path, with_suffix(path, ".damaged")) {
+    match fs::rename(path, damaged_path(path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         renamed => renamed,
     }

@@ -1,5 +1,5 @@
-//! A broker on a machine whose clock, disk and power the test controls. The tables of the broker
-//! are real files.
+//! A broker on a machine whose clock, disk and power the test controls. Store and tables are on the
+//! simulated disk. The journal of a group is in real files, and meets its faults in `consensus/`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -70,12 +70,18 @@ pub struct Conditions {
     pub failing: Failing,
     clock: Arc<Clock>,
     is_full: AtomicBool,
+    /// Whether nothing in `config/` can be changed.
+    pub is_config_read_only: AtomicBool,
     /// How much of a full disk is used.
     pub full_percent: AtomicU64,
 }
 
 impl Hook for Conditions {
     fn before(&self, disk: &MemDisk, op: Op, path: &Path) -> Verdict {
+        let is_config = path.iter().any(|name| name == "config");
+        if is_config && op.changes() && self.is_config_read_only.load(Ordering::SeqCst) {
+            return Verdict::Fail(nix::libc::EROFS);
+        }
         self.failing.before(disk, op, path)
     }
 
@@ -127,11 +133,11 @@ async fn start(
 
 impl Machine {
     pub async fn start(clock: &Arc<Clock>, port: u16, role: String) -> Self {
-        let (failing, is_full) = Default::default();
         let conditions = Arc::new(Conditions {
-            failing,
+            failing: Failing::default(),
             clock: clock.clone(),
-            is_full,
+            is_full: false.into(),
+            is_config_read_only: false.into(),
             full_percent: 99.into(),
         });
         let (disk, root) = (MemDisk::new(false), tempfile::tempdir().unwrap());
@@ -172,12 +178,15 @@ impl Machine {
         if let Some(member) = self.running.broker.group_member() {
             member.stop().await;
         }
-        let mut left = self.left_by(if stop == Stop::Kill { Crash::Kill } else { Crash::PowerCut });
-        if stop == Stop::LostProgress {
-            left.files.retain(|path| !path.to_str().unwrap().contains("delayOffset"));
-        }
+        let left = self.left_by(if stop == Stop::Kill { Crash::Kill } else { Crash::PowerCut });
         self.running.broker.stop().await;
         self.restore(&left);
+        if stop == Stop::LostProgress {
+            let files = self.disk.files(self.root.path());
+            let of_progress =
+                files.iter().filter(|path| path.to_str().unwrap().contains("delayOffset"));
+            of_progress.for_each(|path| self.disk.lose(path));
+        }
     }
 
     pub async fn start_again(&mut self) -> Result<(), StartError> {
@@ -191,7 +200,7 @@ impl Machine {
     }
 
     fn left_by(&self, crash: Crash) -> Backup {
-        // The real files come first: the broker writes nothing into them that the log lacks.
+        // The real files come first, so that the journal names nothing that log or tables lack.
         let files = Files::of(self.root.path());
         // The same history loses the same unflushed bytes.
         let seed = self.running.broker.store.max_physical_offset().0.unsigned_abs();

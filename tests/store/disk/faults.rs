@@ -29,7 +29,9 @@ impl Calls {
                 Some(nix::errno::Errno::EMFILE as i32)
             }
             (Self::Reads, Read | ReadAt | List | Exists | NextData | MapRead) => Some(EIO),
-            (Self::Writes, Create | Replace | CreateDir | WriteAt | Reserve | Zero) => Some(ENOSPC),
+            (Self::Writes, Create | Replace | Rename | CreateDir | WriteAt | Reserve | Zero) => {
+                Some(ENOSPC)
+            }
             (Self::Flushes, SyncData | SyncDir | Replace) => Some(EIO),
             _ => None,
         }

@@ -23,9 +23,10 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rmq::engine::store::{
-    DirEntry, Disk, DiskFile, DiskLock, DiskSpace, LockOutcome, WritableRegion,
+    DirEntry, Disk, DiskFile, DiskLock, DiskSpace, LockOutcome, Replacing, WritableRegion,
 };
 use rmq::engine::util::clock::TimestampMs;
+use rmq::engine::util::text_file::backup_path;
 
 pub use self::image::{Crash, Image};
 use self::inode::Inode;
@@ -59,6 +60,7 @@ pub enum Op {
     Create,
     Read,
     Replace,
+    Rename,
     List,
     Exists,
     CreateDir,
@@ -203,6 +205,11 @@ impl MemDisk {
         Arc::new(MemFile { disk: self.clone(), path: path.to_owned(), inode })
     }
 
+    fn link(&self, path: &Path, inode: Arc<Inode>) -> io::Result<()> {
+        let _gate = self.0.gate.read();
+        self.0.names.lock().change(Change::Link(path.to_owned(), FileRef(inode)))
+    }
+
     /// Creates a durable file.
     pub fn put(&self, path: &Path, content: &[u8]) {
         let file = FileRef(Inode::stored(content));
@@ -288,6 +295,42 @@ impl Disk for MemDisk {
             names.change(Change::Rename(scratch.to_owned(), path.to_owned(), file))?;
         }
         path.parent().map_or(Ok(()), |parent| self.sync_dir(parent))
+    }
+
+    fn for_tables(&self) -> Arc<dyn Disk> {
+        Arc::new(self.clone())
+    }
+
+    /// This disk has no permissions.
+    fn replace_as(
+        &self,
+        path: &Path,
+        scratch: &Path,
+        content: &[u8],
+        how: Replacing,
+    ) -> io::Result<()> {
+        let Some(old) = self.file(path).filter(|_| how.keeps_backup) else {
+            return self.replace(path, scratch, content);
+        };
+        self.ask(Op::Replace, path)?;
+        let new = Inode::new(content);
+        new.sync();
+        self.link(scratch, new)?;
+        self.ask(Op::Rename, path)?;
+        self.link(&backup_path(path), old)?;
+        self.rename(scratch, path)?;
+        path.parent().map_or(Ok(()), |parent| self.sync_dir(parent))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.ask(Op::Rename, from)?;
+        let file = FileRef(self.file(from).ok_or_else(not_found)?);
+        let _gate = self.0.gate.read();
+        self.0.names.lock().change(Change::Rename(from.to_owned(), to.to_owned(), file))
+    }
+
+    fn create_private_dir(&self, path: &Path) -> io::Result<()> {
+        self.create_dir(path)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {

@@ -82,7 +82,8 @@ impl Acl {
         // The error of the decoder could quote a secret.
         let saved = file.load(|text| versioned::from_text::<Saved>(text).or(Err("it is invalid")));
         let saved = saved.map_err(|source| AclError::Read { path: file.path().into(), source })?;
-        let (mut editing, mut account_at_start) = (Editing::default(), None);
+        let mut editing = Editing::default();
+        let mut account_at_start = None;
         let acl = match saved.filter(|saved| !saved.files.is_empty()) {
             Some(saved) => {
                 let (found, base) = (found_in(home)?, checksum(&saved.files));
@@ -123,7 +124,7 @@ impl Acl {
         member.and_then(|member| member.account_at_start.clone()).or_else(|| self.own_credentials())
     }
 
-    pub(in crate::engine::broker) fn file(&self) -> Option<&TableFile> {
+    pub(in crate::engine::broker) fn confirmed_file(&self) -> Option<&TableFile> {
         Some(&self.confirmed.as_ref()?.file)
     }
 

@@ -11,7 +11,7 @@ use super::start_error::{
     CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, check_port,
 };
 use crate::engine::broker::acl::{Acl, NO_SUPER_USER, Users, initial_users};
-use crate::engine::broker::parts::catalog::table_file::TableFile;
+use crate::engine::broker::parts::catalog::table_file::TableFolder;
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::store::was_served;
 
@@ -55,12 +55,12 @@ fn ports(config: &BrokerConfig) -> Vec<(&'static str, i32)> {
 }
 
 /// Reads the account files if `aclEnable` is on.
-fn accounts(config: &BrokerConfig) -> Result<Option<Acl>, StartError> {
+fn accounts(folder: &TableFolder, config: &BrokerConfig) -> Result<Option<Acl>, StartError> {
     if !config.acl_enable {
         return Ok(None);
     }
     let home = config.rocketmq_home.as_deref().ok_or(StartError::NoHome)?;
-    Ok(Some(match TableFile::of_group(config, "accounts.json") {
+    Ok(Some(match folder.file_of_group("accounts.json") {
         Some(file) => Acl::open_confirmed(Path::new(home), file.secret())?,
         None => Acl::open(Path::new(home))?,
     }))
@@ -68,11 +68,13 @@ fn accounts(config: &BrokerConfig) -> Result<Option<Acl>, StartError> {
 
 /// Access control, with the accounts and with `users`; `None` if it is off.
 pub(in crate::engine::broker) fn access_control(
+    folder: &TableFolder,
     config: &BrokerConfig,
     keys: &AddedKeys,
     users: Option<&Arc<Users>>,
 ) -> Result<Option<Arc<Acl>>, StartError> {
-    Ok(Acl::combine(accounts(config)?, config, users)?.map(|acl| Arc::new(acl.with_keys(keys))))
+    Ok(Acl::combine(accounts(folder, config)?, config, users)?
+        .map(|acl| Arc::new(acl.with_keys(keys))))
 }
 
 /// The address that clients use.

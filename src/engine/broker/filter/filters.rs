@@ -18,7 +18,7 @@ use parking_lot::{Mutex, RwLock};
 use super::bloom::Bloom;
 use super::{Expression, SyntaxError};
 use crate::engine::broker::config::BrokerConfig;
-use crate::engine::broker::parts::catalog::table_file::TableFile;
+use crate::engine::broker::parts::catalog::table_file::{TableFile, TableFolder};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::consumer_filter::{
     ConsumerFilterData, ConsumerFilterFile,
@@ -91,7 +91,15 @@ impl Filters {
     /// Loads `consumerFilter.json`. If one of the filters was made for bit maps of another size,
     /// all filters are dropped.
     pub fn open(config: &BrokerConfig, now: TimestampMs) -> io::Result<Self> {
-        let mut file = TableFile::of(config, "consumerFilter.json");
+        Self::open_in(&TableFolder::of(config), config, now)
+    }
+
+    pub(in crate::engine::broker) fn open_in(
+        folder: &TableFolder,
+        config: &BrokerConfig,
+        now: TimestampMs,
+    ) -> io::Result<Self> {
+        let mut file = folder.file("consumerFilter.json");
         let (saved, unknown_keys) = file.load_json::<ConsumerFilterFile>()?;
         let bloom = Bloom::new(config);
         let mut table = Table::new();
@@ -258,8 +266,12 @@ impl Filters {
     /// Drops filters that have been unused for `keep` or exceed the limit, and writes the file if
     /// there are changes. A failed write is logged and repeated at the next call.
     pub fn save(&self, keep: Duration, now: TimestampMs) {
-        let _saving = self.saving.lock();
         self.forget(keep, now);
+        self.save_if_changed();
+    }
+
+    pub(in crate::engine::broker) fn save_if_changed(&self) {
+        let _saving = self.saving.lock();
         if !self.changed.swap(false, Ordering::AcqRel) && self.file.is_saved() {
             return;
         }

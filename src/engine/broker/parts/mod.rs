@@ -5,6 +5,7 @@ pub mod audit;
 pub mod catalog;
 pub mod failover;
 pub mod pop;
+pub mod tables;
 pub mod timers;
 
 pub mod limiters;

@@ -17,6 +17,8 @@ use super::appends::NotPut;
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 
+/// The consumer group whose offsets are the progress of the checks.
+pub const CHECK_GROUP: &str = "CID_RMQ_SYS_TRANS";
 /// Time in which another network thread has made its decision.
 const BRIEFLY: Duration = Duration::from_micros(100);
 

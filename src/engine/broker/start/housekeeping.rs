@@ -62,15 +62,10 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
             unsaved = Duration::ZERO;
             let saver = broker.clone();
             // A panic while saving is already reported. The next round tries again.
-            let saving = spawn_blocking(move || {
-                saver.offsets.save_behind(&saver.store);
-                saver.save_tables();
-            });
-            drop(saving.await);
-        } else if broker.topics.has_recent() || broker.groups.has_recent() {
-            // After a kill, an Apache broker would read the tables without new entries.
+            drop(spawn_blocking(move || saver.tables().save_confirmed()).await);
+        } else if broker.tables().has_overdue() {
             let saver = broker.clone();
-            drop(spawn_blocking(move || saver.save_tables()).await);
+            drop(spawn_blocking(move || saver.tables().save_overdue()).await);
         }
         let store = broker.store.clone();
         if !store.rescued().has_reserve() && broker.rescue().hides_any() {

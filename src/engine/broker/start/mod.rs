@@ -22,13 +22,12 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::engine::broker::acl::Users;
 use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::broker::config::live::LiveConfig;
 use crate::engine::broker::config::start_error::{
     CLIENT_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, listen_address, not_bound,
 };
-use crate::engine::broker::config::startable::{access_control, advertised};
+use crate::engine::broker::config::startable::advertised;
 use crate::engine::broker::config::{BrokerConfig, BrokerRole};
 use crate::engine::broker::doors::failover::Membership;
 use crate::engine::broker::doors::failover::forwarding::PassedOn;
@@ -41,18 +40,14 @@ use crate::engine::broker::doors::requests::http::BrokerHttp;
 use crate::engine::broker::doors::requests::router::{BrokerRouter, Port};
 use crate::engine::broker::doors::timers::delay;
 use crate::engine::broker::doors::{failover, grpc, pull};
-use crate::engine::broker::filter::filters::Filters;
-use crate::engine::broker::operations::lifecycle::{self, tables};
+use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::operations::policies::keeping;
 use crate::engine::broker::operations::policies::mark_notes;
 use crate::engine::broker::operations::policies::purge;
 use crate::engine::broker::operations::{pop::receive_modes, timers};
 use crate::engine::broker::parts::appends::Appender;
 use crate::engine::broker::parts::audit::Audit;
-use crate::engine::broker::parts::catalog::Topics;
-use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::catalog::new_topics::NewTopics;
-use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::catalog::wake::Wake;
 use crate::engine::broker::parts::limiters::Limiters;
 use crate::engine::broker::parts::marks::Marks;
@@ -63,6 +58,7 @@ use crate::engine::broker::parts::pop::Pops;
 use crate::engine::broker::parts::pop::journal::Journal;
 use crate::engine::broker::parts::registration::Registration;
 use crate::engine::broker::parts::registration::announcer::Announcer;
+use crate::engine::broker::parts::tables::opening::OpenedTables;
 use crate::engine::broker::parts::timers::Timers;
 use crate::engine::broker::parts::timers::levels::Delay;
 use crate::engine::broker::parts::transactions::Transactions;
@@ -84,7 +80,8 @@ use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::replication::master::Master;
 use crate::engine::store::inspect::unconverted_log;
 use crate::engine::store::{
-    Arrival, ArrivalListener, Arrivals, Disk, OsDisk, Store, check_format, check_supported,
+    Arrival, ArrivalListener, Arrivals, Disk, GROUP_DIR, OsDisk, Store, check_format,
+    check_supported,
 };
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{boxed, join_all, spawn_blocking};
@@ -259,13 +256,15 @@ impl Broker {
     ) -> Result<Arc<Self>, StartError> {
         let config = live_config.current();
         let store_host = advertised(&config)?;
-        let users = Users::open(&config)?;
-        let acl = access_control(&config, &live_config.added(), users.as_ref())?;
         let tls = if config.use_tls { Some(ClientTls::open(&config.tls)?) } else { None };
-        let (wake, owner) = (Wake::default(), Arc::<OnceLock<Weak<Self>>>::default());
-        let Tables { topics, groups, offsets, filters, delay } = Tables::open(&config, &wake)?;
-        let (new_topics, stats) = (Arc::<NewTopics>::default(), Arc::new(Stats::new()));
-        let (timers, pops) = (Arc::<Timers>::default(), Arc::new(Pops::new(disk.clone())));
+        let wake = Wake::default();
+        let owner = Arc::<OnceLock<Weak<Self>>>::default();
+        let OpenedTables { topics, groups, offsets, delay, filters, users, acl } =
+            OpenedTables::open(&*disk, &config, &live_config.added(), wake.clone())?;
+        let new_topics = Arc::<NewTopics>::default();
+        let stats = Arc::new(Stats::new());
+        let timers = Arc::<Timers>::default();
+        let pops = Arc::new(Pops::new(disk.clone()));
         let listener = Listener {
             is_sync_master: config.broker_role == BrokerRole::SyncMaster,
             broker: owner.clone(),
@@ -287,7 +286,7 @@ impl Broker {
             transactions: Transactions::default(),
             new_topics,
             consumers: Consumers::new(config.group_address.is_some()),
-            filters: Arc::new(filters),
+            filters,
             acl,
             users,
             producers: Producers::default(),
@@ -320,8 +319,13 @@ impl Broker {
 
     /// Checks the loaded state, and then lets the store, which knows the broker as `owner`, delete old files.
     fn take_up_state(self: &Arc<Self>, owner: &OnceLock<Weak<Self>>) {
-        tables::check(self);
-        if !self.config().is_slave() {
+        let config = self.config();
+        let was_used = match config.enable_dleger_commit_log {
+            true => config.root().join(GROUP_DIR).join("state.json").exists(),
+            false => self.store.max_physical_offset().0 > 0,
+        };
+        self.tables().check(was_used);
+        if !config.is_slave() {
             lifecycle::become_master(self);
         }
         drop(owner.set(Arc::downgrade(self)));
@@ -477,16 +481,14 @@ impl Broker {
         }
         self.audit.write();
         self.bookkeeper().publish();
-        self.offsets.save_behind(&self.store);
         self.save_filters();
-        self.save_tables();
+        self.tables().save_all();
         receive_modes::hand_over(&self.groups, &self.config());
         timers::apache::hand_over(&self);
-        if self.close_store() {
-            self.delay.save_all();
-            if let Some(member) = member {
-                member.closed();
-            }
+        if self.close_store()
+            && let Some(member) = member
+        {
+            member.closed();
         }
     }
 
@@ -494,13 +496,6 @@ impl Broker {
     pub fn save_filters(&self) {
         let keep = self.config().filter_data_clean_time_span.max(0).unsigned_abs();
         self.filters.save(Duration::from_millis(keep), TimestampMs::now());
-    }
-
-    /// Writes the files of the settings if they lack changes.
-    fn save_tables(&self) {
-        tables::retry(self);
-        self.topics.save_if_behind();
-        self.groups.save_if_behind();
     }
 
     /// Closes the store. Returns whether all of its data is on disk.
@@ -511,38 +506,6 @@ impl Broker {
         }
         closed.is_ok()
     }
-}
-
-/// The state that a broker keeps in JSON files.
-struct Tables {
-    topics: Topics,
-    groups: Groups,
-    offsets: Offsets,
-    filters: Filters,
-    delay: Arc<Delay>,
-}
-
-impl Tables {
-    fn open(config: &BrokerConfig, wake: &Wake) -> Result<Self, StartError> {
-        let error_in = |file| table_error(config, file);
-        Ok(Self {
-            topics: Topics::open(config, wake.clone()).map_err(error_in("topics.json"))?,
-            groups: Groups::open(config).map_err(error_in("subscriptionGroup.json"))?,
-            offsets: Offsets::open(config).map_err(error_in("consumerOffset.json"))?,
-            filters: Filters::open(config, TimestampMs::now())
-                .map_err(error_in("consumerFilter.json"))?,
-            delay: Arc::new(Delay::open(config).map_err(error_in("delayOffset.json"))?),
-        })
-    }
-}
-
-/// Adds the path of `file` to an error that occurred while a table was loaded from it.
-fn table_error(
-    config: &BrokerConfig,
-    file: &str,
-) -> impl FnOnce(std::io::Error) -> StartError + use<> {
-    let path = config.config_file(file);
-    move |source| StartError::Table { path, source }
 }
 
 fn open_store(

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::record::{RECORD_LEN, Record};
 use crate::engine::consensus::types::LogId;
+use crate::engine::store::durable_file::unless_bad_sector;
 use crate::engine::store::{Disk, DiskFile};
 
 pub(super) struct Mark {
@@ -16,7 +17,7 @@ pub(super) struct Mark {
 impl Mark {
     /// A file that is missing or damaged becomes an empty mark.
     pub fn open(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
-        let bytes = read_small(disk, path)?.unwrap_or_default();
+        let bytes = unless_bad_sector(|| disk.read(path))?.flatten().unwrap_or_default();
         let file = match bytes.len() {
             RECORD_LEN => disk.open(path)?,
             _ => disk.create(path, &path.with_extension("new"), RECORD_LEN as u64, true)?,
@@ -46,22 +47,4 @@ impl Mark {
         self.set(record)?;
         self.file.sync_data().inspect_err(|_| self.record = before)
     }
-}
-
-/// Reads a whole file. One on a bad sector counts as damaged, and is returned empty.
-pub(super) fn read_small(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
-    Ok(unless_bad_sector(|| disk.read(path))?.unwrap_or(Some(Vec::new())))
-}
-
-/// Returns `None` if the device fails `read` again and again. Other errors say nothing about the data.
-pub(super) fn unless_bad_sector<T>(
-    mut read: impl FnMut() -> io::Result<T>,
-) -> io::Result<Option<T>> {
-    for _ in 0..16 {
-        match read() {
-            Err(error) if error.raw_os_error() == Some(nix::libc::EIO) => {}
-            result => return result.map(Some),
-        }
-    }
-    Ok(None)
 }

@@ -185,7 +185,7 @@ impl Journal {
     }
 
     fn save(&mut self, state: State) -> io::Result<()> {
-        self.state_files.save(&*self.disk, &state)?;
+        self.state_files.save(&state)?;
         self.state = state;
         Ok(())
     }

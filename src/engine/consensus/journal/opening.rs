@@ -8,11 +8,12 @@ use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::mark::{Mark, unless_bad_sector};
+use super::mark::Mark;
 use super::record::{RECORD_LEN, Record};
 use super::state::{Complete, FORMAT, State, StateFiles};
 use super::{Journal, READ_STEP};
 use crate::engine::consensus::types::{LogId, MemberId, Vote};
+use crate::engine::store::durable_file::unless_bad_sector;
 use crate::engine::store::{Disk, data_len};
 
 impl Journal {
@@ -30,7 +31,7 @@ impl Journal {
                 files.insert(first, disk.open(&dir.join(&entry.name))?);
             }
         }
-        let (state_files, state) = StateFiles::load(&*disk, [&dir, &marks])?;
+        let (state_files, state) = StateFiles::load(&disk, [&dir, &marks])?;
         let is_state_lost = state.is_none() && !(state_files.is_new() && files.is_empty());
         let state = state.unwrap_or(State { format: FORMAT, ..State::default() });
         let mut journal = Self {

@@ -1,16 +1,19 @@
 //! `state.json`, in two copies with checksums. No other member could replace the vote in it.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::mark::read_small;
 use crate::engine::consensus::format;
 use crate::engine::consensus::types::{LogId, StoredMembership, Vote};
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::Disk;
+use crate::engine::store::durable_file::{DurableFile, FileContent};
+use crate::engine::store::envelope::{Envelope, Opened};
+use crate::engine::store::two_copies::{Codec, Numbered, Stored, TwoCopies, UNNUMBERED};
 
 /// Version of the layout of the files.
 pub(super) const FORMAT: u32 = 1;
@@ -64,30 +67,41 @@ pub enum Complete {
     OnDisk,
 }
 
-/// Covers unknown keys too. The id of the boot is left out: a changed one only makes the member catch up.
-fn checksum(mut json: Value) -> u32 {
-    json.pointer_mut("/complete/InMemory").map(Value::take);
-    json.sort_all_objects();
-    crc32fast::hash(json.to_string().as_bytes())
-}
+/// The checksum covers unknown keys too. It leaves out the id of the boot, because a changed id only
+/// makes the member catch up.
+const ENVELOPE: Envelope = Envelope::SortedKeys { unchecked: "/complete/InMemory" };
+const GENERATION_KEY: &str = "serial";
 
-fn encode(state: &State, serial: u64) -> serde_json::Result<Vec<u8>> {
-    let mut json = serde_json::to_value(state)?;
-    json["serial"] = serial.into();
-    json["checksum"] = checksum(json.clone()).into();
-    serde_json::to_vec_pretty(&json)
-}
+struct StateCodec;
 
-/// Returns the serial number and the state, unless `bytes` are damaged.
-fn decode(bytes: &[u8]) -> Option<(u64, State)> {
-    let mut json: Value = serde_json::from_slice(bytes).ok()?;
-    let serial = match (json.as_object_mut()?.remove("checksum"), json["serial"].as_u64()) {
-        // Releases with a single copy write neither.
-        (None, None) => 0,
-        (found, serial) => serial.filter(|_| found == Some(Value::from(checksum(json))))?,
-    };
-    let state: State = serde_json::from_slice(bytes).ok()?;
-    (state.format == FORMAT).then_some((serial, state))
+impl Codec for StateCodec {
+    type Content = State;
+
+    const NEEDS_BOTH_FILES: bool = true;
+
+    fn encode(state: &State, generation: u64) -> io::Result<Vec<u8>> {
+        let mut json = serde_json::to_value(state)?;
+        json[GENERATION_KEY] = generation.into();
+        ENVELOPE.wrap(json.to_string().into())
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Numbered<State>> {
+        let json: Value = serde_json::from_slice(bytes).ok()?;
+        let generation = match (ENVELOPE.open(bytes), json[GENERATION_KEY].as_u64()) {
+            (Opened::Intact(_), Some(generation)) => generation,
+            // Releases with a single copy write neither.
+            (Opened::WithoutChecksum(_), None) => UNNUMBERED,
+            _ => return None,
+        };
+        let state: State = serde_json::from_slice(bytes).ok()?;
+        (state.format == FORMAT).then_some(Numbered { generation, content: state })
+    }
+
+    /// The first file can also be an old one that was restored.
+    fn is_unnumbered_newer(first: &State, second: &State) -> bool {
+        let age = |state: &State| (state.vote.map(|vote| vote.leader_id.term), state.removed);
+        age(first) >= age(second)
+    }
 }
 
 /// Fails if a later release has written `bytes`.
@@ -102,55 +116,41 @@ fn check_format(path: &Path, bytes: &[u8]) -> io::Result<()> {
     }
 }
 
-/// The two files, in the order in which they are written.
-pub(super) struct StateFiles {
-    paths: [PathBuf; 2],
-    /// Of the last save; 0 for a file without a checksum, and `None` without any file.
-    serial: Option<u64>,
-}
+/// The two files of the state.
+pub(super) struct StateFiles(TwoCopies<StateCodec>);
 
 impl StateFiles {
     /// Reads the newest intact copy in `dirs`, and replaces the other one if it differs.
-    pub fn load(disk: &dyn Disk, dirs: [&Path; 2]) -> io::Result<(Self, Option<State>)> {
-        let paths = dirs.map(|dir| dir.join("state.json"));
-        let contents = [read_small(disk, &paths[0])?, read_small(disk, &paths[1])?];
-        let copies = contents.each_ref().map(|bytes| decode(bytes.as_deref()?));
-        let age = |state: &State| (state.vote.map(|vote| vote.leader_id.term), state.removed);
-        let chosen = usize::from(match &copies {
-            // An earlier release has run in between, or its file was restored.
-            [Some((0, first)), Some((_, second))] => age(first) < age(second),
-            [Some((first, _)), Some((second, _))] => first < second,
-            [first, _] => first.is_none(),
-        });
-        let serials = copies.each_ref().map(|copy| copy.as_ref().map(|(serial, _)| *serial));
-        let serial = serials[0].max(serials[1]).or(contents.iter().flatten().next().map(|_| 0));
-        let mut files = Self { paths, serial };
-        let Some((serial, state)) = &copies[chosen] else {
-            check_format(&files.paths[0], contents[0].as_deref().unwrap_or_default())?;
-            return Ok((files, None));
+    pub fn load(disk: &Arc<dyn Disk>, dirs: [&Path; 2]) -> io::Result<(Self, Option<State>)> {
+        let files = dirs.map(|dir| DurableFile::new(disk.clone(), dir.join("state.json"), ".new"));
+        let (copies, stored) = TwoCopies::load(files)?;
+        let files = Self(copies);
+        let state = match stored {
+            // The state of an earlier release gets its second copy only after the journal has marks.
+            Stored::Intact(state) if !files.is_sealed() => Some(state),
+            Stored::Intact(state) => {
+                files.0.mend(&state)?;
+                Some(state)
+            }
+            Stored::Lost([FileContent::Bytes(first), _]) => {
+                check_format(files.0.path(), &first)?;
+                None
+            }
+            Stored::Lost(_) | Stored::NeverWritten => None,
         };
-        if *serial > 0 && copies[0] != copies[1] {
-            let file = files.paths[1 - chosen].display();
-            tracing::warn!(%file, "a file of the group is damaged, missing or old, and is restored from its copy");
-            files.save(disk, state)?;
-        }
-        Ok((files, Some(state.clone())))
+        Ok((files, state))
     }
 
-    pub fn save(&mut self, disk: &dyn Disk, state: &State) -> io::Result<()> {
-        let serial = *self.serial.insert(self.serial.unwrap_or(0) + 1);
-        let content = encode(state, serial)?;
-        let replace =
-            |path: &PathBuf| disk.replace(path, &path.with_extension("json.new"), &content);
-        self.paths.iter().try_for_each(replace)
+    pub fn save(&self, state: &State) -> io::Result<()> {
+        self.0.write(state)
     }
 
     pub fn is_new(&self) -> bool {
-        self.serial.is_none()
+        self.0.generation().is_none()
     }
 
     /// Whether a release that keeps marks has saved the state.
     pub fn is_sealed(&self) -> bool {
-        self.serial > Some(0)
+        self.0.generation() > Some(UNNUMBERED)
     }
 }

@@ -3,15 +3,18 @@
 //! [`OsDisk`] is the file system of the operating system. What differs between systems is in
 //! `util/platform/`.
 
+pub mod durable_file;
+pub mod envelope;
 mod mapped_ranges;
 pub mod mmap;
+pub mod newest_copy;
 pub mod open_files;
 pub mod sealed;
 pub mod two_copies;
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -25,6 +28,7 @@ use super::layout;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::platform;
+use crate::engine::util::text_file::Replacement;
 
 /// A file or folder in a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,6 +133,17 @@ pub enum LockOutcome {
     HeldBy(Option<u32>),
 }
 
+/// Options of [`Disk::replace_as`].
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Replacing {
+    /// Whether the old file gets the suffix `.bak`, after the new content is flushed.
+    pub keeps_backup: bool,
+    /// Whether only the owner may read the file and its backup.
+    pub is_secret: bool,
+}
+
 /// A file system, and the clock used for store times and file dates.
 pub trait Disk: Send + Sync {
     /// The wall-clock time.
@@ -189,6 +204,35 @@ pub trait Disk: Send + Sync {
     /// but not with other shared locks.
     fn lock_to_read(&self, path: &Path) -> io::Result<LockOutcome> {
         self.lock(path)
+    }
+    /// The disk on which a broker keeps its tables. That disk must support the three methods below.
+    #[doc(hidden)]
+    fn for_tables(&self) -> Arc<dyn Disk> {
+        Arc::new(OsDisk)
+    }
+    /// Like [`Disk::replace`], with options.
+    #[doc(hidden)]
+    fn replace_as(
+        &self,
+        path: &Path,
+        scratch: &Path,
+        content: &[u8],
+        how: Replacing,
+    ) -> io::Result<()> {
+        if how != Replacing::default() {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        self.replace(path, scratch, content)
+    }
+    /// Renames a file, and replaces a file that has the new name.
+    #[doc(hidden)]
+    fn rename(&self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Like [`Disk::create_dir`]. Only their owner can enter the new folders.
+    #[doc(hidden)]
+    fn create_private_dir(&self, _path: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 
@@ -314,10 +358,32 @@ impl Disk for OsDisk {
     }
 
     fn replace(&self, path: &Path, scratch: &Path, content: &[u8]) -> io::Result<()> {
-        let file = OpenOptions::new().write(true).create(true).truncate(true).open(scratch)?;
-        or_without(scratch, file.write_all_at(content, 0).and_then(|()| file.sync_all()))?;
-        or_without(scratch, fs::rename(scratch, path))?;
-        path.parent().map_or(Ok(()), |parent| self.sync_dir(parent))
+        self.replace_as(path, scratch, content, Replacing::default())
+    }
+
+    fn replace_as(
+        &self,
+        path: &Path,
+        scratch: &Path,
+        content: &[u8],
+        how: Replacing,
+    ) -> io::Result<()> {
+        let mut replacement = Replacement::begin_with(path, scratch.to_owned())?;
+        if how.is_secret {
+            replacement = replacement.owner_only()?;
+        }
+        match how.keeps_backup {
+            true => replacement.finish_encoded(content),
+            false => replacement.finish_without_backup(content),
+        }
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn create_private_dir(&self, path: &Path) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(path)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {

@@ -1,78 +1,145 @@
-//! A small text that cannot be derived from the log, kept in two sealed files.
+//! Keeps content that cannot be derived from the log in two files.
 //!
-//! The first line counts the writes, so that an old version of one file is noticed too.
+//! Each file has the number of its write, the *generation*, so that an old version of one file is
+//! noticed too.
 
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::io;
+use std::marker::PhantomData;
+use std::path::Path;
 
 use parking_lot::Mutex;
 
-use super::Disk;
-use super::sealed::{self, Content};
-use crate::engine::store::error::StoreError;
-use crate::engine::store::layout::SECOND_COPY;
-use crate::engine::util::text_file::with_suffix;
+use super::durable_file::{DurableFile, FileContent};
+use super::newest_copy::{Choice, FoundCopy, newest_copy};
 
-const LABEL: &str = "version=";
+/// The generation of a file from a release that did not count its writes.
+pub const UNNUMBERED: u64 = 0;
 
-pub struct TwoCopies {
-    disk: Arc<dyn Disk>,
-    paths: [PathBuf; 2],
-    /// The version in each file; `None` if it is missing or damaged. Locked during a write.
-    versions: Mutex<[Option<u64>; 2]>,
+/// The content of one file.
+#[derive(PartialEq)]
+pub struct Numbered<T> {
+    pub generation: u64,
+    pub content: T,
 }
 
-impl TwoCopies {
-    /// Also returns the newest intact text. Writes nothing.
-    pub fn load(disk: Arc<dyn Disk>, path: PathBuf) -> Result<(Self, Option<String>), StoreError> {
-        let paths = [path.clone(), with_suffix(&path, SECOND_COPY)];
-        let found =
-            [decode(sealed::read(&*disk, &paths[0])?), decode(sealed::read(&*disk, &paths[1])?)];
-        let versions = found.each_ref().map(|found| found.as_ref().map(|(version, _)| *version));
-        let newest = found.into_iter().flatten().max().map(|(_, text)| text);
-        Ok((Self { disk, paths, versions: versions.into() }, newest))
+/// The format of the two files.
+pub trait Codec {
+    type Content: PartialEq;
+
+    /// Whether a write fails if only the first file has the content.
+    const NEEDS_BOTH_FILES: bool;
+
+    fn encode(content: &Self::Content, generation: u64) -> io::Result<Vec<u8>>;
+
+    /// Returns `None` if `bytes` are damaged.
+    fn decode(bytes: &[u8]) -> Option<Numbered<Self::Content>>;
+
+    /// Whether the [`UNNUMBERED`] content of the first file is at least as new as that of the second.
+    /// An earlier release, which knows only the first file, may have run in between.
+    fn is_unnumbered_newer(first: &Self::Content, second: &Self::Content) -> bool;
+}
+
+/// What a start has found in the two files.
+pub enum Stored<T> {
+    Intact(T),
+    NeverWritten,
+    /// No file is intact. These are their contents.
+    Lost([FileContent; 2]),
+}
+
+/// Two files, in the order in which they are written. All methods block.
+pub struct TwoCopies<C> {
+    files: [DurableFile; 2],
+    /// Locked during a write.
+    state: Mutex<State>,
+    codec: PhantomData<fn() -> C>,
+}
+
+struct State {
+    /// The highest generation that a file may have; `None` while there is no file.
+    generation: Option<u64>,
+    /// The index of a file that lacks the content of the other one.
+    stale: Option<usize>,
+}
+
+impl<C: Codec> TwoCopies<C> {
+    /// Reads both files, and writes nothing.
+    pub fn load(files: [DurableFile; 2]) -> io::Result<(Self, Stored<C::Content>)> {
+        let contents = [files[0].read()?, files[1].read()?];
+        let mut decoded = contents.each_ref().map(|content| match content {
+            FileContent::Bytes(bytes) => C::decode(bytes),
+            FileContent::Missing | FileContent::BadSector => None,
+        });
+        let highest = decoded.iter().flatten().map(|copy| copy.generation).max();
+        let mut state = State { generation: Some(highest.unwrap_or(UNNUMBERED)), stale: None };
+
+        let stored = match newest_copy(&Self::describe(&contents, &decoded)) {
+            Choice::Use(chosen) => {
+                state.stale = (decoded[0] != decoded[1]).then_some(1 - chosen);
+                Stored::Intact(decoded[chosen].take().expect("the chosen copy is intact").content)
+            }
+            Choice::Lost => Stored::Lost(contents),
+            Choice::NeverWritten => {
+                state.generation = None;
+                Stored::NeverWritten
+            }
+        };
+        Ok((Self { files, state: Mutex::new(state), codec: PhantomData }, stored))
     }
 
-    /// Writes `text` if the files differ. A failure is only logged, since a store on a full disk must open.
-    pub fn mend(&self, text: &str) {
-        let [first, second] = *self.versions.lock();
-        if first == second {
-            return;
+    fn describe(
+        contents: &[FileContent; 2],
+        decoded: &[Option<Numbered<C::Content>>; 2],
+    ) -> [FoundCopy; 2] {
+        let mut found = [0, 1].map(|index| match (&decoded[index], &contents[index]) {
+            (Some(copy), _) => FoundCopy::Intact { generation: copy.generation },
+            (None, FileContent::Missing) => FoundCopy::Missing,
+            (None, _) => FoundCopy::Damaged,
+        });
+        if let [Some(first), Some(second)] = decoded
+            && first.generation == UNNUMBERED
+            && C::is_unnumbered_newer(&first.content, &second.content)
+        {
+            found[0] = FoundCopy::Intact { generation: u64::MAX };
         }
-        if first.max(second) > Some(0) {
-            let path = self.paths[usize::from(first > second)].display();
+        found
+    }
+
+    /// Path of the first file.
+    pub fn path(&self) -> &Path {
+        self.files[0].path()
+    }
+
+    /// The generation of the last write that has begun; `None` if there was none.
+    pub fn generation(&self) -> Option<u64> {
+        self.state.lock().generation
+    }
+
+    /// Writes `content`, which is the current one, if the files differ.
+    pub fn mend(&self, content: &C::Content) -> io::Result<()> {
+        let Some(stale) = self.state.lock().stale else { return Ok(()) };
+        if self.generation() > Some(UNNUMBERED) {
+            let path = self.files[stale].path().display();
             tracing::warn!(%path, "the file is damaged, missing or old, and is restored from its copy");
         }
-        if let Err(error) = self.write(text) {
-            tracing::warn!(%error, "a file has only one copy");
-        }
+        self.write(content)
     }
 
-    /// Replaces the text, which consists of complete lines. It counts as soon as one file has it.
-    pub fn write(&self, text: &str) -> Result<(), StoreError> {
-        let mut versions = self.versions.lock();
-        let version = versions[0].max(versions[1]).unwrap_or(0) + 1;
-        let write = |path| sealed::write(&*self.disk, path, &format!("{LABEL}{version}\n{text}"));
-        write(&self.paths[0])?;
-        versions[0] = Some(version);
-        match write(&self.paths[1]) {
-            Ok(()) => versions[1] = Some(version),
-            Err(error) => tracing::warn!(%error, "a file has only one copy"),
+    pub fn write(&self, content: &C::Content) -> io::Result<()> {
+        let mut state = self.state.lock();
+        // A write that fails can still reach a file, so its generation is never used again.
+        let generation = state.generation.unwrap_or(UNNUMBERED).saturating_add(1);
+        state.generation = Some(generation);
+        let bytes = C::encode(content, generation)?;
+        self.files[0].replace(&bytes)?;
+        state.stale = Some(1);
+        match self.files[1].replace(&bytes) {
+            Ok(()) => state.stale = None,
+            Err(error) if C::NEEDS_BOTH_FILES => return Err(error),
+            Err(error) => {
+                tracing::warn!(path = %self.path().display(), %error, "a file has only one copy");
+            }
         }
         Ok(())
-    }
-}
-
-/// Version and text of a file. That of release 0.1.0 has neither a version nor a checksum.
-fn decode(content: Content) -> Option<(u64, String)> {
-    match content {
-        Content::Intact(text) | Content::Unsealed(text) if !text.starts_with(LABEL) => {
-            Some((0, text))
-        }
-        Content::Intact(text) => {
-            let (version, text) = text[LABEL.len()..].split_once('\n')?;
-            Some((version.parse().ok()?, text.to_owned()))
-        }
-        Content::Unsealed(_) | Content::Lost => None,
     }
 }

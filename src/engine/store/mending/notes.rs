@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::protocol::message::lost::Place;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use crate::engine::store::disk::Disk;
-use crate::engine::store::disk::two_copies::TwoCopies;
+use crate::engine::store::disk::sealed::ListCopies;
 use crate::engine::store::error::StoreError;
 use crate::engine::store::layout::HEALTH_FILE;
 
@@ -100,7 +100,7 @@ impl fmt::Display for LostRun {
 
 /// The notes and their file.
 pub struct NotesFile {
-    file: TwoCopies,
+    file: ListCopies,
     /// Whether the role of the broker implies another copy.
     expects_copies: bool,
     notes: Mutex<Notes>,
@@ -114,9 +114,9 @@ impl NotesFile {
         root: &Path,
         expects_copies: bool,
     ) -> Result<Self, StoreError> {
-        let (file, text) = TwoCopies::load(disk, root.join(HEALTH_FILE))?;
+        let (file, text) = ListCopies::load(disk, root.join(HEALTH_FILE))?;
         if let Some(text) = &text {
-            file.mend(text);
+            file.mend(text.clone());
         }
         let saved = text.and_then(|text| serde_json::from_str::<Notes>(&text).ok());
         let saved = saved.filter(|notes| notes.format == FORMAT);
@@ -149,7 +149,7 @@ impl NotesFile {
         let notes = self.get().clone();
         if saved.as_ref() != Some(&notes) {
             let text = serde_json::to_string(&notes).expect("the notes have no map") + "\n";
-            self.file.write(&text)?;
+            self.file.write(text)?;
             *saved = Some(notes);
         }
         Ok(())

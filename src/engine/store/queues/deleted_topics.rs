@@ -13,13 +13,13 @@ use parking_lot::RwLock;
 
 use crate::engine::protocol::names::{PhysicalOffset, TopicName};
 use crate::engine::store::disk::Disk;
-use crate::engine::store::disk::two_copies::TwoCopies;
+use crate::engine::store::disk::sealed::ListCopies;
 use crate::engine::store::error::StoreError;
 use crate::engine::store::layout;
 
 /// The deleted topics of one store.
 pub struct DeletedTopics {
-    file: TwoCopies,
+    file: ListCopies,
 
     table: RwLock<BTreeMap<TopicName, PhysicalOffset>>,
 }
@@ -28,7 +28,7 @@ impl DeletedTopics {
     /// Reads the list in `root`. Without an intact copy, it counts as empty: deleted messages may then
     /// return, whereas a wrong line would delete others.
     pub fn load(disk: Arc<dyn Disk>, root: &Path) -> Result<Self, StoreError> {
-        let (file, text) = TwoCopies::load(disk, root.join(layout::DELETED_TOPICS_FILE))?;
+        let (file, text) = ListCopies::load(disk, root.join(layout::DELETED_TOPICS_FILE))?;
         let text = text.unwrap_or_default();
         let lines = text.lines().filter_map(|line| {
             let (offset, topic) = line.split_once(' ')?;
@@ -40,7 +40,7 @@ impl DeletedTopics {
 
     /// Restores a damaged copy of the list.
     pub fn mend(&self) {
-        self.file.mend(&text(&self.table.read()));
+        self.file.mend(text(&self.table.read()));
     }
 
     /// Whether the record of `topic` at `offset` was written before the topic was deleted.
@@ -65,7 +65,7 @@ impl DeletedTopics {
         let mut changed = table.clone();
         changed.retain(|_, end| *end > log_min);
         changed.insert(TopicName::from(topic), end);
-        self.file.write(&text(&changed))?;
+        self.file.write(text(&changed))?;
         *table = changed;
         Ok(())
     }
@@ -78,7 +78,7 @@ impl DeletedTopics {
             return Ok(());
         }
         table.values_mut().for_each(|end| *end = log_end.min(*end));
-        self.file.write(&text(&table))
+        self.file.write(text(&table))
     }
 }
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::store::{Disk, OsDisk};
 use tokio::time::sleep;
 
 use super::clients::PACE;
@@ -131,16 +131,12 @@ impl Scene<'_, '_> {
                 conditions.failing.end();
             }
             Fault::Unwritable(stop) => {
-                // A file takes the place of the folder, because permissions do not stop root.
-                let [folder, file] = ["config", "away"].map(|name| self.root().join(name));
-                std::fs::write(&file, "").unwrap();
-                OsDisk.exchange(&folder, &file).unwrap();
+                conditions.is_config_read_only.store(true, Ordering::SeqCst);
                 self.endure().await?;
                 if let Some(stop) = stop {
                     self.cluster.stop(victim, stop).await?;
                 }
-                OsDisk.exchange(&folder, &file).unwrap();
-                std::fs::remove_file(file).unwrap();
+                conditions.is_config_read_only.store(false, Ordering::SeqCst);
             }
             Fault::Full { all } => self.fill(all).await?,
             Fault::Cut { requests } => {

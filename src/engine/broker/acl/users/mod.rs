@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use self::policy::{Pattern, User, is_default_policy};
 use super::AclError;
 use crate::engine::broker::config::BrokerConfig;
-use crate::engine::broker::parts::catalog::table_file::TableFile;
+use crate::engine::broker::parts::catalog::table_file::{TableFile, TableFolder};
 use crate::engine::protocol::bodies::users::{PolicyInfo, UserInfo, UserRecord, UserTable};
 use crate::engine::util::generics::CollectSorted;
 use crate::engine::util::text::versioned;
@@ -84,9 +84,12 @@ pub(in crate::engine::broker) struct Users {
 impl Users {
     /// Reads the file, and adds the missing users of `config` on a master or to an empty table. Returns
     /// `None` if `config` does not use ACL 2.0. Blocks.
-    pub fn open(config: &BrokerConfig) -> Result<Option<Arc<Self>>, AclError> {
+    pub fn open(
+        folder: &TableFolder,
+        config: &BrokerConfig,
+    ) -> Result<Option<Arc<Self>>, AclError> {
         let Some(initial) = settings::initial_users(config)? else { return Ok(None) };
-        let mut file = TableFile::of(config, "users.json").secret();
+        let mut file = folder.file("users.json").secret();
         let path = file.path().to_owned();
         let unusable = |problem| AclError::File { path: path.clone(), problem };
         let stored =
@@ -121,7 +124,7 @@ impl Users {
     }
 
     /// Adds the users of a slave that this master lacks. Blocks.
-    pub fn restore(&self, other: &UserTable) -> Result<(), Unchanged> {
+    pub fn add_from_slave(&self, other: &UserTable) -> Result<(), Unchanged> {
         self.add_missing(table_of(other).map_err(Unchanged::Refused)?.into_values().collect())
     }
 
@@ -151,7 +154,8 @@ impl Users {
     /// Replaces the users by those of another broker, unless that has none. They take effect even if
     /// they cannot be saved yet. Blocks.
     pub fn adopt(&self, other: &UserTable) -> Result<(), String> {
-        let (new, mut deleted) = (table_of(other)?, self.editing.lock());
+        let new = table_of(other)?;
+        let mut deleted = self.editing.lock();
         if !new.is_empty() && new != **self.table.load() {
             let stored = self.stored(&new, &deleted);
             drop(self.save(&stored));

@@ -54,7 +54,7 @@ pub fn unused_topics(
         }
         tracing::info!(%topic, from = %connection.peer(), "queues of an unknown topic are removed");
         lifecycle::forget_topic(broker, name);
-        lifecycle::tables::check_saved(broker)?;
+        broker.tables().check_saved()?;
         broker.store.delete_topic(name).map_err(refused)?;
         if broker.config().auto_delete_unused_stats {
             broker.stats.forget_topic(name);

@@ -62,7 +62,7 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
     let wants_scrub = matches!(request.fields().get(ALL_DAMAGE_FIGURES), Ok(Some(_)));
     let scrub = ScrubProgress { passes: store.scrub_passes, remaining_bytes: store.scrub_left };
     let tables = |applies: fn(&TableFile) -> bool| {
-        let files = broker.table_files().into_iter();
+        let files = broker.tables().files();
         files.filter(|file| applies(file)).map(TableFile::name).collect()
     };
     HealthReport {

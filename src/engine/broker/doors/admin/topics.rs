@@ -11,7 +11,7 @@ use super::{check_list_len, check_master, check_queues, not_saved};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::failover::settings::{confirm, share};
 use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::lifecycle::{self, tables};
+use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::protocol::bodies::Body;
@@ -229,7 +229,7 @@ fn remove(broker: &Broker, connection: &Connection, topic: TopicName) -> Result<
     broker.topics.remove(&topic);
     confirm(broker)?;
     lifecycle::forget_topic(broker, &topic);
-    tables::check_saved(broker)?;
+    broker.tables().check_saved()?;
     let deleted = broker.store.delete_topic(&topic);
     share(broker, |changed| changed.topics.insert(topic.to_string()))?;
     deleted.map_err(|error| {

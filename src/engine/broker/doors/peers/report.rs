@@ -8,16 +8,10 @@ use serde::{Deserialize, Serialize};
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Offer;
 use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::lifecycle::{loss_notes, tables};
-use crate::engine::broker::parts::catalog::losses::{LossList, VersionedLosses};
-use crate::engine::broker::parts::catalog::settings::Settings;
+use crate::engine::broker::operations::lifecycle::loss_notes;
 use crate::engine::broker::parts::catalog::slave_progress::Consumed;
+use crate::engine::broker::parts::tables::returned::Returned;
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::subscription_group::{
-    SubscriptionGroupConfig, SubscriptionGroupTable,
-};
-use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
-use crate::engine::protocol::bodies::users::UserTable;
 use crate::engine::protocol::names::QueueOffset;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
@@ -28,22 +22,11 @@ use crate::engine::remoting::frame::{Frame, Reply};
 pub struct Report {
     /// From a slave.
     pub consumed: Vec<Consumed>,
-    tables: Option<Tables>,
+    tables: Option<Returned>,
     /// From a follower.
     member: u64,
     wants_all_settings: bool,
     accounts: Option<Offer>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Tables {
-    topics: TopicConfigTable,
-    groups: SubscriptionGroupTable,
-    users: Option<UserTable>,
-    #[serde(default)]
-    losses: LossList,
-    #[serde(default, rename = "lossesVersion")]
-    losses_version: Option<u64>,
 }
 
 impl Body for Report {}
@@ -69,14 +52,7 @@ impl Report {
                 to,
             })
         });
-        let VersionedLosses { version, losses } = broker.offsets.losses.to_versioned();
-        let tables = Tables {
-            topics: TopicConfig::to_file(&broker.topics.snapshot()),
-            groups: SubscriptionGroupConfig::to_file(&broker.groups.snapshot()),
-            users: broker.users.as_ref().map(|users| users.to_table()),
-            losses,
-            losses_version: Some(version),
-        };
+        let tables = broker.tables().offer();
         Self { consumed: consumed.collect(), tables: Some(tables), ..Self::default() }
     }
 }
@@ -114,24 +90,14 @@ pub fn answer(broker: &Broker, connection: &Connection, request: &Frame) -> Resu
     Ok(Reply::with_body(offsets))
 }
 
-fn restore(broker: &Broker, tables: Tables) -> Result<(), Reply> {
-    let Tables { topics, groups, users, losses, losses_version } = tables;
-    if broker.offsets.file.is_lost() {
-        broker.offsets.adopt_losses(losses, losses_version);
+fn restore(broker: &Broker, returned: Returned) -> Result<(), Reply> {
+    let has_lost_ledger = broker.offsets.file.is_lost();
+    let restored = broker.tables().restore(returned);
+    if has_lost_ledger {
+        // The ledger of the slave can lack the latest losses.
         loss_notes::replay(broker);
     }
-    let own_topics = broker.topics.table();
-    if !broker.table_files().iter().any(|file| file.is_lost()) {
-        // All files are intact, but old.
-        own_topics.file.note_loss();
-    }
-    own_topics.restore(TopicConfig::from_file(topics).1);
-    broker.groups.table().restore(SubscriptionGroupConfig::from_file(groups).1);
-    if let Some((own, users)) = broker.users.as_ref().filter(|own| own.file.is_lost()).zip(users) {
-        own.restore(&users)
-            .map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
-    }
-    broker.table_files().iter().for_each(|file| file.note_complete());
+    restored.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
     broker.registration.wake();
-    tables::check_saved(broker)
+    broker.tables().check_saved()
 }

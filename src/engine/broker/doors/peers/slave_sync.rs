@@ -1,13 +1,12 @@
-//! Copies the settings and progress of a master to its slave (Apache's `SlaveSynchronize`). The
-//! slave requests four tables: topics (request code 21), consumer offsets (43), progress of delayed
-//! messages (45) and consumer groups (201). With ACL 2.0, it also requests the users (3005, 3010).
+//! Copies the settings and progress of a master to its slave (Apache's `SlaveSynchronize`). Each table
+//! of the registry names its requests (`parts/tables/master_copy.rs`).
 //!
 //! The slave copies the tables every 10 s, and when a replicated message has an unknown topic. If a
 //! table cannot be copied, the slave keeps the old version of this table until the next attempt, and
-//! still copies the other tables.
+//! still copies the other settings.
 //!
-//! In a group that elects its master, the slave copies the two tables with progress every second.
-//! Topics and consumer groups are entries of the group (`failover/settings.rs`).
+//! In a group that elects its master, the slave copies the tables with progress every second.
+//! The settings are entries of the group (`failover/settings.rs`).
 //!
 //! A slave with messages adopts tables only from a master that has these messages. If the master has lost
 //! tables, or has older ones than before, the slave returns its own instead (`report.rs`).
@@ -17,37 +16,31 @@
 //! the slave becomes the master: the progress would count it as delivered or copied, although the
 //! slave's log lacks the new record.
 
-use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use tokio::sync::watch;
 
 use super::queue_ends;
 use super::queue_ends::Page;
 use super::report::Report;
 use crate::engine::broker::Broker;
-use crate::engine::broker::doors::transactions::check::CHECK_GROUP;
-use crate::engine::broker::parts::catalog::offsets::{MarkedTable, key_of};
 use crate::engine::broker::parts::failover::GroupPlace;
-use crate::engine::protocol::bodies::groups::offsets::{ConsumerOffsetTable, DelayOffsetTable};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
+use crate::engine::broker::parts::tables::master_copy::{CopiedProgress, Copying, MasterCopy};
+use crate::engine::broker::parts::tables::{Kind, NotApplied};
 use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::lists::KvTable;
-use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
-use crate::engine::protocol::bodies::users::UserTable;
 use crate::engine::protocol::bodies::{Body, BodyError};
-use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, NoRequests};
-use crate::engine::remoting::frame::{Frame, Request};
+use crate::engine::remoting::frame::Request;
 use crate::engine::replication::slave_list::Comparison;
-use crate::engine::store::Store;
-use crate::engine::util::generics::{CollectSorted, spawn_blocking};
+use crate::engine::util::generics::spawn_blocking;
 
 /// Pause between two rounds.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -76,39 +69,22 @@ enum NotCopied {
     #[error("the master has lost tables, and is offered those of this slave")]
     MasterLacks,
     #[error("{0}")]
-    NotAdopted(String),
+    NotAdopted(NotApplied),
 }
 
-/// Progress of delayed messages that the slave has copied, but not adopted yet.
-struct DelayProgress {
+/// Progress that the slave has copied, and that waits until the log has the records that it counts.
+struct WaitingProgress {
     /// Address of the master.
     master: String,
-    table: DelayOffsetTable,
-    /// The offsets of the transaction checks.
-    checks: ConsumerOffsetTable,
-    /// An end of the master's log behind all deliveries that `table` counts.
+    progress: CopiedProgress,
+    /// An end of the master's log behind all these records.
     log_end: PhysicalOffset,
-    /// In a group, the number of adopted moves before the tables were requested.
-    moves: Option<u64>,
-}
-
-impl DelayProgress {
-    fn adopt(self, broker: &Broker) {
-        let adopted = broker.group.get().map(|group| group.changes.adopted_moves.lock());
-        // A leader that has handed over meanwhile has sent newer progress.
-        if adopted.as_deref() == self.moves.as_ref() {
-            broker.delay.adopt(self.table);
-            broker.offsets.adopt(self.checks);
-        }
-    }
 }
 
 /// What a slave remembers from one round to the next.
 #[derive(Default)]
 struct Copied {
-    delay_progress: Option<DelayProgress>,
-    /// The keys in the table of offsets.
-    offset_keys: BTreeSet<String>,
+    waiting: Option<WaitingProgress>,
     queue_ends: QueueEnds,
 }
 
@@ -160,37 +136,17 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
 async fn copy_all(
     broker: &Arc<Broker>,
     master: &str,
-    Copied { delay_progress, offset_keys, queue_ends }: &mut Copied,
+    copied: &mut Copied,
 ) -> Result<(), NotCopied> {
     // Read in every round, because the accounts may have changed.
     let credentials = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
-    let tls = broker.registration.tls();
-    let client = Client::secured(Arc::new(NoRequests), credentials, tls);
+    let client = Client::secured(Arc::new(NoRequests), credentials, broker.registration.tls());
     let is_member = broker.config().enable_dleger_commit_log;
     let trust = if is_member { Trust::Always } else { Trust::wait(broker).await? };
-    let moves = broker.group.get().map(|group| *group.changes.adopted_moves.lock());
-    let mut results = Vec::new();
-    if !is_member {
-        results.push(copy_settings(broker, (&client, master), trust).await?);
-    }
-    let mut offsets = exchange_offsets(broker, (&client, master), trust, false).await?;
-    let checks = take_checks(&mut offsets);
-    results.push(copy_delay_progress(&client, master, checks, moves, delay_progress).await);
-    if !is_member {
-        results.push(copy_queue_ends(&broker.store, (&client, master), queue_ends).await);
-    }
+    let mut round = Round { broker, client: &client, master, trust, first_error: None };
+    let result = round.copy(is_member, copied).await;
     client.close().await;
-    trust.check(broker).inspect_err(|_| *delay_progress = None)?;
-    let log_end = broker.store.max_physical_offset();
-    let proven = delay_progress.take_if(|copied| copied.log_end <= log_end);
-    let earlier = mem::replace(offset_keys, offsets.offset_table.keys().cloned().collect_sorted());
-    let adopting = blocking(broker, move |broker| {
-        if let Some(proven) = proven {
-            proven.adopt(broker);
-        }
-        adopt_offsets(broker, offsets, &earlier, moves);
-    });
-    adopting.await.and(results.into_iter().collect())
+    result.and(round.first_error.map_or(Ok(()), Err))
 }
 
 /// Why a slave may adopt the tables of its master.
@@ -229,223 +185,201 @@ impl Trust {
     }
 }
 
-/// Sends the report of this broker, and returns the offsets that the master has afterwards.
-async fn exchange_offsets(
-    broker: &Arc<Broker>,
-    (client, master): (&Client, &str),
+/// One attempt to copy all tables. A method returns an error if the round cannot continue.
+struct Round<'r> {
+    broker: &'r Arc<Broker>,
+    client: &'r Client,
+    /// Address of the master.
+    master: &'r str,
     trust: Trust,
-    needs_tables: bool,
-) -> Result<MarkedTable, NotCopied> {
-    let report = match trust {
-        Trust::After(Comparison::Never) if needs_tables => return Err(NotCopied::OtherLog),
-        Trust::After(Comparison::Never) => Report::default(),
-        _ => blocking(broker, move |broker| Report::of(broker, needs_tables)).await?,
-    };
-    let request = Request::bare(RequestCode::GetAllConsumerOffset).with_body(report.encode());
-    trust.check(broker)?;
-    let offsets = call(client, master, &request).await?;
-    broker.offsets.forget_reported(&report.consumed);
-    Ok(offsets)
+    /// The first error after which the round has continued.
+    first_error: Option<NotCopied>,
 }
 
-/// Removes the offsets of the transaction checks from `table`, and returns them.
-fn take_checks(table: &mut MarkedTable) -> ConsumerOffsetTable {
-    let keys = [HALF_TOPIC, OP_HALF_TOPIC].map(|topic| key_of(topic, CHECK_GROUP));
-    let entries = keys.iter().filter_map(|key| table.offset_table.remove_entry(key));
-    ConsumerOffsetTable { offset_table: entries.collect_sorted() }
-}
-
-/// Adopts the offsets of the master, and drops those of topics and groups that it has deleted. Keeps
-/// those that it did not list in the previous round (`earlier`): the group consumes here only. In
-/// a group, `moves` is the number of adopted moves before the table was requested. Blocks.
-fn adopt_offsets(
-    broker: &Broker,
-    table: MarkedTable,
-    earlier: &BTreeSet<String>,
-    moves: Option<u64>,
-) {
-    let adopted = broker.group.get().map(|group| group.changes.adopted_moves.lock());
-    if adopted.as_deref() != moves.as_ref() {
-        // The table may be older than a move that the group has confirmed.
-        return;
-    }
-    let MarkedTable { offset_table, agrees_with_cursors, resets, losses, losses_version, .. } =
-        table;
-    broker.offsets.adopt_losses(losses, losses_version);
-    broker.offsets.retain(&|topic, group| {
-        let key = key_of(topic, group);
-        let exists = broker.topics.get(topic).is_some() && broker.groups.get(group).is_some();
-        exists || offset_table.contains_key(&key) || !earlier.contains(&key)
-    });
-    broker.offsets.adopt_from_master(ConsumerOffsetTable { offset_table }, resets);
-    broker.offsets.file.note_complete();
-    broker.offsets.set_agrees_with_cursors(agrees_with_cursors);
-    drop(adopted);
-    broker.offsets.save_behind(&broker.store);
-}
-
-/// Copies topics, consumer groups and users, or returns them to a master that has lost them. After the
-/// outer error, no table of this master may be adopted.
-async fn copy_settings(
-    broker: &Arc<Broker>,
-    (client, master): (&Client, &str),
-    trust: Trust,
-) -> Result<Result<(), NotCopied>, NotCopied> {
-    let own_end = broker.store.max_physical_offset();
-    let info: KvTable = request(client, master, RequestCode::GetBrokerRuntimeInfo).await?;
-    // The replication connection to a machine that was replaced can still look open.
-    if log_end_in(&info)? < own_end {
-        return Err(NotCopied::OtherLog);
-    }
-    let topics = request::<TopicConfigTable>(client, master, RequestCode::GetAllTopicConfig).await;
-    let code = RequestCode::GetAllSubscriptionGroupConfig;
-    let groups = request::<SubscriptionGroupTable>(client, master, code).await;
-    let users = request_users(broker.users.is_some(), client, master).await;
-    let before = broker.offsets.master_versions();
-    let [of_topics, of_groups] = before.unwrap_or_default();
-    let versions = [
-        topics.as_ref().map_or(of_topics, |table| table.data_version.counter),
-        groups.as_ref().map_or(of_groups, |table| table.data_version.counter),
-    ];
-    let has_lost_tables = !HealthReport::from_figures(&info.table)?.tables_lost.is_empty();
-    let has_older_tables = versions[0] < of_topics || versions[1] < of_groups;
-    if (has_lost_tables || has_older_tables) && before.is_some() {
-        exchange_offsets(broker, (client, master), trust, true).await?;
-        broker.offsets.set_master_versions(versions);
-        return Err(NotCopied::MasterLacks);
-    }
-    trust.check(broker)?;
-    broker.offsets.set_master_versions(versions);
-    let adopting = blocking(broker, move |broker| {
-        let topics = topics.map(|table| broker.topics.adopt(table));
-        let groups = groups.map(|table| broker.groups.adopt(table));
-        if let Some((own, users)) = broker.users.as_ref().zip(users?) {
-            own.adopt(&users).map_err(NotCopied::NotAdopted)?;
+impl Round<'_> {
+    async fn copy(&mut self, is_member: bool, copied: &mut Copied) -> Result<(), NotCopied> {
+        if is_member {
+            return self.copy_progress(&mut copied.waiting).await;
         }
-        if topics? | groups? {
-            tracing::info!("topics and consumer groups are those of the master");
+        self.copy_settings().await?;
+        self.copy_progress(&mut copied.waiting).await?;
+        self.copy_queue_ends(&mut copied.queue_ends).await
+    }
+
+    fn or_note<T>(&mut self, result: Result<T, NotCopied>) -> Option<T> {
+        match result {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.first_error.get_or_insert(error);
+                None
+            }
+        }
+    }
+
+    fn tables_to_copy(&self, kind: Kind) -> Vec<Copying> {
+        self.broker.tables().of_kind(kind).filter_map(|table| table.copying()).collect()
+    }
+
+    /// Copies the settings, or returns them to a master that has lost them.
+    async fn copy_settings(&mut self) -> Result<(), NotCopied> {
+        let offsets = &self.broker.offsets;
+        let own_end = self.broker.store.max_physical_offset();
+        let info = self.runtime_info().await?;
+        // The replication connection to a machine that was replaced can still look open.
+        if log_end_in(&info)? < own_end {
+            return Err(NotCopied::OtherLog);
+        }
+        let before = offsets.master_versions();
+        let mut versions = before.unwrap_or_default();
+        let mut adoptions = Vec::new();
+        for table in self.tables_to_copy(Kind::Settings) {
+            let copy = self.request_table(table).await;
+            let Some(copy) = self.or_note(copy) else { continue };
+            copy.version.inspect(|version| version.note_in(&mut versions));
+            adoptions.extend(copy.at_once);
+        }
+
+        let has_lost_tables = !HealthReport::from_figures(&info.table)?.tables_lost.is_empty();
+        if before.is_some_and(|before| has_lost_tables || versions.has_older_table_than(before)) {
+            self.report(true).await?;
+            offsets.set_master_versions(versions);
+            return Err(NotCopied::MasterLacks);
+        }
+        self.trust.check(self.broker)?;
+        offsets.set_master_versions(versions);
+        let adopted = self.blocking(move |broker| broker.tables().adopt(adoptions)).await?;
+        self.or_note(adopted.map_err(NotCopied::NotAdopted));
+        Ok(())
+    }
+
+    /// Copies the progress. Its parts that count records of the log become `waiting`, unless earlier
+    /// progress of this master still waits: a slave that stays behind would otherwise adopt none.
+    async fn copy_progress(
+        &mut self,
+        waiting: &mut Option<WaitingProgress>,
+    ) -> Result<(), NotCopied> {
+        let moves = self.broker.group.get().map(|group| *group.changes.adopted_moves.lock());
+        let mut at_once = CopiedProgress { adoptions: Vec::new(), moves };
+        let mut behind_log = CopiedProgress { adoptions: Vec::new(), moves };
+        let requesting = async {
+            for table in self.tables_to_copy(Kind::Progress) {
+                let copy = self.request_table(table).await?;
+                at_once.adoptions.extend(copy.at_once);
+                behind_log.adoptions.extend(copy.behind_log);
+            }
+            if waiting.as_ref().is_none_or(|waiting| waiting.master != self.master) {
+                // Requested after the progress, so that all records that it counts are before this end.
+                let log_end = log_end_in(&self.runtime_info().await?)?;
+                let master = self.master.to_owned();
+                *waiting = Some(WaitingProgress { master, progress: behind_log, log_end });
+            }
+            Ok(())
+        };
+        let requested = requesting.await;
+
+        waiting.take_if(|waiting| waiting.master != self.master);
+        self.trust.check(self.broker).inspect_err(|_| *waiting = None)?;
+        let own_end = self.broker.store.max_physical_offset();
+        let proven = waiting.take_if(|waiting| waiting.log_end <= own_end);
+        let adopting = self.blocking(move |broker| {
+            let tables = broker.tables();
+            let changes = broker.group.get().map(|group| &*group.changes);
+            if let Some(proven) = proven {
+                tables.adopt_progress(proven.progress, changes)?;
+            }
+            tables.adopt_progress(at_once, changes)?;
+            tables.save_copied_progress();
+            Ok(())
+        });
+        adopting.await?.map_err(NotCopied::NotAdopted)?;
+        requested
+    }
+
+    /// Copies the ends of the queues, and adopts them when the log has caught up.
+    async fn copy_queue_ends(&self, ends: &mut QueueEnds) -> Result<(), NotCopied> {
+        if matches!(ends, QueueEnds::Missing) {
+            *ends = QueueEnds::Copied(self.request_queue_ends().await?);
+        }
+        if let QueueEnds::Copied(all) = ends
+            && all.log_end <= self.broker.store.max_physical_offset()
+        {
+            let all = mem::take(&mut all.queue_ends);
+            *ends = QueueEnds::Missing;
+            match self.blocking(move |broker| broker.store.continue_queues(&all)).await? {
+                Ok(()) => *ends = QueueEnds::Adopted,
+                Err(error) => {
+                    tracing::warn!(%error, "the ends of the master's queues are not adopted")
+                }
+            }
         }
         Ok(())
-    });
-    adopting.await
-}
-
-/// Requests the users of ACL 2.0, if this slave `has_users`.
-async fn request_users(
-    has_users: bool,
-    client: &Client,
-    master: &str,
-) -> Result<Option<UserTable>, NotCopied> {
-    if !has_users {
-        return Ok(None);
     }
-    let all = request_list(client, master, RequestCode::ListUsers).await?;
-    Ok(Some(UserTable::join(all, request_list(client, master, RequestCode::ListAcls).await?)))
+
+    async fn request_queue_ends(&self) -> Result<Page, NotCopied> {
+        let mut all = Page { has_more: true, ..Page::default() };
+        while all.has_more {
+            let mut request = Request::bare(RequestCode::GetAllConsumerOffset);
+            request.fields.set(queue_ends::FIELD, all.queue_ends.len().to_string());
+            let page = Page::decode(&self.ask(&request).await?)?;
+            all.log_end = page.log_end;
+            all.has_more = page.has_more && !page.queue_ends.is_empty();
+            all.queue_ends.extend(page.queue_ends);
+        }
+        Ok(all)
+    }
+
+    async fn request_table(&self, table: Copying) -> Result<MasterCopy, NotCopied> {
+        let mut answers = Vec::new();
+        for code in table.requests {
+            answers.push(match code {
+                RequestCode::GetAllConsumerOffset => self.report(false).await?,
+                _ => self.ask(&Request::bare(*code)).await?,
+            });
+        }
+        Ok((table.decode)(&answers)?)
+    }
+
+    /// Sends the report of this broker, and returns the offsets that the master has afterwards.
+    async fn report(&self, needs_tables: bool) -> Result<Bytes, NotCopied> {
+        let report = match self.trust {
+            Trust::After(Comparison::Never) if needs_tables => return Err(NotCopied::OtherLog),
+            Trust::After(Comparison::Never) => Report::default(),
+            _ => self.blocking(move |broker| Report::of(broker, needs_tables)).await?,
+        };
+        let request = Request::bare(RequestCode::GetAllConsumerOffset).with_body(report.encode());
+        self.trust.check(self.broker)?;
+        let offsets = self.ask(&request).await?;
+        self.broker.offsets.forget_reported(&report.consumed);
+        Ok(offsets)
+    }
+
+    async fn runtime_info(&self) -> Result<KvTable, NotCopied> {
+        let answer = self.ask(&Request::bare(RequestCode::GetBrokerRuntimeInfo)).await?;
+        Ok(KvTable::decode(&answer)?)
+    }
+
+    /// Returns the body of the answer.
+    async fn ask(&self, request: &Request) -> Result<Bytes, NotCopied> {
+        let answer = self.client.call(self.master, request, TIMEOUT).await?;
+        match answer.response_code() {
+            ResponseCode::Success => Ok(answer.body_bytes()),
+            code => {
+                Err(NotCopied::Refused { code, remark: answer.remark.clone().unwrap_or_default() })
+            }
+        }
+    }
+
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Broker) -> T + Send + 'static,
+    ) -> Result<T, NotCopied> {
+        let broker = self.broker.clone();
+        let done = spawn_blocking(move || work(&broker)).await;
+        done.map_err(|panic| NotCopied::NotAdopted(panic.to_string().into()))
+    }
 }
 
 fn log_end_in(info: &KvTable) -> Result<PhysicalOffset, NotCopied> {
     let end = info.table.get("commitLogMaxOffset").and_then(|end| end.parse().ok());
     end.map(PhysicalOffset).ok_or(NotCopied::NoLogEnd)
-}
-
-/// Requests a list whose answer has no body if it is empty.
-async fn request_list<T>(
-    client: &Client,
-    master: &str,
-    code: RequestCode,
-) -> Result<Vec<T>, NotCopied>
-where
-    Vec<T>: Body,
-{
-    let answer = ask(client, master, &Request::bare(code)).await?;
-    Ok(if answer.body().is_empty() { Vec::new() } else { Body::decode(answer.body())? })
-}
-
-/// Copies the progress of delayed messages, unless earlier progress of this master still waits to
-/// be adopted.
-async fn copy_delay_progress(
-    client: &Client,
-    master: &str,
-    checks: ConsumerOffsetTable,
-    moves: Option<u64>,
-    copied: &mut Option<DelayProgress>,
-) -> Result<(), NotCopied> {
-    if copied.as_ref().is_some_and(|copied| copied.master == master) {
-        return Ok(());
-    }
-    *copied = None;
-    let table = request(client, master, RequestCode::GetAllDelayOffset).await?;
-    // Requested after the progress, so that all deliveries that it counts are before this end.
-    let info: KvTable = request(client, master, RequestCode::GetBrokerRuntimeInfo).await?;
-    let log_end = log_end_in(&info)?;
-    *copied = Some(DelayProgress { master: master.to_owned(), table, checks, log_end, moves });
-    Ok(())
-}
-
-/// Copies the ends of the queues, and adopts them when the log has caught up.
-async fn copy_queue_ends(
-    store: &Arc<Store>,
-    (client, master): (&Client, &str),
-    ends: &mut QueueEnds,
-) -> Result<(), NotCopied> {
-    if matches!(ends, QueueEnds::Missing) {
-        let mut all = Page { has_more: true, ..Page::default() };
-        while all.has_more {
-            let mut asked = Request::bare(RequestCode::GetAllConsumerOffset);
-            asked.fields.set(queue_ends::FIELD, all.queue_ends.len().to_string());
-            let page: Page = call(client, master, &asked).await?;
-            (all.log_end, all.has_more) =
-                (page.log_end, page.has_more && !page.queue_ends.is_empty());
-            all.queue_ends.extend(page.queue_ends);
-        }
-        *ends = QueueEnds::Copied(all);
-    }
-    if let QueueEnds::Copied(all) = ends
-        && all.log_end <= store.max_physical_offset()
-    {
-        let (store, all) = (store.clone(), mem::take(&mut all.queue_ends));
-        let adopted = spawn_blocking(move || store.continue_queues(&all)).await;
-        *ends = match adopted
-            .map_err(|panic| panic.to_string())
-            .and_then(|done| done.map_err(|error| error.to_string()))
-        {
-            Ok(()) => QueueEnds::Adopted,
-            Err(error) => {
-                tracing::warn!(%error, "the ends of the master's queues are not adopted");
-                QueueEnds::Missing
-            }
-        };
-    }
-    Ok(())
-}
-
-async fn blocking<T: Send + 'static>(
-    broker: &Arc<Broker>,
-    work: impl FnOnce(&Broker) -> T + Send + 'static,
-) -> Result<T, NotCopied> {
-    let broker = broker.clone();
-    let done = spawn_blocking(move || work(&broker)).await;
-    done.map_err(|panic| NotCopied::NotAdopted(panic.to_string()))
-}
-
-/// Requests one table from `master`.
-async fn request<T: Body>(
-    client: &Client,
-    master: &str,
-    code: RequestCode,
-) -> Result<T, NotCopied> {
-    call(client, master, &Request::bare(code)).await
-}
-
-async fn call<T: Body>(client: &Client, master: &str, request: &Request) -> Result<T, NotCopied> {
-    Ok(T::decode(ask(client, master, request).await?.body())?)
-}
-
-async fn ask(client: &Client, master: &str, request: &Request) -> Result<Frame, NotCopied> {
-    let answer = client.call(master, request, TIMEOUT).await?;
-    if answer.response_code() != ResponseCode::Success {
-        let (code, remark) = (answer.response_code(), answer.remark.clone().unwrap_or_default());
-        return Err(NotCopied::Refused { code, remark });
-    }
-    Ok(answer)
 }

@@ -5,7 +5,6 @@
 pub mod loss_notes;
 pub mod new_queues;
 pub mod notes;
-pub mod tables;
 
 use std::time::Duration;
 
@@ -70,7 +69,7 @@ pub fn confirm_moves(
             "the broker cannot save the progress of the group, so a restart may undo the move";
         return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
     }
-    tables::check_saved(broker)
+    broker.tables().check_saved()
 }
 
 /// Stops delivering, and appends the progress of cursors and timers, so that the next leader repeats

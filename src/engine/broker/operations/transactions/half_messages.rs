@@ -40,7 +40,7 @@ pub fn detour(
 }
 
 /// The group whose offsets are the progress of the checks.
-pub const CHECK_GROUP: &str = "CID_RMQ_SYS_TRANS";
+pub const CHECK_GROUP: &str = crate::engine::broker::parts::transactions::CHECK_GROUP;
 
 /// The progress of the checks in the topic of half messages or in that of their notes.
 pub fn check_progress(store: &Store, offsets: &Offsets, topic: &str) -> QueueOffset {

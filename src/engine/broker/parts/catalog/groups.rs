@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::settings::{Settings, Snapshot};
-use super::table_file::TableFile;
+use super::table_file::TableFolder;
 use super::versioned_table::VersionedTable;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
@@ -30,9 +30,13 @@ pub struct Groups {
 impl Groups {
     /// Loads `subscriptionGroup.json`, and adds the built-in groups that are missing there.
     pub fn open(config: &BrokerConfig) -> io::Result<Self> {
+        Self::open_in(&TableFolder::of(config))
+    }
+
+    pub(in crate::engine::broker) fn open_in(folder: &TableFolder) -> io::Result<Self> {
         let built_in =
             BUILT_IN_GROUPS.map(|name| (GroupName::from(name), SubscriptionGroupConfig::new(name)));
-        let file = TableFile::of(config, "subscriptionGroup.json");
+        let file = folder.file("subscriptionGroup.json");
         Ok(Self { table: VersionedTable::open_file(file, built_in)? })
     }
 

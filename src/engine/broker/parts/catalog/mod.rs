@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use self::settings::{Settings, Snapshot};
 use self::system_topics::{PERM_READ_WRITE, SystemTopics, plain_topic};
-use self::table_file::TableFile;
+use self::table_file::TableFolder;
 use self::versioned_table::{Unsaved, VersionedTable};
 use self::wake::Wake;
 use super::letter_case::{Folders, LetterCase};
@@ -52,9 +52,17 @@ pub struct Topics {
 impl Topics {
     /// Loads `topics.json`, and adds the built-in topics that it does not contain.
     pub fn open(config: &BrokerConfig, registration: Wake) -> io::Result<Self> {
+        Self::open_in(&TableFolder::of(config), config, registration)
+    }
+
+    pub(in crate::engine::broker) fn open_in(
+        folder: &TableFolder,
+        config: &BrokerConfig,
+        registration: Wake,
+    ) -> io::Result<Self> {
         let built_in = system_topics::built_in(config);
         let built_in = built_in.into_iter().map(|topic| (topic.topic_name.clone(), topic));
-        let table = VersionedTable::open_file(TableFile::of(config, "topics.json"), built_in)?;
+        let table = VersionedTable::open_file(folder.file("topics.json"), built_in)?;
         let letter_case = LetterCase::of_store(config.root());
         Ok(Self { table, system: SystemTopics::new(config), registration, letter_case })
     }

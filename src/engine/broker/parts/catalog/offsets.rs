@@ -6,7 +6,7 @@
 //! crash loses the offsets that were committed after the last save, so the groups receive some
 //! messages again.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,8 +15,8 @@ use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
 use super::resets::{ResetList, Resets};
-use super::slave_progress::{Consumed, SlaveProgress};
-use super::table_file::TableFile;
+use super::slave_progress::{Consumed, MasterVersions, SlaveProgress};
+use super::table_file::{TableFile, TableFolder};
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::parts::catalog::losses::{LossList, Losses, VersionedLosses};
 use crate::engine::broker::parts::catalog::starts::Starts;
@@ -66,7 +66,7 @@ pub(in crate::engine::broker) struct MarkedTable {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     consumed_on_slave: Vec<Consumed>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    master_versions: Option<[i64; 2]>,
+    master_versions: Option<MasterVersions>,
 }
 
 impl Body for MarkedTable {}
@@ -97,7 +97,14 @@ pub struct Offsets {
 impl Offsets {
     /// Loads the table from `consumerOffset.json`.
     pub fn open(config: &BrokerConfig) -> io::Result<Self> {
-        let mut file = TableFile::of(config, "consumerOffset.json");
+        Self::open_in(&TableFolder::of(config), config)
+    }
+
+    pub(in crate::engine::broker) fn open_in(
+        folder: &TableFolder,
+        config: &BrokerConfig,
+    ) -> io::Result<Self> {
+        let mut file = folder.file("consumerOffset.json");
         let (saved, unknown_keys) = file.load_json::<MarkedTable>()?;
         let MarkedTable { offset_table, agrees_with_cursors, resets, master_versions, .. } = saved;
         let offsets = Self {
@@ -122,7 +129,8 @@ impl Offsets {
         if is_slave {
             let parts = saved.consumed_on_slave.into_iter();
             let consumed = parts.map(|part| (part.place.clone(), part)).collect();
-            *offsets.on_slave.lock() = SlaveProgress { consumed, master_versions };
+            *offsets.on_slave.lock() =
+                SlaveProgress { consumed, master_versions, master_keys: BTreeSet::new() };
         }
         // The next save removes dropped entries from the file, and the state of a former slave.
         let is_promoted = !is_slave && master_versions.is_some();
@@ -163,7 +171,8 @@ impl Offsets {
         other: ConsumerOffsetTable,
         resets: ResetList,
     ) {
-        let (before, on_slave) = (self.resets.to_list(), self.on_slave.lock());
+        let before = self.resets.to_list();
+        let on_slave = self.on_slave.lock();
         self.resets.retain(|group, topic| !other.offset_table.contains_key(&key_of(topic, group)));
         self.resets.extend(resets);
         self.changed.fetch_or(self.resets.to_list() != before, Ordering::AcqRel);
@@ -206,13 +215,21 @@ impl Offsets {
     }
 
     /// See [`SlaveProgress::master_versions`].
-    pub(in crate::engine::broker) fn master_versions(&self) -> Option<[i64; 2]> {
+    pub(in crate::engine::broker) fn master_versions(&self) -> Option<MasterVersions> {
         self.on_slave.lock().master_versions
     }
 
-    pub(in crate::engine::broker) fn set_master_versions(&self, versions: [i64; 2]) {
+    pub(in crate::engine::broker) fn set_master_versions(&self, versions: MasterVersions) {
         let before = self.on_slave.lock().master_versions.replace(versions);
         self.changed.fetch_or(before != Some(versions), Ordering::AcqRel);
+    }
+
+    /// Replaces [`SlaveProgress::master_keys`], and returns the previous ones.
+    pub(in crate::engine::broker) fn replace_master_keys(
+        &self,
+        keys: BTreeSet<String>,
+    ) -> BTreeSet<String> {
+        std::mem::replace(&mut self.on_slave.lock().master_keys, keys)
     }
 
     /// Call it before an operator moves `group` in `topic`, so that no progress on a slave undoes the move. An
@@ -236,7 +253,8 @@ impl Offsets {
 
     /// On a master: commits the end of a `part` that was consumed on a slave, if that skips no message.
     pub(in crate::engine::broker) fn continue_after(&self, part: &Consumed) {
-        let ((group, topic, queue), moved) = (&part.place, self.moved.lock());
+        let (group, topic, queue) = &part.place;
+        let moved = self.moved.lock();
         let names = [(&**group, &**topic), (group, ""), ("", topic), ("", "")];
         let is_moved = self.resets.is_pending((group, topic, *queue))
             || names
@@ -489,14 +507,14 @@ impl Offsets {
     }
 
     /// Like [`Offsets::save`]. Copies the table, calls `prepare`, and writes the copy if that succeeds.
-    fn save_after(&self, prepare: &dyn Fn() -> bool) {
+    pub(in crate::engine::broker) fn save_after(&self, prepare: &dyn Fn() -> bool) {
         let _saving = self.saving.lock();
         if !self.changed.swap(false, Ordering::AcqRel) && self.file.is_saved() {
             return;
         }
         let mut table = self.marked();
-        (table.consumed_on_slave, table.master_versions) =
-            (self.consumed_on_slave(), self.master_versions());
+        table.consumed_on_slave = self.consumed_on_slave();
+        table.master_versions = self.master_versions();
         let text = self.unknown_keys.added_to(table.encode_as(Form::Pretty));
         if !prepare() || self.file.save(&text).is_err() {
             self.file.note_unsaved();

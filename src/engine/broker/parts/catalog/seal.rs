@@ -2,7 +2,11 @@
 //!
 //! A sealed copy is one line with a [`Seal`], followed by the text of the table (`format.md`).
 
+use std::io;
+
 use serde::{Deserialize, Serialize};
+
+use crate::engine::store::envelope::{Envelope, Opened};
 
 /// Version of the layout.
 const FORMAT: u32 = 1;
@@ -41,17 +45,21 @@ impl Seal {
     /// Decodes a sealed copy. Its text is intact if the seal [fits](Seal::fits) it.
     pub fn decode(copy: &[u8]) -> Option<(Self, &[u8])> {
         let line = copy.split_inclusive(|byte| *byte == b'\n').next()?;
-        let seal: Self = serde_json::from_slice(checked(line)?).ok()?;
+        let Opened::Intact(json) = Envelope::LastKey.open(line) else { return None };
+        let seal: Self = serde_json::from_slice(json).ok()?;
         (seal.format == FORMAT).then(|| (seal, &copy[line.len()..]))
     }
 
     /// Makes `text` the current version, and returns its sealed copy.
-    pub fn renew(&mut self, text: &[u8]) -> serde_json::Result<Vec<u8>> {
+    pub fn renew(&mut self, text: &[u8]) -> io::Result<Vec<u8>> {
         if !self.is_empty() && !self.fits(text) {
             self.earlier.add(self.checksum);
         }
-        (self.format, self.len, self.checksum) = (FORMAT, text.len(), crc32fast::hash(text));
-        Ok([&line_with_checksum(serde_json::to_vec(self)?), text].concat())
+        self.format = FORMAT;
+        self.len = text.len();
+        self.checksum = crc32fast::hash(text);
+        let line = Envelope::LastKey.wrap(serde_json::to_vec(self)?)?;
+        Ok([&line, text].concat())
     }
 
     pub fn is_empty(&self) -> bool {
@@ -75,24 +83,4 @@ impl Seal {
     pub fn may_have_decayed_to(&self, text: &[u8]) -> bool {
         self.len == text.len() || self.is_earlier(text)
     }
-}
-
-/// Start of the last key of a line. Eight hexadecimal digits, `"}` and the line end follow.
-const CHECKSUM_KEY: &str = r#","crc":""#;
-
-/// Turns a JSON object with at least one key into a line whose last key is a checksum of the others.
-pub fn line_with_checksum(mut object: Vec<u8>) -> Vec<u8> {
-    assert_eq!(object.pop(), Some(b'}'));
-    object.extend(line_end(&object).bytes());
-    object
-}
-
-/// Returns `line` if it ends with the right checksum.
-pub fn checked(line: &[u8]) -> Option<&[u8]> {
-    let (keys, end) = line.split_at(line.len().checked_sub(line_end(&[]).len())?);
-    (end == line_end(keys).as_bytes()).then_some(line)
-}
-
-fn line_end(keys: &[u8]) -> String {
-    format!("{CHECKSUM_KEY}{:08x}\"}}\n", crc32fast::hash(keys))
 }

@@ -1,7 +1,7 @@
 //! What a slave remembers so that it can mend its master: where groups have consumed on the slave, and
 //! how new the tables of the master were. It is saved with the offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,34 @@ impl Consumed {
 pub struct SlaveProgress {
     /// The parts that the master does not know yet.
     pub consumed: BTreeMap<QueueKey, Consumed>,
-    /// The counters in the versions of the topics and the groups that were last copied.
-    pub master_versions: Option<[i64; 2]>,
+    /// `None` until tables were copied.
+    pub master_versions: Option<MasterVersions>,
+    /// The keys in the table of offsets that was last copied. They are not saved.
+    pub master_keys: BTreeSet<String>,
+}
+
+/// The counters in the versions of the tables that were last copied.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "[i64; 2]", into = "[i64; 2]")]
+pub struct MasterVersions {
+    pub topics: i64,
+    pub groups: i64,
+}
+
+impl MasterVersions {
+    pub fn has_older_table_than(self, before: Self) -> bool {
+        self.topics < before.topics || self.groups < before.groups
+    }
+}
+
+impl From<[i64; 2]> for MasterVersions {
+    fn from([topics, groups]: [i64; 2]) -> Self {
+        Self { topics, groups }
+    }
+}
+
+impl From<MasterVersions> for [i64; 2] {
+    fn from(versions: MasterVersions) -> Self {
+        [versions.topics, versions.groups]
+    }
 }

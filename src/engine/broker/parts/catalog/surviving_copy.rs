@@ -4,6 +4,8 @@
 //! Apache's, moves `X` to the backup `X.bak` when it saves. Only this broker then writes the sealed
 //! copy `X.sealed`. The functions do no I/O; `table_file.rs` reads and writes the files.
 
+use crate::engine::store::newest_copy::{Choice, FoundCopy, newest_copy};
+
 /// How `X` compares with the version that the seal describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Table {
@@ -49,25 +51,44 @@ pub enum Survivor {
     Backup,
 }
 
-/// Chooses the copy to use; `None` if no copy is usable. The first case that matches decides.
+/// The generations that the three files can have.
+const LAST_SAVE: u64 = 2;
+const SAVE_BEFORE: u64 = 1;
+const EARLIER_SAVE: u64 = 0;
+
+/// Chooses the newest intact copy; `None` if no copy is intact. The first case that matches decides.
 pub fn choose(copies: Copies) -> Option<Survivor> {
-    use LastSave::Unsealed;
-    use Table::{AsSealed, Different, Suspect};
-    match copies {
+    use LastSave::{Sealed, Unsealed};
+    use Table::{AsSealed, Different, Suspect, Unusable};
+    let is_table_intact = match copies {
         // The table is exactly what this broker has saved.
-        Copies { table: AsSealed, .. } => Some(Survivor::Table),
-        // A broker has saved after the seal, so the table is newer than the sealed copy.
-        Copies { table: Suspect | Different, last_save: Unsealed, .. } => Some(Survivor::Table),
+        Copies { table: AsSealed, .. } => true,
+        // A broker has saved after the seal, so the table has to differ from it.
+        Copies { table: Suspect | Different, last_save: Unsealed, .. } => true,
         // No broker has saved, and damage cannot explain the change, so an operator has made it.
-        Copies { table: Different, allows_edits: true, .. } => Some(Survivor::Table),
-        // The table of the later save is unusable. Its backup is still newer than the sealed copy.
-        Copies { last_save: Unsealed, has_backup: true, .. } => Some(Survivor::Backup),
-        // The table is damaged, and the sealed copy is the newest intact version.
-        Copies { has_sealed_copy: true, .. } => Some(Survivor::SealedCopy),
-        // Table and sealed copy are damaged. The backup lacks only the last change.
-        Copies { has_backup: true, .. } => Some(Survivor::Backup),
-        // No copy is usable, or the table was never saved.
-        Copies { .. } => None,
+        Copies { table: Different, last_save: Sealed, allows_edits, .. } => allows_edits,
+        // No broker has saved, and damage can explain the change.
+        Copies { table: Suspect, last_save: Sealed, .. } => false,
+        Copies { table: Unusable, .. } => false,
+    };
+    let generation_of_seal = match copies.last_save {
+        Sealed => LAST_SAVE,
+        // The later save has also replaced the backup, which is now newer than the sealed copy.
+        Unsealed => EARLIER_SAVE,
+    };
+    let found = |is_intact, generation| match is_intact {
+        true => FoundCopy::Intact { generation },
+        false => FoundCopy::Damaged,
+    };
+    match newest_copy(&[
+        found(is_table_intact, LAST_SAVE),
+        found(copies.has_sealed_copy, generation_of_seal),
+        found(copies.has_backup, SAVE_BEFORE),
+    ]) {
+        Choice::Use(index) => {
+            Some([Survivor::Table, Survivor::SealedCopy, Survivor::Backup][index])
+        }
+        Choice::Lost | Choice::NeverWritten => None,
     }
 }
 
@@ -224,6 +245,12 @@ mod tests {
             assert_eq!(choose(twice), Some(Survivor::Backup));
             assert_eq!(choose(Copies { has_backup: false, ..twice }), None);
         }
+    }
+
+    #[test]
+    fn an_edit_that_is_refused_can_leave_no_copy() {
+        let edited = Copies { table: Table::Different, allows_edits: false, ..INTACT };
+        assert_eq!(choose(Copies { has_sealed_copy: false, has_backup: false, ..edited }), None);
     }
 
     const AGREED: Agreement = Agreement {

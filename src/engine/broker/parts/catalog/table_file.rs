@@ -7,10 +7,9 @@
 //! Without an intact version, the table is *lost*. Another broker must then supply it.
 
 use std::fmt::Display;
-use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -21,20 +20,58 @@ use super::seal::Seal;
 use super::surviving_copy::{Diagnosis, Rewrite};
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::{Body, DecodedFile};
-use crate::engine::store::GROUP_DIR;
+use crate::engine::store::durable_file::{DurableFile, FileContent};
+use crate::engine::store::{Disk, GROUP_DIR, OsDisk, create_dir_durably};
 use crate::engine::util::text::unknown_keys::UnknownKeys;
-use crate::engine::util::text_file::{Replacement, backup_path, set_aside, with_suffix};
+use crate::engine::util::text_file::{backup_path, with_suffix};
 
 const SEALED: &str = ".sealed";
+/// Suffix of a file that is being written, as in Apache.
+pub const SCRATCH: &str = ".tmp";
+
+/// Where a broker keeps its tables.
+#[derive(Clone)]
+pub struct TableFolder {
+    disk: Arc<dyn Disk>,
+    /// Path of `config/`.
+    config_dir: PathBuf,
+    /// In a group: the folder for second copies, beside the journal.
+    group_dir: Option<PathBuf>,
+    /// Whether this broker gets its tables from another one, and so can start without them.
+    is_replica: bool,
+}
+
+impl TableFolder {
+    pub fn new(disk: Arc<dyn Disk>, config: &BrokerConfig) -> Self {
+        let is_member = config.enable_dleger_commit_log;
+        Self {
+            disk,
+            config_dir: config.config_file(""),
+            group_dir: is_member.then(|| config.root().join(GROUP_DIR).join("tables")),
+            is_replica: is_member || config.is_slave(),
+        }
+    }
+
+    /// The folder in the file system of the operating system.
+    pub fn of(config: &BrokerConfig) -> Self {
+        Self::new(Arc::new(OsDisk), config)
+    }
+
+    /// The table `name` in `config/`.
+    pub fn file(&self, name: &str) -> TableFile {
+        TableFile::new(self.clone(), self.config_dir.join(name))
+    }
+
+    /// The table `name` beside the journal; `None` outside a group.
+    pub fn file_of_group(&self, name: &str) -> Option<TableFile> {
+        Some(TableFile::new(self.clone(), self.group_dir.as_ref()?.join(name)))
+    }
+}
 
 /// The files of one table. All methods that return an I/O error block.
-#[derive(Default)]
 pub struct TableFile {
+    folder: TableFolder,
     path: PathBuf,
-    /// In a group: the folder for second copies.
-    group_dir: Option<PathBuf>,
-    /// Whether this broker gets the table from another one, and so can start without it.
-    is_replica: bool,
     is_secret: bool,
     /// Whether the start has found the table, and its sealed copy.
     had_table: bool,
@@ -59,24 +96,29 @@ struct Repair {
 }
 
 impl TableFile {
-    pub fn at(path: PathBuf) -> Self {
-        Self { path, ..Self::default() }
-    }
-
-    /// The file `name` in the folder `config`.
-    pub fn of(config: &BrokerConfig, name: &str) -> Self {
-        let is_member = config.enable_dleger_commit_log;
+    fn new(folder: TableFolder, path: PathBuf) -> Self {
         Self {
-            group_dir: is_member.then(|| config.root().join(GROUP_DIR).join("tables")),
-            is_replica: is_member || config.is_slave(),
-            ..Self::at(config.config_file(name))
+            folder,
+            path,
+            is_secret: false,
+            had_table: false,
+            had_seal: false,
+            state: Mutex::default(),
+            was_mended: AtomicBool::new(false),
+            is_lost: AtomicBool::new(false),
+            is_unsaved: AtomicBool::new(false),
         }
     }
 
-    /// The file `name` beside the journal; `None` outside a group.
-    pub fn of_group(config: &BrokerConfig, name: &str) -> Option<Self> {
-        let file = Self::of(config, name);
-        Some(Self { path: file.in_group()?, ..file })
+    /// A table that belongs to no broker.
+    pub fn at(path: PathBuf) -> Self {
+        let folder = TableFolder {
+            disk: Arc::new(OsDisk),
+            config_dir: path.with_file_name(""),
+            group_dir: None,
+            is_replica: false,
+        };
+        Self::new(folder, path)
     }
 
     /// For passwords: only the owner can read the files, and the backup, in which a deleted user would
@@ -95,7 +137,28 @@ impl TableFile {
 
     /// In a group: the path with this name beside the journal.
     pub fn in_group(&self) -> Option<PathBuf> {
-        Some(self.group_dir.as_ref()?.join(self.name()))
+        Some(self.folder.group_dir.as_ref()?.join(self.name()))
+    }
+
+    pub(super) fn disk(&self) -> &Arc<dyn Disk> {
+        &self.folder.disk
+    }
+
+    /// The file at `path`, which belongs to this table.
+    pub(super) fn durable(&self, path: PathBuf) -> DurableFile {
+        DurableFile::new(self.disk().clone(), path, SCRATCH).with_secrecy(self.is_secret)
+    }
+
+    fn table(&self) -> DurableFile {
+        self.durable(self.path.clone())
+    }
+
+    fn backup(&self) -> DurableFile {
+        self.durable(backup_path(&self.path))
+    }
+
+    fn sealed_copy(&self) -> DurableFile {
+        self.durable(self.sealed_path())
     }
 
     fn sealed_path(&self) -> PathBuf {
@@ -108,19 +171,21 @@ impl TableFile {
         &mut self,
         decode: impl Fn(&str) -> Result<T, E>,
     ) -> io::Result<Option<T>> {
-        let table = read(&self.path)?;
-        let backup = read(&backup_path(&self.path))?;
-        let sealed_copy = read(&self.sealed_path())?;
+        let table = read(&self.table())?;
+        let backup = read(&self.backup())?;
+        let sealed_copy = read(&self.sealed_copy())?;
         let files = FoundFiles::new(table, backup, sealed_copy);
         self.had_table = files.has_table;
         self.had_seal = files.has_sealed_copy;
 
         let trust =
-            Trust { allows_backup: !self.is_secret, allows_edits: self.group_dir.is_none() };
+            Trust { allows_backup: !self.is_secret, allows_edits: self.in_group().is_none() };
         let (survivor, value) = match files.decode_best(trust, decode) {
             Best::Decoded(survivor, value) => (Some(survivor), Some(value)),
             // No other broker would supply the table, and an empty one would hide the loss.
-            Best::Unusable(problem) if !self.is_replica => return Err(self.invalid(&problem)),
+            Best::Unusable(problem) if !self.folder.is_replica => {
+                return Err(self.invalid(&problem));
+            }
             Best::Unusable(_) | Best::Empty => (None, None),
         };
 
@@ -170,13 +235,11 @@ impl TableFile {
 
     fn repair(&self, State { seal, repair }: &mut State) -> io::Result<()> {
         let Some(Repair { text, rewrite }) = repair else { return Ok(()) };
-        if let Some(dir) = &self.group_dir {
-            DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-            // A copy from the time before the group would be outdated after it.
-            let former = with_suffix(&self.path, SEALED);
-            if former != self.sealed_path() && former.exists() {
-                fs::remove_file(former)?;
-            }
+        self.create_folders()?;
+        // A copy from the time before the group would be outdated after it.
+        let former = with_suffix(&self.path, SEALED);
+        if former != self.sealed_path() {
+            self.durable(former).remove()?;
         }
         // The line end makes the next save of another broker change the backup.
         let backup = [text, &b"\n"[..]].concat();
@@ -187,17 +250,16 @@ impl TableFile {
         self.write_sealed(seal, text)?;
         if rewrite.table {
             // The file is kept for an operator, who may know more than the checksums.
-            set_aside(&self.path)?;
+            self.table().set_aside()?;
             if !text.is_empty() {
-                self.begin(&self.path)?.finish_without_backup(text)?;
+                self.table().replace(text)?;
             }
             rewrite.table = false;
         }
         if rewrite.backup {
-            let path = backup_path(&self.path);
             match text.is_empty() {
-                true => set_aside(&path)?,
-                false => self.begin(&path)?.finish_without_backup(&backup)?,
+                true => self.backup().set_aside()?,
+                false => self.backup().replace(&backup)?,
             }
         }
         *repair = None;
@@ -208,10 +270,10 @@ impl TableFile {
     pub fn save(&self, text: &[u8]) -> io::Result<()> {
         let mut state = self.state.lock();
         let saved = self.repair(&mut state).and_then(|()| {
-            let replacement = self.begin(&self.path)?;
+            self.create_folders()?;
             match state.seal.fits(text) {
-                true => replacement.finish_without_backup(text)?,
-                false => replacement.finish_encoded(text)?,
+                true => self.table().replace(text)?,
+                false => self.table().replace_with_backup(text)?,
             }
             self.write_sealed(&mut state.seal, text)
         });
@@ -225,14 +287,19 @@ impl TableFile {
 
     fn write_sealed(&self, seal: &mut Seal, text: &[u8]) -> io::Result<()> {
         // Outside a group, there may be no broker that could end the loss.
-        seal.is_lost = self.is_lost() && self.group_dir.is_some();
+        seal.is_lost = self.is_lost() && self.in_group().is_some();
         let copy = seal.renew(text)?;
-        self.begin(&self.sealed_path())?.finish_without_backup(&copy)
+        self.sealed_copy().replace(&copy)
     }
 
-    fn begin(&self, path: &Path) -> io::Result<Replacement> {
-        let replacement = Replacement::begin(path)?;
-        if self.is_secret { replacement.owner_only() } else { Ok(replacement) }
+    fn create_folders(&self) -> io::Result<()> {
+        if let Some(dir) = &self.folder.group_dir
+            && !self.disk().exists(dir)?
+        {
+            self.disk().create_private_dir(dir)?;
+            create_dir_durably(&**self.disk(), dir)?;
+        }
+        self.table().create_folder()
     }
 
     /// Whether the start has found the sealed copy.
@@ -297,13 +364,14 @@ impl TableFile {
     }
 }
 
-/// The bytes of a file; `None` if it does not exist. A bad sector reads as an invalid table. Other errors
-/// say nothing about the content.
-pub fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match fs::read(path) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) if error.raw_os_error() == Some(nix::libc::EIO) => Ok(Some(b"\0\n".to_vec())),
-        Err(error) => Err(io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
+/// The bytes of a file; `None` if it does not exist. A bad sector reads as one damaged line.
+pub fn read(file: &DurableFile) -> io::Result<Option<Vec<u8>>> {
+    match file.read() {
+        Ok(FileContent::Bytes(bytes)) => Ok(Some(bytes)),
+        Ok(FileContent::Missing) => Ok(None),
+        Ok(FileContent::BadSector) => Ok(Some(b"\0\n".to_vec())),
+        Err(error) => {
+            Err(io::Error::new(error.kind(), format!("{}: {error}", file.path().display())))
+        }
     }
 }

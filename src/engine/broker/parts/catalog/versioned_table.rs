@@ -87,12 +87,13 @@ impl<V: Settings> VersionedTable<V> {
         let path = file.path();
         let mut entries: Entries<V> = shared(built_in).collect();
         let built_in = entries.iter().map(|(name, value)| body_len(name.clone(), V::clone(value)));
-        let (read, built_in_len) = (loaded.len(), built_in.sum::<usize>());
+        let built_in_len: usize = built_in.sum();
+        let read = loaded.len();
         let fits = |(name, _): &(V::Name, V)| check_len(name.borrow()).is_ok();
         let loaded: Vec<_> = loaded.into_iter().filter(fits).collect();
         if loaded.len() < read {
-            let (path, dropped) = (path.display(), read - loaded.len());
-            tracing::warn!(%path, dropped, "entries whose names are too long are dropped");
+            let dropped = read - loaded.len();
+            tracing::warn!(path = %path.display(), dropped, "entries whose names are too long are dropped");
             is_saved = false;
         }
         entries.extend(shared(loaded));
@@ -266,7 +267,7 @@ impl<V: Settings> VersionedTable<V> {
         if entries.is_empty() {
             return Ok(Snapshot { version: before, entries });
         }
-        let added = Snapshot { version: before.next(), entries };
+        let added = Snapshot { version: next_version(&self.file, before), entries };
         let len = recent.len();
         let is_added = self.may_be_recent(&added.entries)
             && !self.needs_whole_write()
@@ -308,10 +309,11 @@ impl<V: Settings> VersionedTable<V> {
         if !edit(&mut after.entries) {
             return false;
         }
-        after.version = after.version.next();
+        after.version = next_version(&self.file, after.version);
         drop(self.save(&mut recent, &after));
         let mut state = self.state.write();
-        let (old, new) = (&state.entries, &after.entries);
+        let old = &state.entries;
+        let new = &after.entries;
         let is_changed = |name: &&V::Name| old.get::<V::Name>(name) != new.get::<V::Name>(name);
         self.tell_changes(old.keys().chain(new.keys()).filter(is_changed));
         *state = after;
@@ -369,12 +371,6 @@ impl<V: Settings> VersionedTable<V> {
         }
     }
 
-    pub(in crate::engine::broker) fn save_if_failed(&self) {
-        if !self.file.is_saved() {
-            self.save_if_behind();
-        }
-    }
-
     /// Whether the file must be written before another change is added to the recent ones.
     fn needs_whole_write(&self) -> bool {
         self.unsaved.load(Ordering::Acquire) || !self.file.is_saved()
@@ -428,7 +424,7 @@ fn load<V: Settings>(table: &mut TableFile, recent: &RecentChanges) -> io::Resul
         })
     };
     let Some((file, origin)) = table.load(decode)? else {
-        let listed = (DataVersion::start(), Vec::new());
+        let listed = (DataVersion { counter: 0, timestamp: table.disk().now() }, Vec::new());
         return Ok(Loaded { listed, is_saved: false, origin: Origin::Own { len: 0 } });
     };
     let (mut version, mut entries) = V::from_file(file);
@@ -442,15 +438,22 @@ fn load<V: Settings>(table: &mut TableFile, recent: &RecentChanges) -> io::Resul
     } else if !is_saved {
         // Another program has rewritten the file. Its entries are newer than the recent ones.
         let known: HashSet<V::Name> = entries.iter().map(|(name, _)| name.clone()).collect();
-        let (added, count) = (changes.into_iter().flat_map(|(_, added)| added), entries.len());
+        let added = changes.into_iter().flat_map(|(_, added)| added);
+        let count = entries.len();
         entries.extend(added.filter(|(name, _)| !known.contains::<V::Name>(name)));
         if entries.len() > count {
-            let (path, restored) = (table.path().display(), entries.len() - count);
+            let path = table.path().display();
+            let restored = entries.len() - count;
             tracing::warn!(%path, restored, "the file lacks recent entries; they are added again");
-            version = version.next();
+            version = next_version(table, version);
         }
     }
     Ok(Loaded { listed: (version, entries), is_saved, origin })
+}
+
+/// The version after one more change, with the time of the disk of `table`.
+fn next_version(table: &TableFile, version: DataVersion) -> DataVersion {
+    DataVersion { timestamp: table.disk().now(), ..version.next() }
 }
 
 /// Bytes of a table with one entry in a request.

@@ -49,7 +49,7 @@ pub struct ChangedProgress {
 
 /// How well the settings of a member are known to be those of its group.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub enum Standing {
+pub enum Completeness {
     /// They come from its files. No entry since the start had all settings.
     #[default]
     Loaded,
@@ -68,7 +68,7 @@ pub struct Changes {
     pub consumers: Mutex<BTreeMap<GroupName, ConsumerConnection>>,
     /// Number of entries with offsets that this member has adopted. Locked while it adopts offsets.
     pub adopted_moves: Mutex<u64>,
-    pub standing: Mutex<Standing>,
+    pub completeness: Mutex<Completeness>,
     /// When this member has last asked for all settings.
     asked: Mutex<Option<Instant>>,
 }
@@ -82,7 +82,7 @@ impl Changes {
             timing,
             consumers: Mutex::default(),
             adopted_moves: Mutex::default(),
-            standing: Mutex::default(),
+            completeness: Mutex::default(),
             asked: Mutex::default(),
         }
     }
@@ -90,7 +90,7 @@ impl Changes {
     /// Whether this member should ask the leader for all settings now.
     pub fn asks_for_all(&self) -> bool {
         let mut asked = self.asked.lock();
-        let asks = *self.standing.lock() != Standing::Verified
+        let asks = *self.completeness.lock() != Completeness::Verified
             && asked.is_none_or(|at| at.elapsed() > self.timing.scaled(ASKING));
         if asks {
             *asked = Some(Instant::now());

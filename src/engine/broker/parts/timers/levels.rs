@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::parts::appends::hidden_messages::Detour;
-use crate::engine::broker::parts::catalog::table_file::TableFile;
+use crate::engine::broker::parts::catalog::table_file::{TableFile, TableFolder};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::{DelayOffsetTable, TimerProgress};
 use crate::engine::protocol::bodies::json::fastjson::Form;
@@ -50,7 +50,14 @@ pub fn queue_of(level: i32) -> QueueId {
 impl Delay {
     /// Reads the delay levels from `config` and the progress from `delayOffset.json`.
     pub fn open(config: &BrokerConfig) -> io::Result<Self> {
-        let mut file = TableFile::of(config, "delayOffset.json");
+        Self::open_in(&TableFolder::of(config), config)
+    }
+
+    pub(in crate::engine::broker) fn open_in(
+        folder: &TableFolder,
+        config: &BrokerConfig,
+    ) -> io::Result<Self> {
+        let mut file = folder.file("delayOffset.json");
         let (saved, unknown_keys) = file.load_json::<DelayOffsetTable>()?;
         let levels = config.delay_levels().map_err(io::Error::other)?;
         let progress = Mutex::new(Progress { current: saved.clone(), saved });

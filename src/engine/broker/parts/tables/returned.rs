@@ -1,0 +1,47 @@
+//! The tables that a slave returns to a master that has lost them, or has older ones than before.
+
+use serde::{Deserialize, Serialize};
+
+use super::{NotApplied, Table, Tables};
+use crate::engine::broker::parts::catalog::losses::LossList;
+use crate::engine::broker::parts::catalog::table_file::TableFile;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
+use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
+use crate::engine::protocol::bodies::users::UserTable;
+
+/// The key `tables` in the report of a slave.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Returned {
+    pub(super) topics: TopicConfigTable,
+    pub(super) groups: SubscriptionGroupTable,
+    pub(super) users: Option<UserTable>,
+    #[serde(default)]
+    pub(super) losses: LossList,
+    #[serde(default)]
+    pub(super) losses_version: Option<u64>,
+}
+
+impl Tables<'_> {
+    /// On a slave: the content for its master.
+    pub fn offer(self) -> Returned {
+        let mut returned = Returned::default();
+        for table in self.all() {
+            table.offer(&mut returned);
+        }
+        returned
+    }
+
+    /// On a master: takes what it lacks from `returned`. After an error, the tables stay lost. Blocks.
+    pub fn restore(self, mut returned: Returned) -> Result<(), NotApplied> {
+        if !self.files().any(TableFile::is_lost) {
+            // All files are intact, but old. The health of the broker then shows that it was mended.
+            self.topics.file().note_loss();
+        }
+        for table in self.all() {
+            table.restore(&mut returned)?;
+        }
+        self.files().for_each(TableFile::note_complete);
+        Ok(())
+    }
+}

@@ -1,0 +1,74 @@
+//! The progress of the delay levels as a row of the registry. Its loss only repeats deliveries.
+
+use crate::engine::broker::parts::catalog::table_file::TableFile;
+use crate::engine::broker::parts::tables::entry::{Entry, Selection};
+use crate::engine::broker::parts::tables::master_copy::{Copying, MasterCopy};
+use crate::engine::broker::parts::tables::returned::Returned;
+use crate::engine::broker::parts::tables::sharing::Watcher;
+use crate::engine::broker::parts::tables::{
+    FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table, Tables,
+};
+use crate::engine::broker::parts::timers::levels::Delay;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::offsets::DelayOffsetTable;
+use crate::engine::protocol::request::table::RequestCode;
+
+impl Table for Delay {
+    fn file(&self) -> &TableFile {
+        &self.file
+    }
+
+    fn rules(&self) -> Rules {
+        Rules { kind: Kind::Progress, is_confirmed: false, presence: Presence::Always }
+    }
+
+    fn save_changes(&self, log: &dyn FlushLog) {
+        if let Some(table) = self.unsaved()
+            && log.flush_log()
+        {
+            self.save(table);
+        }
+    }
+
+    fn is_overdue(&self) -> bool {
+        false
+    }
+
+    fn copying(&self) -> Option<Copying> {
+        Some(Copying {
+            requests: &[RequestCode::GetAllDelayOffset],
+            decode: |answers| {
+                let table = DelayOffsetTable::decode(&answers[0])?;
+                let adopt = |tables: Tables<'_>| {
+                    tables.delay.adopt(table);
+                    Ok(())
+                };
+                Ok(MasterCopy { behind_log: Some(Box::new(adopt)), ..MasterCopy::default() })
+            },
+        })
+    }
+
+    /// The master has delivered again from the start of its queues meanwhile.
+    fn offer(&self, _: &mut Returned) {}
+
+    fn restore(&self, _: &mut Returned) -> Result<(), NotApplied> {
+        Ok(())
+    }
+
+    /// Only the entry before a planned change of the leader has this table.
+    fn watch(&self, _: &Watcher) {}
+
+    fn write_entry(&self, _: &Selection, entry: &mut Entry) {
+        if let Some(progress) = entry.progress() {
+            progress.delay = self.to_table().encode();
+        }
+    }
+
+    fn apply_entry(&self, entry: &mut Entry, _: Follower<'_>) -> Result<(), NotApplied> {
+        if let Some(progress) = entry.progress() {
+            // The log contains all deliveries that this progress counts: they are earlier entries.
+            self.adopt(Body::decode(&progress.delay)?);
+        }
+        Ok(())
+    }
+}

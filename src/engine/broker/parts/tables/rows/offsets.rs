@@ -1,0 +1,149 @@
+//! The committed offsets, the resets and the ledger of losses as a row of the registry.
+//!
+//! Commits of consumers reach other brokers only as copies of the whole table. In a failover group, the
+//! moves of operators and the ledger are also in entries.
+
+use std::mem;
+
+use bytes::Bytes;
+
+use crate::engine::broker::parts::catalog::losses::VersionedLosses;
+use crate::engine::broker::parts::catalog::offsets::{MarkedTable, Offsets, key_of};
+use crate::engine::broker::parts::catalog::resets::ResetList;
+use crate::engine::broker::parts::catalog::table_file::TableFile;
+use crate::engine::broker::parts::failover::changes::Changes;
+use crate::engine::broker::parts::tables::entry::{Entry, Selection};
+use crate::engine::broker::parts::tables::master_copy::{Copying, MasterCopy};
+use crate::engine::broker::parts::tables::returned::Returned;
+use crate::engine::broker::parts::tables::sharing::Watcher;
+use crate::engine::broker::parts::tables::{
+    FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table, Tables,
+};
+use crate::engine::broker::parts::transactions::CHECK_GROUP;
+use crate::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
+use crate::engine::protocol::bodies::{Body, BodyError};
+use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::util::generics::CollectSorted;
+
+impl Table for Offsets {
+    fn file(&self) -> &TableFile {
+        &self.file
+    }
+
+    fn rules(&self) -> Rules {
+        Rules { kind: Kind::Progress, is_confirmed: true, presence: Presence::Always }
+    }
+
+    fn save_changes(&self, log: &dyn FlushLog) {
+        self.save_after(&|| log.flush_log());
+    }
+
+    fn is_overdue(&self) -> bool {
+        false
+    }
+
+    fn copying(&self) -> Option<Copying> {
+        Some(Copying { requests: &[RequestCode::GetAllConsumerOffset], decode: decode_copy })
+    }
+
+    /// The offsets themselves return as the progress that groups have made on the slave.
+    fn offer(&self, returned: &mut Returned) {
+        let VersionedLosses { version, losses } = self.losses.to_versioned();
+        returned.losses = losses;
+        returned.losses_version = Some(version);
+    }
+
+    fn restore(&self, returned: &mut Returned) -> Result<(), NotApplied> {
+        if self.file.is_lost() {
+            self.adopt_losses(mem::take(&mut returned.losses), returned.losses_version);
+        }
+        Ok(())
+    }
+
+    /// The operations that move a group or count a loss report that themselves.
+    fn watch(&self, _: &Watcher) {}
+
+    fn write_entry(&self, selection: &Selection, entry: &mut Entry) {
+        if let Some(progress) = entry.progress() {
+            progress.offsets = self.to_answer();
+        }
+        let moved = &selection.progress.offsets;
+        for (topic, group) in moved {
+            let queues = self.of_group(group, topic);
+            if !queues.is_empty() {
+                entry.added.offsets.offset_table.insert(key_of(topic, group), queues);
+            }
+        }
+        let mut resets = self.resets.to_list();
+        resets.retain(|((group, topic, _), _)| moved.contains(&(topic.clone(), group.clone())));
+        entry.added.resets = resets;
+        if selection.is_whole() || selection.progress.losses {
+            entry.added.losses = Some(self.losses.to_list());
+        }
+    }
+
+    fn apply_entry(&self, entry: &mut Entry, follower: Follower<'_>) -> Result<(), NotApplied> {
+        if let Some(progress) = entry.progress() {
+            let MarkedTable { offset_table, resets, .. } = Body::decode(&progress.offsets)?;
+            adopt_from_entry(self, follower.changes, ConsumerOffsetTable { offset_table }, resets);
+        }
+        let moved = mem::take(&mut entry.added.offsets);
+        let new_losses = entry.added.losses.take_if(|losses| *losses != self.losses.to_list());
+        if moved.offset_table.is_empty() && new_losses.is_none() {
+            return Ok(());
+        }
+        adopt_from_entry(self, follower.changes, moved, mem::take(&mut entry.added.resets));
+        if let Some(losses) = new_losses {
+            self.adopt_losses(losses, None);
+        }
+        self.save_changes(follower.log);
+        Ok(())
+    }
+}
+
+/// Adopts the offsets of an entry, so that no older copy of the leader's table replaces them.
+fn adopt_from_entry(
+    offsets: &Offsets,
+    changes: &Changes,
+    table: ConsumerOffsetTable,
+    resets: ResetList,
+) {
+    let mut adopted = changes.adopted_moves.lock();
+    *adopted += 1;
+    offsets.adopt_from_master(table, resets);
+}
+
+fn decode_copy(answers: &[Bytes]) -> Result<MasterCopy, BodyError> {
+    let mut table = MarkedTable::decode(&answers[0])?;
+    // The checks of transactions count half messages as copied, which the log may lack yet.
+    let keys = [HALF_TOPIC, OP_HALF_TOPIC].map(|topic| key_of(topic, CHECK_GROUP));
+    let checks = keys.iter().filter_map(|key| table.offset_table.remove_entry(key));
+    let checks = ConsumerOffsetTable { offset_table: checks.collect_sorted() };
+    let copy = MasterCopy::at_once(|tables| {
+        adopt_copy(tables, table);
+        Ok(())
+    });
+    let adopt_checks = |tables: Tables<'_>| {
+        tables.offsets.adopt(checks);
+        Ok(())
+    };
+    Ok(MasterCopy { behind_log: Some(Box::new(adopt_checks)), ..copy })
+}
+
+/// Adopts the offsets of the master, and drops those of topics and groups that it has deleted. Keeps
+/// those that it did not list in its previous table: the group consumes on this broker only.
+fn adopt_copy(Tables { topics, groups, offsets, .. }: Tables<'_>, table: MarkedTable) {
+    let MarkedTable { offset_table, agrees_with_cursors, resets, losses, losses_version, .. } =
+        table;
+    offsets.adopt_losses(losses, losses_version);
+    let listed_before = offsets.replace_master_keys(offset_table.keys().cloned().collect_sorted());
+    offsets.retain(&|topic, group| {
+        let key = key_of(topic, group);
+        let exists = topics.get(topic).is_some() && groups.get(group).is_some();
+        exists || offset_table.contains_key(&key) || !listed_before.contains(&key)
+    });
+    offsets.adopt_from_master(ConsumerOffsetTable { offset_table }, resets);
+    offsets.file.note_complete();
+    offsets.set_agrees_with_cursors(agrees_with_cursors);
+}

@@ -1,0 +1,178 @@
+//! The topics and the consumer groups as rows of the registry. An entry of a failover group has only
+//! the names that have changed.
+
+use std::borrow::Borrow;
+use std::collections::BTreeSet;
+use std::mem;
+
+use crate::engine::broker::parts::catalog::Topics;
+use crate::engine::broker::parts::catalog::groups::Groups;
+use crate::engine::broker::parts::catalog::settings::Settings;
+use crate::engine::broker::parts::catalog::table_file::TableFile;
+use crate::engine::broker::parts::catalog::versioned_table::{ChangeListener, VersionedTable};
+use crate::engine::broker::parts::failover::changes::Changed;
+use crate::engine::broker::parts::tables::entry::{Entry, Selection, TablePart};
+use crate::engine::broker::parts::tables::master_copy::{Copying, MasterCopy, Version};
+use crate::engine::broker::parts::tables::returned::Returned;
+use crate::engine::broker::parts::tables::sharing::Watcher;
+use crate::engine::broker::parts::tables::{
+    FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table,
+};
+use crate::engine::consensus::local::Scope;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::subscription_group::{
+    SubscriptionGroupConfig, SubscriptionGroupTable,
+};
+use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::util::generics::CollectSorted;
+
+const RULES: Rules = Rules { kind: Kind::Settings, is_confirmed: true, presence: Presence::Always };
+
+impl Table for Topics {
+    fn file(&self) -> &TableFile {
+        self.table().file()
+    }
+
+    fn rules(&self) -> Rules {
+        RULES
+    }
+
+    fn save_changes(&self, _: &dyn FlushLog) {
+        self.save_if_behind();
+    }
+
+    /// After a kill, an Apache broker would read the table without its recent entries.
+    fn is_overdue(&self) -> bool {
+        self.has_recent()
+    }
+
+    fn copying(&self) -> Option<Copying> {
+        Some(Copying {
+            requests: &[RequestCode::GetAllTopicConfig],
+            decode: |answers| {
+                let table = TopicConfigTable::decode(&answers[0])?;
+                let version = Some(Version::Topics(table.data_version.counter));
+                let copy = MasterCopy::at_once(|tables| {
+                    if tables.topics.adopt(table) {
+                        tracing::info!("the topics are those of the master");
+                    }
+                    Ok(())
+                });
+                Ok(MasterCopy { version, ..copy })
+            },
+        })
+    }
+
+    fn offer(&self, returned: &mut Returned) {
+        returned.topics = TopicConfig::to_file(&self.snapshot());
+    }
+
+    fn restore(&self, returned: &mut Returned) -> Result<(), NotApplied> {
+        restore(self.table(), mem::take(&mut returned.topics))
+    }
+
+    fn watch(&self, watcher: &Watcher) {
+        self.table().on_change(listener(watcher, |changed| &mut changed.topics));
+    }
+
+    fn write_entry(&self, selection: &Selection, entry: &mut Entry) {
+        if let Some(settings) = entry.settings() {
+            settings.topics = part_of(self.table(), selection.scope, &selection.changed.topics);
+        }
+    }
+
+    fn apply_entry(&self, entry: &mut Entry, _: Follower<'_>) -> Result<(), NotApplied> {
+        entry.settings().map_or(Ok(()), |settings| apply(&settings.topics, self.table()))
+    }
+}
+
+impl Table for Groups {
+    fn file(&self) -> &TableFile {
+        self.table().file()
+    }
+
+    fn rules(&self) -> Rules {
+        RULES
+    }
+
+    fn save_changes(&self, _: &dyn FlushLog) {
+        self.save_if_behind();
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.has_recent()
+    }
+
+    fn copying(&self) -> Option<Copying> {
+        Some(Copying {
+            requests: &[RequestCode::GetAllSubscriptionGroupConfig],
+            decode: |answers| {
+                let table = SubscriptionGroupTable::decode(&answers[0])?;
+                let version = Some(Version::Groups(table.data_version.counter));
+                let copy = MasterCopy::at_once(|tables| {
+                    if tables.groups.adopt(table) {
+                        tracing::info!("the consumer groups are those of the master");
+                    }
+                    Ok(())
+                });
+                Ok(MasterCopy { version, ..copy })
+            },
+        })
+    }
+
+    fn offer(&self, returned: &mut Returned) {
+        returned.groups = SubscriptionGroupConfig::to_file(&self.snapshot());
+    }
+
+    fn restore(&self, returned: &mut Returned) -> Result<(), NotApplied> {
+        restore(self.table(), mem::take(&mut returned.groups))
+    }
+
+    fn watch(&self, watcher: &Watcher) {
+        self.table().on_change(listener(watcher, |changed| &mut changed.groups));
+    }
+
+    fn write_entry(&self, selection: &Selection, entry: &mut Entry) {
+        if let Some(settings) = entry.settings() {
+            settings.groups = part_of(self.table(), selection.scope, &selection.changed.groups);
+        }
+    }
+
+    fn apply_entry(&self, entry: &mut Entry, _: Follower<'_>) -> Result<(), NotApplied> {
+        entry.settings().map_or(Ok(()), |settings| apply(&settings.groups, self.table()))
+    }
+}
+
+/// Also restores a table that is not lost, because it can be an old copy.
+fn restore<V: Settings>(table: &VersionedTable<V>, returned: V::File) -> Result<(), NotApplied> {
+    let (_, entries) = V::from_file(returned);
+    table.restore(entries);
+    Ok(())
+}
+
+fn listener(watcher: &Watcher, names: fn(&mut Changed) -> &mut BTreeSet<String>) -> ChangeListener {
+    let changes = watcher.changes.clone();
+    Box::new(move |name| changes.note(|changed| names(changed).insert(name.to_owned())))
+}
+
+fn part_of<V: Settings>(
+    table: &VersionedTable<V>,
+    scope: Scope,
+    changed: &BTreeSet<String>,
+) -> TablePart {
+    let names = (scope == Scope::Changed).then(|| changed.clone());
+    let part = names.as_ref().map_or_else(|| table.snapshot(), |names| table.part(names));
+    TablePart { names, entries: V::to_file(&part).encode() }
+}
+
+fn apply<V: Settings>(part: &TablePart, table: &VersionedTable<V>) -> Result<(), NotApplied> {
+    let (_, entries) = V::from_file(Body::decode(&part.entries)?);
+    // A removal copies the whole table, and most parts only add entries.
+    if part.names.as_ref().is_none_or(|names| names.len() > entries.len()) {
+        let kept: BTreeSet<&str> = entries.iter().map(|(name, _)| name.borrow()).collect_sorted();
+        table.retain(|name| kept.contains(name) || !part.covers(name));
+    }
+    table.put_all(entries);
+    Ok(())
+}
