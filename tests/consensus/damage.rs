@@ -4,12 +4,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use rmq::engine::consensus::doubt::Doubt;
+use rmq::engine::consensus::local::LocalLog;
 use rmq::engine::store::FlushMode;
 use tokio::time::sleep;
 
 use super::group::{Group, Machine, simulate};
 use super::local::Files;
 use super::logs::records;
+use super::settings::Table;
 use crate::store::disk::Crash;
 use crate::support::damage::Damage;
 use crate::support::runs::sized;
@@ -209,5 +211,40 @@ fn a_member_catches_up_over_a_slow_link_after_all_have_moved() {
         group.net.lock().dead.extend([(0, 2), (1, 2)]);
         group.start([2]).await.unwrap();
         group.settle().await.unwrap();
+    });
+}
+
+/// An entry with all settings has no offsets, and a follower copies them only once a second.
+#[test]
+fn a_member_does_not_lead_without_a_move_that_a_snapshot_has_replaced() {
+    simulate(0, 3, async |mut group| {
+        group.per_file = 8;
+        group.start(0..3).await.unwrap();
+        group.settle().await.unwrap();
+        group.leader().unwrap().member.hand_over(Some(&[0])).await.unwrap();
+        group.settle().await.unwrap();
+        group.stop(2, None).await;
+        let leader = group.nodes[&0].log.clone();
+        assert!(leader.settings.change(Table::Moves, "moved", true));
+        (100..120).for_each(|id| assert!(leader.send(id, 2000)));
+        group.settle().await.unwrap();
+        let Files::Simple(log) = &leader.files else { unreachable!() };
+        log.delete_old_files(0).unwrap();
+        for _ in 0..3 {
+            group.clean(0);
+            sleep(ELECTIONS).await;
+        }
+
+        group.start([2]).await.unwrap();
+        sleep(ELECTIONS).await;
+        assert!(group.nodes[&2].log.start() == leader.start(), "the member has got a snapshot");
+        group.nodes[&0].member.raft.trigger().transfer_leader(2).await.unwrap();
+        sleep(ELECTIONS).await;
+        assert!(group.leader().unwrap().log.settings.names(Table::Moves).contains("moved"));
+
+        group.settle().await.unwrap();
+        group.leader().unwrap().member.hand_over(Some(&[2])).await.unwrap();
+        group.settle().await.unwrap();
+        assert_eq!(group.leader().unwrap().log.member, 2);
     });
 }

@@ -192,6 +192,10 @@ impl LocalSettings for SimSettings {
         MemberTables::has_all_settings(content)
     }
 
+    fn note_missed_entries(&self) {
+        self.tables.note_missed_entries();
+    }
+
     fn is_saved(&self) -> bool {
         self.tables.is_saved()
     }

@@ -96,6 +96,10 @@ impl MemberTables {
         });
     }
 
+    pub fn note_missed_entries(&self) {
+        self.shared().note_missed_entries();
+    }
+
     pub fn has_all_settings(entry: &[u8]) -> bool {
         Entry::has_all_settings(entry)
     }

@@ -112,6 +112,10 @@ pub trait LocalSettings: Send + Sync + 'static {
         true
     }
 
+    /// Reports that a snapshot has replaced entries that were not applied. An entry with all settings
+    /// will follow, but does not repeat everything that such entries can contain.
+    fn note_missed_entries(&self) {}
+
     /// Whether everything that was adopted or proposed is on disk. Until then, a restart must apply
     /// the same entries again.
     fn is_saved(&self) -> bool {

@@ -48,6 +48,9 @@ impl Machine {
         let (applied, end) = journal.applied();
         let membership = journal.membership_at(applied);
         journal.committed = applied;
+        if journal.lacks_settings() {
+            storage.settings.note_missed_entries();
+        }
         drop(journal);
         storage.log.commit(end);
         Ok(Self { storage, applied, membership, snapshot })
@@ -80,6 +83,9 @@ impl Machine {
             log.restart_at(end)?;
         }
         journal.skip_settings_to(last)?;
+        if journal.lacks_settings() {
+            self.storage.settings.note_missed_entries();
+        }
         journal.committed = Some(last);
         journal.remove_to(last, end)
     }

@@ -27,7 +27,7 @@ use crate::engine::util::platform;
 const MOST_NAMED: usize = 20;
 
 /// GET_BROKER_RUNTIME_INFO (28). Keys and formats: `broker.md` 5.12. `timerMessages`, the keys that
-/// begin with `group` and those of [`HealthReport`] are from rmq.
+/// begin with `group` and those of `HealthReport` are from rmq.
 pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
     let mut table = Table::default();
     counters(&broker.stats, &mut table);
@@ -73,8 +73,8 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
         lost_messages_at: (!lost.is_empty()).then(|| lost.join("; ")),
         scrub: wants_scrub.then_some(scrub),
         tables_mended: tables(TableFile::was_mended),
-        tables_lost: tables(TableFile::is_lost),
-        tables_unsaved: tables(|file| !file.is_saved()),
+        tables_lost: tables(TableFile::is_destroyed),
+        tables_unsaved: tables(TableFile::has_failed_to_save),
         misses_purges: broker.store.misses_purges(),
         unreached_name_servers: broker.registration.failing(),
         certificate_expires: broker.tls.expires(),

@@ -107,6 +107,12 @@ impl LocalSettings for BrokerSettings {
         })
     }
 
+    fn note_missed_entries(&self) {
+        if let Some(broker) = self.broker.upgrade() {
+            SharedTables { tables: broker.tables(), changes: &self.changes }.note_missed_entries();
+        }
+    }
+
     fn is_saved(&self) -> bool {
         self.holds(|tables| tables.is_saved())
     }

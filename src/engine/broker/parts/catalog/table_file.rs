@@ -80,6 +80,8 @@ pub struct TableFile {
     state: Mutex<State>,
     was_mended: AtomicBool,
     is_lost: AtomicBool,
+    /// Whether the table is lost without any damage ([`TableFile::note_outdated`]).
+    is_outdated: AtomicBool,
     is_unsaved: AtomicBool,
 }
 
@@ -106,6 +108,7 @@ impl TableFile {
             state: Mutex::default(),
             was_mended: AtomicBool::new(false),
             is_lost: AtomicBool::new(false),
+            is_outdated: AtomicBool::new(false),
             is_unsaved: AtomicBool::new(false),
         }
     }
@@ -334,13 +337,26 @@ impl TableFile {
         }
     }
 
+    /// Notes that the table lacks changes of another broker. It counts as lost, but not as damaged.
+    pub fn note_outdated(&self) {
+        let _writing = self.state.lock();
+        if !self.is_lost.swap(true, SeqCst) {
+            self.is_outdated.store(true, SeqCst);
+            // The sealed copy must tell the next start.
+            self.note_unsaved();
+        }
+    }
+
     /// Notes that the table in memory is complete. If it was lost, the owner must save it again.
     pub fn note_complete(&self) {
         let _writing = self.is_lost().then(|| self.state.lock());
-        if self.is_lost.swap(false, SeqCst) {
+        if !self.is_lost.swap(false, SeqCst) {
+            return;
+        }
+        self.note_unsaved();
+        if !self.is_outdated.swap(false, SeqCst) {
             tracing::info!(path = %self.path.display(), "the lost table is replaced");
             self.was_mended.store(true, SeqCst);
-            self.note_unsaved();
         }
     }
 
@@ -356,6 +372,16 @@ impl TableFile {
 
     pub fn is_lost(&self) -> bool {
         self.is_lost.load(SeqCst)
+    }
+
+    /// Whether the table is lost because of damage.
+    pub fn is_destroyed(&self) -> bool {
+        self.is_lost() && !self.is_outdated.load(SeqCst)
+    }
+
+    /// Whether the table is unsaved for another reason than that it was just found to be outdated.
+    pub fn has_failed_to_save(&self) -> bool {
+        !self.is_saved() && !self.is_outdated.load(SeqCst)
     }
 
     /// Whether the last save has succeeded.

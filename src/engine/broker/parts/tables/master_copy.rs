@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{Kind, NotApplied, Tables};
+use super::{NotApplied, Tables};
 use crate::engine::broker::parts::catalog::slave_progress::MasterVersions;
 use crate::engine::broker::parts::failover::changes::Changes;
 use crate::engine::protocol::bodies::BodyError;
@@ -88,7 +88,7 @@ impl Tables<'_> {
 
     /// Saves the confirmed progress after [`Tables::adopt_progress`]. Blocks.
     pub fn save_copied_progress(self) {
-        for table in self.of_kind(Kind::Progress).filter(|table| table.rules().is_confirmed) {
+        for table in self.confirmed_progress() {
             table.save_changes(self.log);
         }
     }

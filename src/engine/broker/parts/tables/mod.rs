@@ -79,6 +79,10 @@ impl<'b> Tables<'b> {
     pub fn confirmed(self) -> impl DoubleEndedIterator<Item = &'b dyn Table> {
         self.all().filter(|table| table.rules().is_confirmed)
     }
+
+    fn confirmed_progress(self) -> impl Iterator<Item = &'b dyn Table> {
+        self.confirmed().filter(|table| table.rules().kind == Kind::Progress)
+    }
 }
 
 /// What a table has to answer. No method has a default, so that no path is forgotten. All methods that

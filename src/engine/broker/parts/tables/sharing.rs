@@ -84,6 +84,17 @@ impl SharedTables<'_> {
         self.tables.retry();
     }
 
+    /// Keeps this member from leading until it has copied the confirmed progress again. The entries that
+    /// it has missed can have moved consumer groups.
+    pub fn note_missed_entries(self) {
+        let mut moves = self.changes.adopted_moves.lock();
+        // A copy that was requested earlier can lack these moves too.
+        *moves += 1;
+        for table in self.tables.confirmed_progress() {
+            table.file().note_outdated();
+        }
+    }
+
     /// Whether all entries were applied and saved.
     pub fn is_saved(self) -> bool {
         self.has_applied_all() && self.tables.confirmed().map(Table::file).all(TableFile::is_saved)
