@@ -6,10 +6,9 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
-use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
-use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::Answers;
 use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::view::TopicTraffic;
 use crate::engine::protocol::names::{GroupName, TopicName};
@@ -57,14 +56,11 @@ pub(crate) fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<
         only.is_some() || with_internal || TopicKind::of(topic, &brokers) == TopicKind::User
     });
     let mut rows = Vec::new();
-    let mut failures = Vec::new();
-    for (topic, traffic) in &topics {
-        failures.push((topic.as_str(), traffic.as_ref().err().map(Failure::from)));
-        rows.extend(traffic.iter().flat_map(flows));
+    let mut answers = Answers::default();
+    for (topic, traffic) in topics {
+        rows.extend(answers.take(&topic, traffic).iter().flat_map(flows));
     }
-
-    let asked = failures.iter().map(|(topic, failure)| (*topic, failure.as_ref()));
-    let ending = conclude("topics have no statistics", asked);
+    let ending = answers.conclude("topics have no statistics");
     Ok(Report { found: rows, ending })
 }
 

@@ -12,6 +12,7 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
 use crate::commands::output::report::abridged;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
+use crate::engine::admin::{Answer, Answers, Gap};
 use crate::engine::client::error::Result;
 use crate::engine::protocol::request::responses::ResponseCode;
 
@@ -145,52 +146,49 @@ pub fn with_outcomes(plan: &[ChangeRow], outcomes: &[Outcome]) -> Vec<ChangeRow>
     outcomes.iter().map(row).collect()
 }
 
-/// [`conclude`] for the outcomes of a change.
+/// Returns an error if a server has not made a change.
 pub fn conclude_outcomes(outcomes: &[Outcome]) -> CommandResult {
-    conclude("servers failed", results(outcomes))
+    Answers::of(outcomes).conclude("servers failed")
 }
 
 /// Returns address and failure of each server, for [`conclude`].
 pub fn results(outcomes: &[Outcome]) -> impl Iterator<Item = (&str, Option<&Failure>)> {
-    outcomes.iter().map(|outcome| (outcome.address.as_str(), outcome.error.as_ref()))
+    outcomes.iter().map(|outcome| (outcome.subject(), outcome.failure()))
 }
 
-/// Returns an error if any of `servers` (address and failure) failed. If only some failed, it is of
-/// kind [`Kind::Partial`], otherwise its kind follows from the first failure. The headline is "N of
-/// M", followed by `what`.
+/// Returns an error if any of `servers` (address and failure) failed.
 pub fn conclude<'s>(
     what: &str,
-    mut servers: impl Iterator<Item = (&'s str, Option<&'s Failure>)>,
+    servers: impl Iterator<Item = (&'s str, Option<&'s Failure>)>,
 ) -> CommandResult {
-    conclude_any(what, &mut servers)
+    let mut answers = Answers::default();
+    servers.for_each(|(address, failure)| answers.add(address, failure));
+    answers.conclude(what)
 }
 
-/// [`conclude`], compiled once for all commands.
-fn conclude_any<'s>(
-    what: &str,
-    servers: &mut dyn Iterator<Item = (&'s str, Option<&'s Failure>)>,
-) -> CommandResult {
-    let mut total = 0;
-    let mut failed: Vec<(&str, &Failure)> = Vec::new();
-    for (address, failure) in servers {
-        total += 1;
-        failed.extend(failure.map(|failure| (address, failure)));
+impl Answers {
+    /// Returns an error if there is a gap. If other answers are complete, it is of kind
+    /// [`Kind::Partial`], otherwise its kind follows from the first gap. The headline is "N of M",
+    /// followed by `what`.
+    pub(crate) fn conclude(&self, what: &str) -> CommandResult {
+        let Some(Gap { failure: first, .. }) = self.gaps.first() else { return Ok(()) };
+        let kind = match first {
+            _ if self.complete > 0 => Kind::Partial,
+            failure if failure.unreachable => Kind::Unreachable,
+            failure if failure.refused => Kind::Refused,
+            _ => Kind::Failed,
+        };
+        let causes = self.gaps.iter().map(|Gap { subject, failure }| match subject {
+            Some(subject) => format!("{subject}: {}", failure.message),
+            None => failure.message.clone(),
+        });
+        let headline = format!("{} of {} {what}", self.gaps.len(), self.gaps.len() + self.complete);
+        let error = CommandError::new(kind, headline).because(abridged(causes.collect()));
+        Err(match hint(first) {
+            Some(hint) => error.hint(hint),
+            None => error,
+        })
     }
-    let Some((_, first)) = failed.first() else { return Ok(()) };
-    let kind = match first {
-        _ if failed.len() < total => Kind::Partial,
-        failure if failure.unreachable => Kind::Unreachable,
-        failure if failure.refused => Kind::Refused,
-        _ => Kind::Failed,
-    };
-    let causes: Vec<String> =
-        failed.iter().map(|(address, failure)| format!("{address}: {}", failure.message)).collect();
-    let error = CommandError::new(kind, format!("{} of {total} {what}", failed.len()))
-        .because(abridged(causes));
-    Err(match hint(first) {
-        Some(hint) => error.hint(hint),
-        None => error,
-    })
 }
 
 /// Suggests what to do about a failure.

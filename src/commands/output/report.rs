@@ -1,13 +1,15 @@
 //! What a command has found out, before it is printed. Pages of the console get the same from the same function.
 
+use std::collections::BTreeSet;
+
 use super::Printer;
 use super::view::View;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::engine::admin::Gaps;
+use crate::engine::admin::Answers;
 
 pub(crate) struct Report<T> {
     pub(crate) found: T,
-    /// An error if `found` is incomplete, or shows a problem.
+    /// An error if `found` is incomplete ([`Answers::conclude`]), or shows a problem.
     pub(crate) ending: CommandResult,
 }
 
@@ -35,10 +37,11 @@ pub(crate) fn abridged(mut lines: Vec<String>) -> String {
 }
 
 impl Printer {
-    pub(crate) fn note_gaps(&self, gaps: Gaps) {
-        gaps.cut.iter().for_each(|text| self.warn(text));
-        let mut causes: Vec<String> = gaps.unknown.into_iter().map(|gap| gap.cause).collect();
-        causes.dedup();
+    /// Takes over the gaps of an inquiry, which decide how the command ends.
+    pub(crate) fn note_gaps(&self, answers: Answers) {
+        answers.cut.iter().for_each(|text| self.warn(text));
+        let mut causes = BTreeSet::new();
+        causes.extend(answers.gaps.into_iter().map(|gap| gap.failure.message));
         self.gaps.lock().extend(causes);
     }
 

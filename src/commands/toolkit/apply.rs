@@ -10,7 +10,7 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::{counted, or_dash};
-use crate::commands::output::changes::{WOULD_CHANGE, conclude};
+use crate::commands::output::changes::WOULD_CHANGE;
 use crate::commands::output::progress::Bar;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
@@ -19,6 +19,7 @@ use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::toolkit::apply::ClusterFile;
 use crate::engine::admin::toolkit::apply::files::{FileError, Wanted};
 use crate::engine::admin::toolkit::apply::plan::{Action, Change, Difference, Plan};
+use crate::engine::admin::{Answers, rows_are_answers};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::policy::Owner;
 use crate::engine::util::generics::SortIndirect;
@@ -166,10 +167,7 @@ async fn verify(
     (target, wanted, prune): (&Target, &Wanted, bool),
     rows: &[ApplyRow],
 ) -> CommandResult {
-    conclude(
-        "changes failed",
-        rows.iter().map(|row| (row.difference.name.as_str(), row.failure.as_ref())),
-    )?;
+    Answers::of(&rows).conclude("changes failed")?;
     let plan = match Plan::new(admin, target, wanted, prune).await {
         // The files have changed the account that signs the requests.
         Err(error) if error.is_refused() => return Ok(()),
@@ -284,6 +282,8 @@ struct ApplyRow {
     #[serde(rename = "error")]
     failure: Option<Failure>,
 }
+
+rows_are_answers! { ApplyRow: difference.name, failure; }
 
 impl ApplyRow {
     fn planned(change: &Change) -> Self {

@@ -20,7 +20,6 @@ pub mod topics;
 pub mod traffic;
 pub mod view;
 
-use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +28,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
+pub(crate) use self::servers::answers::{Answer, Answers, Gap, rows_are_answers};
 use crate::engine::client::error::{ClientError, Result, unreadable_body};
 use crate::engine::client::session::Session;
 use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
@@ -50,25 +50,7 @@ const MAX_AT_ONCE: usize = 32;
 pub struct Admin {
     session: Arc<Session>,
     /// Set for an inquiry.
-    gaps: Option<Arc<Mutex<Gaps>>>,
-}
-
-/// Why the results of an inquiry are incomplete.
-#[derive(Default)]
-pub(crate) struct Gaps {
-    /// What could not be found out.
-    pub(crate) unknown: BTreeSet<Gap>,
-    /// A sentence for each search that has reached its limit.
-    pub(crate) cut: BTreeSet<String>,
-}
-
-/// Something that an inquiry could not find out.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Gap {
-    /// A sentence for the user.
-    pub(crate) cause: String,
-    /// Address of the server that has failed, if the cause is a single server.
-    pub(crate) server: Option<String>,
+    gaps: Option<Arc<Mutex<Answers>>>,
 }
 
 impl Admin {

@@ -566,3 +566,15 @@ pub struct AclConfigRow {
     /// Why `config` is missing.
     pub error: Option<Failure>,
 }
+
+super::rows_are_answers! {
+    BrokerRow: address, error;
+    TopicRow: topic, error;
+    NamesrvConfigRow: address, error;
+    WritePermRow: address, error;
+    BrokerConfigRow: address, error;
+    GroupConfigRow: address, error;
+    GroupRow: group, error;
+    AclVersionRow: address, error;
+    AclConfigRow: broker.address, error;
+}

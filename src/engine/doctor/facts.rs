@@ -189,7 +189,7 @@ impl Facts {
         self.told().filter(|(broker, _)| broker.is_master())
     }
 
-    /// The brokers that answered, with their health. An unreadable report is a gap ([`Further::gaps`]).
+    /// The brokers that answered, with their health. An unreadable report is a gap ([`AddedFacts::gaps`]).
     pub(super) fn health(&self) -> impl Iterator<Item = (&Broker, HealthReport)> {
         self.told().filter_map(|(broker, told)| {
             Some((broker, HealthReport::from_figures(&told.figures.0).ok()?))
@@ -220,7 +220,7 @@ impl Facts {
 
 /// The facts for which [`Facts`], which programs can build field by field, has no place.
 #[derive(Debug, Default)]
-pub(super) struct Further {
+pub(super) struct AddedFacts {
     pub groups: BTreeMap<GroupName, GroupState>,
     pub policies: Vec<(BrokerAt, PoliciesOnBroker)>,
     /// Brokers that are gone without unregistering.

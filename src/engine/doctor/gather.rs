@@ -15,7 +15,7 @@ use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::{Admin, Gap, for_all};
 use crate::engine::client::error::{ClientError, Result};
-use crate::engine::doctor::facts::Further;
+use crate::engine::doctor::facts::AddedFacts;
 use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
@@ -37,7 +37,7 @@ pub(super) async fn gather(
     admin: &Admin,
     seen: &[AbsentBroker],
     examiner: Examiner<'_>,
-) -> Result<(Facts, Further)> {
+) -> Result<(Facts, AddedFacts)> {
     let mut name_servers = name_servers(admin).await?;
     let known = name_servers.iter().filter_map(|server| server.known.as_ref().ok());
     let brokers: BTreeSet<BrokerAt> =
@@ -63,8 +63,8 @@ pub(super) async fn gather(
     let mut facts = Facts { name_servers, brokers, groups };
     add_new_routes(admin, &mut facts).await;
     // Last, so that it includes a broker that was stopped during the examination.
-    let further = further(admin, &facts, survey, seen).await;
-    Ok((facts, further))
+    let added = added_facts(admin, &facts, survey, seen).await;
+    Ok((facts, added))
 }
 
 /// Asks the name servers again for the topics that they lacked. A consumer that starts during the
@@ -89,60 +89,60 @@ async fn add_new_routes(admin: &Admin, facts: &mut Facts) {
     }
 }
 
-async fn further(admin: &Admin, facts: &Facts, survey: Survey, seen: &[AbsentBroker]) -> Further {
+async fn added_facts(
+    admin: &Admin,
+    facts: &Facts,
+    survey: Survey,
+    seen: &[AbsentBroker],
+) -> AddedFacts {
     let masters = Vec::from_iter(
         facts.told().map(|(broker, _)| broker.at.clone()).filter(BrokerAt::is_master),
     );
-    let mut further = Further {
+    let mut added = AddedFacts {
         groups: survey.groups,
         policies: admin.policies(&masters).await,
-        ..Further::default()
+        ..AddedFacts::default()
     };
     for (address, answer) in admin.survey_name_servers().await {
         let Some(own) = admin.or_gap(answer).flatten() else { continue };
-        further.is_remembered = true;
+        added.is_remembered = true;
         if own.has_forgotten {
             admin.note_gap(&forgotten_by(&address));
         }
-        further.vanished.extend(own.vanished);
-        further.stopped.extend(own.stopped);
-        further.certificates.extend(own.certificate_expires.map(|time| (address, time)));
+        added.vanished.extend(own.vanished);
+        added.stopped.extend(own.stopped);
+        added.certificates.extend(own.certificate_expires.map(|time| (address, time)));
     }
-    if !further.is_remembered {
+    if !added.is_remembered {
         let is_of_cluster = |old: &&AbsentBroker| {
             facts.brokers.iter().any(|broker| broker.at.cluster == old.cluster)
         };
-        further.vanished = seen.iter().filter(is_of_cluster).cloned().collect();
+        added.vanished = seen.iter().filter(is_of_cluster).cloned().collect();
     }
-    further.vanished.retain(|absent| {
+    added.vanished.retain(|absent| {
         !facts.told().any(|(Broker { at, .. }, told)| {
             // A group with failover knows its members itself.
             absent.is_replaced_by(&at.name, at.id, &at.address)
                 || (at.name == absent.name && group_place(&told.figures.0).is_some())
         })
     });
-    further.vanished.order_by_key(AbsentBroker::label);
-    further.vanished.dedup_by_key(|absent| absent.label());
+    added.vanished.order_by_key(AbsentBroker::label);
+    added.vanished.dedup_by_key(|absent| absent.label());
 
-    let mut gaps = admin.take_gaps().unknown;
-    for (broker, failure) in survey.failures {
-        gaps.insert(Gap { cause: failure.message, server: Some(broker.address) });
-    }
-    for group in further.groups.values() {
-        let Some(failure) = &group.failure else { continue };
-        gaps.insert(Gap { cause: failure.message.clone(), server: group.failed_broker.clone() });
-    }
-    further.gaps = gaps_to_report(facts, gaps);
-    further
+    let mut gaps = admin.take_gaps().gaps;
+    gaps.extend(survey.gaps);
+    gaps.extend(added.groups.values().filter_map(|group| group.gap.clone()));
+    added.gaps = gaps_to_report(facts, gaps);
+    added
 }
 
 /// The causes of `gaps`, and the health reports that cannot be read. A server that has failed
 /// altogether is a finding of its own, so its gaps are left out.
-pub(super) fn gaps_to_report(facts: &Facts, gaps: BTreeSet<Gap>) -> BTreeSet<String> {
+pub(super) fn gaps_to_report(facts: &Facts, gaps: Vec<Gap>) -> BTreeSet<String> {
     let mut causes = BTreeSet::new();
-    for Gap { cause, server } in gaps {
-        if !server.is_some_and(|address| facts.has_failed(&address)) {
-            causes.insert(cause);
+    for Gap { subject, failure } in gaps {
+        if !subject.is_some_and(|address| facts.has_failed(&address)) {
+            causes.insert(failure.message);
         }
     }
     for (broker, told) in facts.told() {

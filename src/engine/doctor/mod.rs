@@ -23,7 +23,7 @@ use crate::engine::admin::servers::BrokerAt;
 
 use crate::engine::client::error::Result;
 use crate::engine::client::session::config::ClientConfig;
-use crate::engine::doctor::facts::Further;
+use crate::engine::doctor::facts::AddedFacts;
 use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::util::generics::SortIndirect;
 
@@ -64,36 +64,35 @@ pub(crate) async fn check_up(
         Ok(seen) => (seen.as_slice(), None),
         Err(cause) => (&[][..], Some(cause)),
     };
-    let (facts, mut further) = gather::gather(&Admin::for_inquiry(config), seen, examiner).await?;
+    let (facts, mut added) = gather::gather(&Admin::for_inquiry(config), seen, examiner).await?;
     // The list matters only behind name servers that remember no brokers.
-    if !further.is_remembered {
-        further.gaps.extend(unreadable.cloned());
+    if !added.is_remembered {
+        added.gaps.extend(unreadable.cloned());
     }
     let examination =
-        Examination { findings: findings(&facts, &further, wanted), counts: facts.counts() };
+        Examination { findings: findings(&facts, &added, wanted), counts: facts.counts() };
     let present = facts.told().map(|(broker, told)| {
         let BrokerAt { cluster, name, id, address } = broker.at.clone();
         AbsentBroker { cluster, name, id, address, since: told.asked.1 }
     });
-    let absent = if facts.brokers.is_empty() { seen } else { &further.vanished };
-    let seen = present.chain(absent.iter().cloned()).filter(|_| !further.is_remembered).collect();
-    Ok(Checkup { examination, vanished: further.vanished, seen })
+    let absent = if facts.brokers.is_empty() { seen } else { &added.vanished };
+    let seen = present.chain(absent.iter().cloned()).filter(|_| !added.is_remembered).collect();
+    Ok(Checkup { examination, vanished: added.vanished, seen })
 }
 
 /// Applies the selected rules to `facts`.
-fn findings(facts: &Facts, further: &Further, wanted: impl Fn(&Rule) -> bool) -> Vec<Finding> {
+fn findings(facts: &Facts, added: &AddedFacts, wanted: impl Fn(&Rule) -> bool) -> Vec<Finding> {
     let mut found: Vec<Finding> = Vec::new();
     for rule in RULES.iter().filter(|rule| wanted(rule)) {
         let mut hits = (rule.check)(facts);
         hits.extend(
-            rules::FURTHER
+            rules::ADDED_CHECKS
                 .iter()
                 .filter(|(code, _)| *code == rule.code)
-                .flat_map(|(_, check)| check(facts, further)),
+                .flat_map(|(_, check)| check(facts, added)),
         );
-        hits.retain(|hit| !checks::groups::is_false_alarm(rule.code, hit, further));
-        hits.iter_mut()
-            .for_each(|hit| checks::absences::allow_for_restart(rule.code, hit, further));
+        hits.retain(|hit| !checks::groups::is_false_alarm(rule.code, hit, added));
+        hits.iter_mut().for_each(|hit| checks::absences::allow_for_restart(rule.code, hit, added));
         hits.order_by(|a, b| (a.severity, &a.place).cmp(&(b.severity, &b.place)));
         found.extend(hits.into_iter().map(|hit| Finding::new(rule, hit)));
     }

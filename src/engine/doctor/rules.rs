@@ -9,7 +9,7 @@ use super::checks::{
 };
 use super::facts::Facts;
 use super::rule::{Hit, Rule};
-use crate::engine::doctor::facts::Further;
+use crate::engine::doctor::facts::AddedFacts;
 
 const fn rule(
     code: &'static str,
@@ -21,15 +21,15 @@ const fn rule(
     Rule { code, title, cause, fix, check }
 }
 
-/// The check of a rule that has one in [`FURTHER`] only.
+/// The check of a rule that has one in [`ADDED_CHECKS`] only.
 fn further_only(_: &Facts) -> Vec<Hit> {
     Vec::new()
 }
 
-type FurtherCheck = fn(&Facts, &Further) -> Vec<Hit>;
+type AddedCheck = fn(&Facts, &AddedFacts) -> Vec<Hit>;
 
-/// The checks that need [`Further`] facts, each with the code of its rule.
-pub(super) const FURTHER: &[(&str, FurtherCheck)] = &[
+/// The checks that need [`AddedFacts`], each with the code of its rule.
+pub(super) const ADDED_CHECKS: &[(&str, AddedCheck)] = &[
     ("broker-vanished", absences::vanished),
     ("not-checked", absences::not_checked),
     ("certificate-expires", absences::certificates),

@@ -11,8 +11,8 @@ pub mod versions;
 pub mod white_list;
 
 use crate::commands::cli::error::CommandResult;
-use crate::commands::output::changes::conclude;
 use crate::engine::admin::view::AclConfigRow;
+use crate::engine::admin::{Answer, Answers};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 
 /// Valid rights, as in Apache's `Permission.parsePermFromString`.
@@ -71,8 +71,9 @@ fn summary(account: &PlainAccessConfig) -> String {
 
 /// Returns an error if a broker did not return its accounts.
 fn conclude_asked<'r>(rows: impl IntoIterator<Item = &'r AclConfigRow>) -> CommandResult {
-    let asked = rows.into_iter().map(|row| (row.broker.address.as_str(), row.error.as_ref()));
-    conclude("brokers did not return their accounts", asked)
+    let mut answers = Answers::default();
+    rows.into_iter().for_each(|row| answers.add(row.subject(), row.failure()));
+    answers.conclude("brokers did not return their accounts")
 }
 
 #[cfg(test)]

@@ -7,9 +7,9 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::local_time;
-use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Answers;
 use crate::engine::protocol::names::{BrokerName, ClusterName};
 use crate::engine::util::clock::TimestampMs;
 
@@ -50,10 +50,8 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<VersionRow> {
         }));
     }
 
-    let ending = conclude(
-        "brokers did not return the versions of their account files",
-        brokers.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
-    );
+    let ending = Answers::of(&brokers)
+        .conclude("brokers did not return the versions of their account files");
     Ok(Report { found: rows, ending })
 }
 

@@ -5,8 +5,8 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
+use crate::engine::admin::Answers;
 use crate::engine::node::settings;
 
 /// Show the configuration of running brokers
@@ -65,9 +65,6 @@ pub(crate) fn fetch(
     }
     keep(&mut rows, keys)?;
 
-    let ending = conclude(
-        "brokers did not return their configuration",
-        configs.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
-    );
+    let ending = Answers::of(&configs).conclude("brokers did not return their configuration");
     Ok(Report { found: rows, ending })
 }

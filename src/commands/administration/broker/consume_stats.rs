@@ -9,10 +9,9 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Answers;
 use crate::engine::admin::groups::lag::MissingQueues;
-use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::protocol::bodies::stats::ConsumeStats;
 use crate::engine::protocol::names::{BrokerName, GroupName, QueueId, QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
@@ -46,14 +45,14 @@ impl Command for BrokerConsumeStats {
         // The broker reads its commit log for each queue, which can take longer than other
         // requests.
         let timeout = cli.global.timeout * 3;
-        let (rows, asked) = cli.with_admin(async |admin| {
-            let (mut groups, mut asked) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        let (rows, answers) = cli.with_admin(async |admin| {
+            let mut groups = BTreeMap::<_, Vec<_>>::new();
+            let mut answers = Answers::default();
             let masters = self.target.masters(&admin).await?;
             for broker in &masters {
                 let stats = admin.consume_stats_of(&broker.address, self.ordered, timeout).await;
-                asked.push((broker.address.clone(), stats.as_ref().err().map(Failure::from)));
-                let list = stats.map(|stats| stats.consume_stats_list).unwrap_or_default();
-                for (group, topics) in list.into_iter().flatten() {
+                let Some(stats) = answers.take(&broker.address, stats) else { continue };
+                for (group, topics) in stats.consume_stats_list.into_iter().flatten() {
                     groups
                         .entry(group)
                         .or_default()
@@ -84,7 +83,7 @@ impl Command for BrokerConsumeStats {
                     last_consumed: Some(offsets.last_timestamp).filter(|at| at.0 > 0),
                 }));
             }
-            Ok((rows, asked))
+            Ok((rows, answers))
         })?;
         let mut rows = rows;
         rows.retain(|row| row.lag >= self.behind);
@@ -96,8 +95,7 @@ impl Command for BrokerConsumeStats {
             key(a).cmp(&key(b))
         });
         cli.out.list(&rows)?;
-        let asked = asked.iter().map(|(address, failure)| (address.as_str(), failure.as_ref()));
-        conclude("brokers did not return the offsets of consumer groups", asked)
+        answers.conclude("brokers did not return the offsets of consumer groups")
     }
 }
 

@@ -7,9 +7,8 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::local_time;
-use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
-use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::Answers;
 use crate::engine::protocol::names::{BrokerName, ClientId, GroupName};
 use crate::engine::protocol::version::version_name;
 use crate::engine::util::clock::TimestampMs;
@@ -34,13 +33,13 @@ impl Command for BrokerProducers {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ProducerRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let (mut rows, asked) = cli.with_admin(async |admin| {
-            let (mut rows, mut asked) = (Vec::new(), Vec::new());
+        let (mut rows, answers) = cli.with_admin(async |admin| {
+            let mut rows = Vec::new();
+            let mut answers = Answers::default();
             for broker in self.target.masters(&admin).await? {
                 let table = admin.producers_of(&broker.address).await;
-                let failure = table.as_ref().err().map(Failure::from);
-                asked.push((broker.address, failure));
-                for (group, producers) in table.map(|table| table.data).unwrap_or_default() {
+                let Some(table) = answers.take(&broker.address, table) else { continue };
+                for (group, producers) in table.data {
                     rows.extend(producers.into_iter().map(|producer| ProducerRow {
                         group: group.clone(),
                         address: producer.address().to_owned(),
@@ -52,7 +51,7 @@ impl Command for BrokerProducers {
                     }));
                 }
             }
-            Ok((rows, asked))
+            Ok((rows, answers))
         })?;
         rows.retain(|row: &ProducerRow| {
             self.group.as_ref().is_none_or(|group| row.group.as_str() == group)
@@ -61,8 +60,7 @@ impl Command for BrokerProducers {
             cli.out.note("No producers are connected");
         }
         cli.out.list(&rows)?;
-        let asked = asked.iter().map(|(address, failure)| (address.as_str(), failure.as_ref()));
-        conclude("brokers did not return their producers", asked)
+        answers.conclude("brokers did not return their producers")
     }
 }
 

@@ -5,9 +5,8 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
-use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::Answers;
 use crate::engine::protocol::headers::own::RMQ_VERSION;
 
 /// Show the runtime statistics of brokers
@@ -39,29 +38,24 @@ impl Command for BrokerStatus {
 }
 
 pub(crate) fn fetch(cli: &Cli, target: &TargetArgs, keys: &[String]) -> Rows<EntryRow> {
-    let (mut rows, asked) = cli.with_admin(async |admin| {
+    let (mut rows, answers) = cli.with_admin(async |admin| {
         let brokers = target.brokers(&admin).await?;
-        let (mut rows, mut asked) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut answers = Answers::default();
         for (broker, figures) in admin.figures_of_each(brokers, Some(RMQ_VERSION)).await {
-            match figures {
-                Ok(figures) => {
-                    rows.extend(figures.into_iter().map(|(key, value)| EntryRow {
-                        broker_name: broker.name.clone(),
-                        broker_id: broker.id,
-                        address: broker.address.clone(),
-                        key,
-                        value,
-                    }));
-                    asked.push((broker.address, None));
-                }
-                Err(error) => asked.push((broker.address, Some(Failure::from(&error)))),
-            }
+            let Some(figures) = answers.take(&broker.address, figures) else { continue };
+            rows.extend(figures.into_iter().map(|(key, value)| EntryRow {
+                broker_name: broker.name.clone(),
+                broker_id: broker.id,
+                address: broker.address.clone(),
+                key,
+                value,
+            }));
         }
-        Ok((rows, asked))
+        Ok((rows, answers))
     })?;
     keep(&mut rows, keys)?;
 
-    let asked = asked.iter().map(|(address, failure)| (address.as_str(), failure.as_ref()));
-    let ending = conclude("brokers did not return their statistics", asked);
+    let ending = answers.conclude("brokers did not return their statistics");
     Ok(Report { found: rows, ending })
 }

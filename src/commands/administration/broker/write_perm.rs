@@ -4,7 +4,8 @@
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::{ChangeRow, conclude};
+use crate::commands::output::changes::ChangeRow;
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::view::WritePermRow;
 use crate::engine::client::error::ClientError;
@@ -84,10 +85,7 @@ fn change(cli: &Cli, broker: &str, writable: bool, dry_run: bool) -> CommandResu
         let rows = admin.write_perm(&broker, writable).await;
         let shown: Vec<ChangeRow> = rows.iter().map(|row| shown(row, writable)).collect();
         cli.out.list(&shown)?;
-        conclude(
-            "name servers did not change the permission",
-            rows.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
-        )
+        Answers::of(&rows).conclude("name servers did not change the permission")
     })
 }
 

@@ -4,9 +4,9 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
-use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Answers;
 use crate::engine::admin::view::{BrokerLoad, BrokerRow, GroupPlace};
 
 /// Show the brokers of a cluster and their load
@@ -68,10 +68,7 @@ pub(crate) fn fetch(cli: &Cli, cluster: Option<&str>) -> Rows<BrokerRow> {
         cli.out.note("No brokers are registered with the name server");
     }
 
-    let ending = conclude(
-        "brokers did not return their load",
-        rows.iter().map(|r| (r.address.as_str(), r.error.as_ref())),
-    );
+    let ending = Answers::of(&rows).conclude("brokers did not return their load");
     Ok(Report { found: rows, ending })
 }
 

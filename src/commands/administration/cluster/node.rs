@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::{ChangeRow, conclude};
+use crate::commands::output::changes::ChangeRow;
 use crate::commands::output::progress::Bar;
 use crate::engine::admin::Admin;
+use crate::engine::admin::Answers;
 use crate::engine::admin::view::BrokerRow;
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::route::MASTER_ID;
@@ -160,11 +161,9 @@ fn missing_members(group: &BrokerName, brokers: &[BrokerRow]) -> CommandResult<V
         return Err(ClientError::NoBroker { broker: group.clone() }.into());
     }
     // A member that refuses to answer is not missing.
-    let errors = brokers.iter().map(|row| (row.address.as_str(), row.error.as_ref()));
-    conclude(
-        "members did not return their state",
-        errors.filter(|(_, error)| error.is_some_and(|error| !error.unreachable)),
-    )?;
+    let mut refusals = Answers { complete: 0, ..Answers::of(&brokers) };
+    refusals.gaps.retain(|gap| !gap.failure.unreachable);
+    refusals.conclude("members did not return their state")?;
     if brokers.iter().any(|row| row.broker_id == MASTER_ID && row.error.is_none()) {
         return Err(CommandError::failed(format!("{group} has a master and needs no recovery"))
             .hint("`rmq cluster node remove GROUP MEMBER` removes a member without a loss"));

@@ -5,7 +5,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::conclude;
+use crate::engine::admin::Answers;
 use crate::engine::admin::export::configs::Configs;
 
 /// Export the configuration of a cluster as JSON
@@ -31,10 +31,7 @@ impl Command for ExportConfigs {
             let target = self.target.one(&admin.cluster_info().await?)?;
             Ok(admin.export_configs(&target).await?)
         })?;
-        conclude(
-            "brokers did not return their configuration",
-            masters.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
-        )?;
+        Answers::of(&masters).conclude("brokers did not return their configuration")?;
         self.place.write(cli, &configs)
     }
 }

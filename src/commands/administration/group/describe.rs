@@ -8,13 +8,13 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::groups::trouble::LossRow;
 use crate::engine::admin::groups::trouble::blockers::Blocker;
 use crate::engine::admin::view::{GroupConfigRow, GroupRow};
+use crate::engine::admin::{Answers, rows_are_answers};
 use crate::engine::protocol::bodies::policy::{CONSUMED_TOPICS, KEEP_UNREAD, Limit};
 
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
@@ -62,10 +62,8 @@ pub(crate) fn fetch(cli: &Cli, group: &str) -> Rows<GroupOnOne> {
         return Err(unknown(&group));
     }
 
-    let ending = conclude(
-        "brokers did not return the settings of the consumer group",
-        rows.iter().map(|row| (row.settings.address.as_str(), row.settings.error.as_ref())),
-    );
+    let ending =
+        Answers::of(&rows).conclude("brokers did not return the settings of the consumer group");
     Ok(Report { found: rows, ending })
 }
 
@@ -89,6 +87,8 @@ pub(crate) struct GroupOnOne {
     #[serde(skip)]
     pub(crate) pullers: Vec<(MessageQueue, ClientId)>,
 }
+
+rows_are_answers! { GroupOnOne: settings.address, settings.error; }
 
 async fn describe(cli: &Cli, admin: &Admin, group: &GroupName) -> CommandResult<Vec<GroupOnOne>> {
     let (settings, mut state) =

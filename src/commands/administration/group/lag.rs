@@ -6,11 +6,11 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{duration, or_dash};
-use crate::commands::output::changes::conclude;
 use crate::commands::output::progress::spinner;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
+use crate::engine::admin::Answers;
 use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
 use crate::engine::admin::view::GroupRow;
 
@@ -110,8 +110,7 @@ pub(crate) fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<
         let names = || rows.iter().map(|own| own.row.group.as_str());
         if names().all(|name| name != group) {
             // A broker that has not answered may know the group.
-            let failures = rows.iter().map(|own| (own.row.group.as_str(), own.row.error.as_ref()));
-            conclude("consumer groups have incomplete data", failures)?;
+            Answers::of(&rows).conclude("consumer groups have incomplete data")?;
             return Err(super::describe::unknown(&group.into()).did_you_mean(group, names()));
         }
         rows.retain(|own| own.row.group.as_str() == group);
@@ -120,10 +119,7 @@ pub(crate) fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<
         cli.out.note("No consumer groups");
     }
 
-    let ending = conclude(
-        "consumer groups have incomplete data",
-        rows.iter().map(|own| (own.row.group.as_str(), own.row.error.as_ref())),
-    );
+    let ending = Answers::of(&rows).conclude("consumer groups have incomplete data");
     Ok(Report { found: rows, ending })
 }
 

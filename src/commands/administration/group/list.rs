@@ -4,9 +4,9 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
-use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Answers;
 use crate::engine::admin::view::GroupRow;
 use crate::engine::protocol::version::version_name;
 
@@ -35,10 +35,7 @@ pub(crate) fn fetch(cli: &Cli) -> Rows<GroupRow> {
         cli.out.note("No consumer groups");
     }
 
-    let ending = conclude(
-        "consumer groups have incomplete data",
-        rows.iter().map(|row| (row.group.as_str(), row.error.as_ref())),
-    );
+    let ending = Answers::of(&rows).conclude("consumer groups have incomplete data");
     Ok(Report { found: rows, ending })
 }
 

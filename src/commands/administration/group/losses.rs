@@ -4,9 +4,10 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::local_time;
-use crate::commands::output::changes::{ChangeRow, Way, carry_out, conclude};
+use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
+use crate::engine::admin::Answers;
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::groups::trouble::LossRow;
 use crate::engine::admin::servers::BrokerAt;
@@ -41,7 +42,7 @@ impl Command for GroupLosses {
                 return Ok(known_state(&admin, &group.as_str().into()).await?.losses());
             }
             let survey = admin.survey(None).await?;
-            survey.failures.iter().for_each(|(_, failure)| admin.note_gap(&failure.message));
+            survey.gaps.iter().for_each(|gap| admin.add_gap(gap.clone()));
             Ok(survey
                 .groups
                 .iter()
@@ -63,10 +64,9 @@ pub(in crate::commands::administration) async fn known_state(
 ) -> CommandResult<GroupState> {
     let state = admin.group_state(group).await?;
     if state.parts.is_empty() {
-        conclude(
-            "consumer groups have incomplete data",
-            [(group.as_str(), state.failure.as_ref())].into_iter(),
-        )?;
+        let mut answers = Answers::default();
+        answers.add(group, state.failure());
+        answers.conclude("consumer groups have incomplete data")?;
         return Err(super::describe::unknown(group));
     }
     Ok(state)

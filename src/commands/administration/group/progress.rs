@@ -4,10 +4,10 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::changes::{conclude, results};
 use crate::commands::output::report::Report;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
+use crate::engine::admin::Answers;
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::view::{GroupProgress as Progress, ProgressRow};
 use crate::engine::client::error::ClientError;
@@ -58,7 +58,7 @@ pub(crate) fn fetch(
         let mut progress = progress?;
         let survey = survey?;
         if let (Some(state), None) = (survey.groups.get(&group), &topic)
-            && survey.failures.is_empty()
+            && survey.gaps.is_empty()
         {
             // A group keeps its offsets in a topic that it has left, but has no lag there.
             progress.queues.retain(|row| state.topics().any(|(_, own)| own.topic == row.topic));
@@ -78,8 +78,8 @@ pub(crate) fn fetch(
         };
         Ok(Progress { consume_tps, ..progress })
     })?;
-    let answered = progress.queues.iter().map(|queue| (queue.broker_name.as_str(), None));
-    let ending = conclude("results are missing", answered.chain(results(&progress.failures)));
+    let answers = Answers { complete: progress.queues.len(), ..Answers::of(&progress.failures) };
+    let ending = answers.conclude("results are missing");
     Ok(Report { found: progress, ending })
 }
 

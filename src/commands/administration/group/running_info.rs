@@ -8,9 +8,9 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::protocol::bodies::groups::running_info::{
     ConsumeStatus, ConsumerRunningInfo, ProcessQueueInfo,
@@ -129,8 +129,9 @@ fn fetch(
             CommandError::not_found(headline).hint(format!("rmq group clients {}", quoted(&group)))
         );
     }
-    let asked = infos.iter().map(|(client, info)| (client.as_str(), info.as_ref().err()));
-    let ending = conclude("members did not answer", asked);
+    let mut answers = Answers::default();
+    infos.iter().for_each(|(client, info)| answers.add(client, info.as_ref().err()));
+    let ending = answers.conclude("members did not answer");
     let found = infos.into_iter().filter_map(|(client, info)| Some((client, info.ok()?))).collect();
     Ok(Report { found, ending })
 }

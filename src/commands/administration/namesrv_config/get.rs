@@ -5,8 +5,8 @@ use serde::Serialize;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Answers;
 
 /// Show the configuration of all name servers
 #[derive(Debug, clap::Args)]
@@ -40,10 +40,7 @@ impl Command for NamesrvConfigGet {
         }
         rows.retain(|row| self.keys.is_empty() || self.keys.contains(&row.key));
         cli.out.list(&rows)?;
-        conclude(
-            "name servers did not return their configuration",
-            servers.iter().map(|row| (row.address.as_str(), row.error.as_ref())),
-        )
+        Answers::of(&servers).conclude("name servers did not return their configuration")
     }
 }
 

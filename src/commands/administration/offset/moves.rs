@@ -5,11 +5,12 @@ use serde::Serialize;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{counted, or_dash};
-use crate::commands::output::changes::{UNCHANGED, WOULD_CHANGE, conclude};
+use crate::commands::output::changes::{UNCHANGED, WOULD_CHANGE};
 use crate::commands::output::view::{AnyRow, Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::groups::offset::{Goal, Place};
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::{Answers, rows_are_answers};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
@@ -44,6 +45,8 @@ pub struct OffsetMove {
     #[serde(skip)]
     pub(crate) failure: Option<Failure>,
 }
+
+rows_are_answers! { OffsetMove: broker_name, failure; }
 
 impl OffsetMove {
     /// Creates the row for a planned change.
@@ -221,8 +224,7 @@ impl Plan<'_> {
     }
 
     fn conclude(&self) -> CommandResult {
-        let rows = self.moves.iter().map(|row| (row.broker_name.as_str(), row.failure.as_ref()));
-        conclude("queues failed", rows)
+        Answers::of(&self.moves).conclude("queues failed")
     }
 }
 

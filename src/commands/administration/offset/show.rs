@@ -6,9 +6,9 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
-use crate::commands::output::changes::conclude;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::{Answers, rows_are_answers};
 use crate::engine::protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
@@ -62,8 +62,7 @@ impl Command for OffsetShow {
             return Err(CommandError::not_found(headline).hint("rmq group list"));
         }
         cli.out.list(&rows)?;
-        let answers = rows.iter().map(|row| (row.broker_name.as_str(), row.failure.as_ref()));
-        conclude("queues could not be read", answers)
+        Answers::of(&rows).conclude("queues could not be read")
     }
 }
 
@@ -89,6 +88,8 @@ struct OffsetRow {
     #[serde(rename = "error")]
     failure: Option<Failure>,
 }
+
+rows_are_answers! { OffsetRow: broker_name, failure; }
 
 impl View for OffsetRow {
     fn columns() -> Vec<Column<Self>> {

@@ -8,11 +8,11 @@ use super::group::losses::known_state;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::{ChangeRow, Way, carry_out, conclude};
+use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::commands::output::report::Report;
 use crate::engine::admin::Admin;
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::servers::policies::{PolicyChanges, with_changes};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::policy::{self, Attributes, Owner, OwnerKind};
@@ -71,12 +71,13 @@ pub(super) async fn rows_of<R>(
     masters: &[BrokerAt],
     ask: impl AsyncFn(&BrokerAt) -> Result<Vec<R>, ClientError>,
 ) -> Report<Vec<R>> {
-    let answers = join_all(masters.iter().map(|master| ask(master))).await;
-    let failures =
-        Vec::from_iter(answers.iter().map(|answer| answer.as_ref().err().map(Failure::from)));
-    let addresses = masters.iter().map(|master| master.address.as_str());
-    let ending = conclude("servers failed", addresses.zip(failures.iter().map(Option::as_ref)));
-    Report { found: answers.into_iter().flatten().flatten().collect(), ending }
+    let parts = join_all(masters.iter().map(|master| ask(master))).await;
+    let mut answers = Answers::default();
+    let mut found = Vec::new();
+    for (master, part) in masters.iter().zip(parts) {
+        found.extend(answers.take(&master.address, part).into_iter().flatten());
+    }
+    Report { found, ending: answers.conclude("servers failed") }
 }
 
 /// Makes `changes` on the selected masters. The question of `way` is asked only if they let messages expire

@@ -4,9 +4,9 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
-use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Answers;
 use crate::engine::admin::toolkit::copy::catalog::matches;
 use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::topics::usage::TopicUsage;
@@ -58,10 +58,7 @@ impl Command for TopicList {
             let mut rows = cli.inquire(async |admin| Ok(admin.topic_list_with_groups().await?))?;
             rows.retain(|row| is_wanted(&row.topic));
             cli.out.list(&rows)?;
-            return conclude(
-                "topics could not be looked up",
-                rows.iter().map(|row| (row.topic.as_str(), row.error.as_ref())),
-            );
+            return Answers::of(&rows).conclude("topics could not be looked up");
         }
         let (names, brokers) = cli
             .inquire(async |admin| Ok((admin.topic_names().await?, admin.all_brokers().await?)))?;
@@ -79,8 +76,7 @@ impl Command for TopicList {
 
 pub(crate) fn usage(cli: &Cli, with_internal: bool) -> Rows<TopicUsage> {
     let found = cli.inquire(async |admin| Ok(admin.topic_usage(with_internal).await?))?;
-    let asked = found.iter().map(|row| (row.topic.as_str(), row.error.as_ref()));
-    Ok(Report { ending: conclude("topics have incomplete data", asked), found })
+    Ok(Report { ending: Answers::of(&found).conclude("topics have incomplete data"), found })
 }
 
 fn word(kind: TopicKind) -> &'static str {

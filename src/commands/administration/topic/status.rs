@@ -4,9 +4,9 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::local_time;
-use crate::commands::output::changes::{conclude, results};
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
+use crate::engine::admin::Answers;
 use crate::engine::admin::view::QueueRow;
 use crate::engine::protocol::names::TopicName;
 
@@ -37,9 +37,8 @@ pub(crate) fn fetch(cli: &Cli, topic: &str) -> Rows<QueueRow> {
 
     let brokers: std::collections::BTreeSet<_> =
         status.queues.iter().map(|queue| queue.broker_name.as_str()).collect();
-    let answered = brokers.into_iter().map(|broker| (broker, None));
-    let failed = results(&status.failures);
-    let ending = conclude("brokers did not return their queues", answered.chain(failed));
+    let answers = Answers { complete: brokers.len(), ..Answers::of(&status.failures) };
+    let ending = answers.conclude("brokers did not return their queues");
     Ok(Report { found: status.queues, ending })
 }
 

@@ -6,7 +6,7 @@ use super::call::Call;
 use super::succeeded;
 use crate::commands::cli::error::CommandResult;
 use crate::commands::compat::java_text::{list as java_list, object, time};
-use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::Target;
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 
@@ -36,7 +36,7 @@ pub fn update(call: &Call<'_>) -> CommandResult {
     for address in succeeded(&outcomes) {
         call.line(format_args!("create or update plain access config to {address} success."));
     }
-    conclude("brokers did not take the account", results(&outcomes))?;
+    Answers::of(&outcomes).conclude("brokers did not take the account")?;
     let fields = fields(&account);
     let shown: Vec<(&str, &dyn Display)> = fields
         .iter()
@@ -71,7 +71,7 @@ pub fn delete(call: &Call<'_>) -> CommandResult {
     for address in succeeded(&outcomes) {
         call.line(format_args!("delete plain access config account from {address} success."));
     }
-    conclude("brokers did not delete the account", results(&outcomes))?;
+    Answers::of(&outcomes).conclude("brokers did not delete the account")?;
     call.print(format_args!("account's accesskey is:{account}"));
     Ok(())
 }
@@ -90,8 +90,7 @@ pub fn show(call: &Call<'_>) -> CommandResult {
             call.line(format_args!(""));
         }
     }
-    let failures = rows.iter().map(|row| (row.broker.address.as_str(), row.error.as_ref()));
-    conclude("brokers did not tell their accounts", failures)
+    Answers::of(&rows).conclude("brokers did not tell their accounts")
 }
 
 /// `clusterAclConfigVersion`: shows how often the account files have changed.
@@ -130,8 +129,7 @@ pub fn versions(call: &Call<'_>) -> CommandResult {
             ]);
         }
     }
-    let failures = rows.iter().map(|row| (row.address.as_str(), row.error.as_ref()));
-    conclude("brokers did not tell the versions of their accounts", failures)?;
+    Answers::of(&rows).conclude("brokers did not tell the versions of their accounts")?;
     call.line(format_args!("get {target_kind}'s plain access config version success."));
     Ok(())
 }
@@ -144,5 +142,5 @@ pub fn update_white_list(call: &Call<'_>) -> CommandResult {
     for address in succeeded(&outcomes) {
         call.line(format_args!("update global white remote addresses to {address} success."));
     }
-    conclude("brokers did not take the addresses", results(&outcomes))
+    Answers::of(&outcomes).conclude("brokers did not take the addresses")
 }

@@ -7,7 +7,7 @@ use super::call::Call;
 use super::succeeded;
 use crate::commands::cli::error::CommandResult;
 use crate::commands::compat::java_text::{front, or_null, time};
-use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::Answers;
 use crate::engine::admin::broker::Cleaning;
 use crate::engine::admin::cluster::load;
 use crate::engine::admin::servers::outcome::Failure;
@@ -48,10 +48,11 @@ pub fn clusters(call: &Call<'_>) -> CommandResult {
 type Figures = (BrokerAt, Result<BTreeMap<String, String>>);
 
 fn conclude_figures(what: &str, rows: &[Figures]) -> CommandResult {
-    let failures = rows.iter().map(|(_, figures)| figures.as_ref().err().map(Failure::from));
-    let failures: Vec<_> = failures.collect();
-    let addresses = rows.iter().map(|(broker, _)| broker.address.as_str());
-    conclude(what, addresses.zip(failures.iter().map(Option::as_ref)))
+    let mut answers = Answers::default();
+    for (broker, figures) in rows {
+        answers.add(&broker.address, figures.as_ref().err().map(Failure::from).as_ref());
+    }
+    answers.conclude(what)
 }
 
 fn load_of((_, figures): &Figures) -> BrokerLoad {
@@ -202,8 +203,7 @@ pub fn config(call: &Call<'_>) -> CommandResult {
         print_config(call, &role(&target, &brokers, broker), &row.config);
         call.line(format_args!(""));
     }
-    let failures = rows.iter().map(|row| (row.address.as_str(), row.error.as_ref()));
-    conclude("brokers did not tell their settings", failures)
+    Answers::of(&rows).conclude("brokers did not tell their settings")
 }
 
 /// Describes `broker`, one of the `brokers` of `target`, for a heading.
@@ -243,7 +243,7 @@ pub fn update_config(call: &Call<'_>) -> CommandResult {
     for address in succeeded(&outcomes) {
         call.line(format_args!("update broker config success, {address}"));
     }
-    conclude("brokers did not take the setting", results(&outcomes))
+    Answers::of(&outcomes).conclude("brokers did not take the setting")
 }
 
 /// `cleanExpiredCQ`, `deleteExpiredCommitLog` and `cleanUnusedTopic`: make brokers delete old files
@@ -257,7 +257,7 @@ pub fn clean(call: &Call<'_>, files: Cleaning) -> CommandResult {
         let outcomes = admin.clean(&masters, files).await;
         let all_succeeded = outcomes.iter().all(|outcome| outcome.is_done());
         call.print(format_args!("{}", if all_succeeded { "success" } else { "false" }));
-        conclude("brokers did not clean up", results(&outcomes))
+        Answers::of(&outcomes).conclude("brokers did not clean up")
     })
 }
 

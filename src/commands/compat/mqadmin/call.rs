@@ -12,8 +12,7 @@ use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::compat::java_text::{DEFAULT_BUCKETS, parse_time};
 use crate::commands::compat::options::ParsedOptions;
-use crate::commands::output::changes::conclude;
-use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::admin::{ADMIN_TIMEOUT, Admin};
 use crate::engine::client::error::ClientError;
@@ -166,19 +165,18 @@ impl<'c> Call<'c> {
     }
 
     /// Runs `work` for one broker after the other, also after a failure. `what` describes the failures,
-    /// see [`conclude`].
+    /// see [`Answers::conclude`].
     pub(super) async fn for_each(
         &self,
         brokers: &[BrokerAt],
         what: &str,
         work: impl AsyncFn(&BrokerAt) -> Result<(), ClientError>,
     ) -> CommandResult {
-        let mut failures = Vec::new();
+        let mut answers = Answers::default();
         for broker in brokers {
-            failures.push(work(broker).await.err().as_ref().map(Failure::from));
+            answers.take(&broker.address, work(broker).await);
         }
-        let addresses = brokers.iter().map(|broker| broker.address.as_str());
-        conclude(what, addresses.zip(failures.iter().map(Option::as_ref)))
+        answers.conclude(what)
     }
 
     fn with_timeout<T>(

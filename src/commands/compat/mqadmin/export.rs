@@ -7,7 +7,7 @@ use super::call::Call;
 use super::groups::CONSUME_TIMEOUT_MINUTES;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::compat::java_text::pretty_json_5;
-use crate::commands::output::changes::conclude;
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::Target;
 use crate::engine::protocol::bodies::json::fastjson::{Form, write};
 
@@ -55,8 +55,7 @@ pub fn configs(call: &Call<'_>) -> CommandResult {
     let target = call.target()?;
     let (configs, masters) =
         call.with_admin(async |admin| Ok(admin.export_configs(&target).await?))?;
-    let failures = masters.iter().map(|row| (row.address.as_str(), row.error.as_ref()));
-    conclude("brokers did not tell their settings", failures)?;
+    Answers::of(&masters).conclude("brokers did not tell their settings")?;
     export(call, "configs.json", &configs)
 }
 

@@ -3,7 +3,7 @@
 use super::brokers::print_config;
 use super::call::Call;
 use crate::commands::cli::error::CommandResult;
-use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::Answers;
 use crate::engine::protocol::names::BrokerName;
 
 /// `getNamesrvConfig`: shows the settings of the name servers.
@@ -12,15 +12,14 @@ pub fn config(call: &Call<'_>) -> CommandResult {
     for row in rows.iter().filter(|row| row.error.is_none()) {
         print_config(call, &row.address, &row.config);
     }
-    let failures = rows.iter().map(|row| (row.address.as_str(), row.error.as_ref()));
-    conclude("name servers did not tell their settings", failures)
+    Answers::of(&rows).conclude("name servers did not tell their settings")
 }
 
 /// `updateNamesrvConfig`: changes a setting of the name servers.
 pub fn update_config(call: &Call<'_>) -> CommandResult {
     let (key, value) = (call.required('k')?, call.required('v')?);
     let outcomes = call.with_admin(async |admin| Ok(admin.namesrv_config_set(key, value).await))?;
-    conclude("name servers did not take the setting", results(&outcomes))?;
+    Answers::of(&outcomes).conclude("name servers did not take the setting")?;
     // Apache's command prints the addresses only if they were given.
     let servers: Vec<&str> = outcomes.iter().map(|outcome| outcome.address.as_str()).collect();
     let servers = match call.has('n') && !servers.is_empty() {
@@ -36,7 +35,7 @@ pub fn update_kv(call: &Call<'_>) -> CommandResult {
     let (namespace, key) = (call.required('s')?, call.required('k')?);
     let value = call.required('v')?;
     let outcomes = call.with_admin(async |admin| Ok(admin.kv_put(namespace, key, value).await))?;
-    conclude("name servers did not take the value", results(&outcomes))?;
+    Answers::of(&outcomes).conclude("name servers did not take the value")?;
     call.line(format_args!("create or update kv config to namespace success."));
     Ok(())
 }
@@ -45,7 +44,7 @@ pub fn update_kv(call: &Call<'_>) -> CommandResult {
 pub fn delete_kv(call: &Call<'_>) -> CommandResult {
     let (namespace, key) = (call.required('s')?, call.required('k')?);
     let outcomes = call.with_admin(async |admin| Ok(admin.kv_delete(namespace, key).await))?;
-    conclude("name servers did not delete the key", results(&outcomes))?;
+    Answers::of(&outcomes).conclude("name servers did not delete the key")?;
     call.line(format_args!("delete kv config from namespace success."));
     Ok(())
 }
@@ -65,6 +64,5 @@ pub fn set_write_permission(call: &Call<'_>, verb: &str, writable: bool) -> Comm
             "{verb} write perm of broker[{broker}] in name server[{address}] {result}"
         ));
     }
-    let failures = rows.iter().map(|row| (row.address.as_str(), row.error.as_ref()));
-    conclude("name servers did not change the permission", failures)
+    Answers::of(&rows).conclude("name servers did not change the permission")
 }

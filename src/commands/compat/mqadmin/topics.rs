@@ -6,11 +6,10 @@ use super::call::Call;
 use super::succeeded;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::compat::java_text::{double, front, half_up, map, pretty_json_5, time_ms};
-use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::Admin;
+use crate::engine::admin::Answers;
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
 use crate::engine::admin::servers::Target;
-use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::admin::view::TopicTraffic;
 use crate::engine::client::assign::averagely;
@@ -50,7 +49,7 @@ pub fn update(call: &Call<'_>) -> CommandResult {
             set_order(call, &admin, &spec, &target).await?;
         }
         call.print(format_args!("{}{}", topic_config(call, &spec), call.end_of_line_in_5()));
-        conclude("brokers did not make the topic", results(&created.brokers))
+        Answers::of(&created.brokers).conclude("brokers did not make the topic")
     })
 }
 
@@ -105,7 +104,7 @@ async fn set_order(
     let outcomes = admin.kv_put(ORDER_TOPIC_CONFIG, &spec.topic, &all).await;
     let end = call.end_of_line_in_5();
     call.print(format_args!("set {kind} orderConf. isOrder=true, orderConf=[{own}]{end}"));
-    conclude("name servers did not take the order", results(&outcomes))
+    Answers::of(&outcomes).conclude("name servers did not take the order")
 }
 
 /// `updateTopicPerm`: changes the permission of a topic.
@@ -149,7 +148,7 @@ pub fn update_permission(call: &Call<'_>) -> CommandResult {
         if matches!(target, Target::Broker(_)) {
             call.line(format_args!("{}.", topic_config(call, &spec)));
         }
-        conclude("brokers did not change the topic", results(&created.brokers))
+        Answers::of(&created.brokers).conclude("brokers did not change the topic")
     })
 }
 
@@ -176,9 +175,9 @@ pub async fn delete_from_cluster(
     print: impl Fn(std::fmt::Arguments<'_>),
 ) -> CommandResult {
     let deleted = admin.topic_delete(topic, Some(cluster)).await?;
-    conclude("brokers did not delete the topic", results(&deleted.brokers))?;
+    Answers::of(&deleted.brokers).conclude("brokers did not delete the topic")?;
     print(format_args!("delete topic [{topic}] from cluster [{cluster}] success."));
-    conclude("name servers did not delete the topic", results(&deleted.name_servers))?;
+    Answers::of(&deleted.name_servers).conclude("name servers did not delete the topic")?;
     print(format_args!("delete topic [{topic}] from NameServer success."));
     Ok(())
 }
@@ -205,7 +204,7 @@ pub fn order(call: &Call<'_>) -> CommandResult {
             let order = call.get('v').filter(|order| !order.is_empty());
             let order = order.ok_or_else(|| CommandError::usage("-m put needs -v"))?;
             let outcomes = admin.kv_put(ORDER_TOPIC_CONFIG, topic, order).await;
-            conclude("name servers did not take the order", results(&outcomes))?;
+            Answers::of(&outcomes).conclude("name servers did not take the order")?;
             call.print(format_args!(
                 "update orderConf success. topic=[{topic}], orderConf=[{order}]"
             ));
@@ -213,7 +212,7 @@ pub fn order(call: &Call<'_>) -> CommandResult {
         }
         "delete" => {
             let outcomes = admin.kv_delete(ORDER_TOPIC_CONFIG, topic).await;
-            conclude("name servers did not delete the order", results(&outcomes))?;
+            Answers::of(&outcomes).conclude("name servers did not delete the order")?;
             call.print(format_args!("delete orderConf success. topic=[{topic}]"));
             Ok(())
         }
@@ -245,8 +244,7 @@ pub fn list(call: &Call<'_>) -> CommandResult {
             call.line(format_args!("{cluster:<20}  {topic:<64}  {group:<64}"));
         }
     }
-    let failures = rows.iter().map(|row| (row.topic.as_str(), row.error.as_ref()));
-    conclude("topics were not found or not fully told", failures)
+    Answers::of(&rows).conclude("topics were not found or not fully told")
 }
 
 /// `topicClusterList`: shows which clusters have a topic.
@@ -336,7 +334,7 @@ pub fn status(call: &Call<'_>) -> CommandResult {
     if call.is_5() {
         call.line(format_args!("\nTopic Put TPS: {}", double(stats.topic_put_tps)));
     }
-    conclude("brokers did not tell their queues", results(&failures))
+    Answers::of(&failures).conclude("brokers did not tell their queues")
 }
 
 /// `statsAll`: shows the message rates of topics, and the backlog of their consumer groups.
@@ -353,16 +351,13 @@ pub fn traffic(call: &Call<'_>) -> CommandResult {
         "#OutMsg24Hour"
     ));
     let topics = call.with_admin(async |admin| Ok(admin.traffic(only).await?))?;
-    let mut failures = Vec::new();
-    for (topic, traffic) in &topics {
-        let traffic = traffic.as_ref();
-        failures.push((topic.as_str(), traffic.err().map(Failure::from)));
-        if let Ok(traffic) = traffic {
-            print_traffic(call, traffic, call.has('a'));
+    let mut answers = Answers::default();
+    for (topic, traffic) in topics {
+        if let Some(traffic) = answers.take(&topic, traffic) {
+            print_traffic(call, &traffic, call.has('a'));
         }
     }
-    let failures = failures.iter().map(|(topic, failure)| (*topic, failure.as_ref()));
-    conclude("topics have no figures", failures)
+    answers.conclude("topics have no figures")
 }
 
 fn print_traffic(call: &Call<'_>, traffic: &TopicTraffic, active_only: bool) {

@@ -10,10 +10,10 @@ use crate::commands::cli::values::{Start, local_time, or_dash};
 use crate::commands::content::{ContentArgs, JQ_HELP};
 use crate::commands::messages::message::scan::Scan;
 use crate::commands::messages::message_view::MessageView;
-use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::{Answers, rows_are_answers};
 use crate::engine::protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, TopicName, dead_letter_topic,
 };
@@ -112,10 +112,7 @@ pub(crate) fn groups(cli: &Cli, with_handled: bool) -> Rows<DeadRow> {
     if rows.is_empty() {
         cli.out.note("No dead-letter messages");
     }
-    let ending = conclude(
-        "consumer groups have incomplete data",
-        rows.iter().map(|row| (row.group.as_str(), row.failure.as_ref())),
-    );
+    let ending = Answers::of(&rows).conclude("consumer groups have incomplete data");
     Ok(Report { found: rows, ending })
 }
 
@@ -135,6 +132,8 @@ pub(crate) struct DeadRow {
     #[serde(rename = "error")]
     pub(crate) failure: Option<Failure>,
 }
+
+rows_are_answers! { DeadRow: group, failure; }
 
 impl View for DeadRow {
     fn columns() -> Vec<Column<Self>> {

@@ -11,12 +11,11 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::changes::conclude;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::client::error::Result;
 use crate::engine::protocol::delay_level::DelayLevels;
@@ -64,21 +63,20 @@ impl Command for MessageWaiting {
 }
 
 pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<WaitingRow> {
-    let (rows, asked) = cli.inquire(async |admin| {
-        let (mut rows, mut asked) = (Vec::new(), Vec::new());
+    let (rows, answers) = cli.inquire(async |admin| {
+        let mut rows = Vec::new();
+        let mut answers = Answers::default();
         for broker in target.masters(&admin).await? {
             let waiting = waiting_on(&admin, &broker).await;
-            asked.push((broker.address, waiting.as_ref().err().map(Failure::from)));
-            rows.extend(waiting.unwrap_or_default());
+            rows.extend(answers.take(&broker.address, waiting).into_iter().flatten());
         }
-        Ok((rows, asked))
+        Ok((rows, answers))
     })?;
-    if rows.is_empty() && asked.iter().all(|(_, failure)| failure.is_none()) {
+    if rows.is_empty() && answers.gaps.is_empty() {
         cli.out.note("No messages are waiting");
     }
 
-    let asked = asked.iter().map(|(address, failure)| (address.as_str(), failure.as_ref()));
-    let ending = conclude("brokers did not answer", asked);
+    let ending = answers.conclude("brokers did not answer");
     Ok(Report { found: rows, ending })
 }
 

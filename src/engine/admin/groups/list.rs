@@ -38,7 +38,7 @@ impl Admin {
         &self,
         with_internal: bool,
     ) -> Result<Vec<(GroupRow, GroupState)>> {
-        let (names, Survey { mut groups, failures }) =
+        let (names, Survey { mut groups, gaps }) =
             tokio::try_join!(self.group_names(), self.survey(None))?;
         groups.retain(|group, _| {
             with_internal || is_user_group(group) || names.binary_search(group).is_ok()
@@ -47,10 +47,10 @@ impl Admin {
             groups.entry(name).or_default();
         }
         if !groups.keys().any(|group| is_user_group(group)) {
-            failures.iter().for_each(|(_, failure)| self.note_gap(&failure.message));
+            gaps.iter().for_each(|gap| self.add_gap(gap.clone()));
         }
         let rows = groups.into_iter().map(|(group, mut state)| {
-            state.failure = failures.last().map(|(_, failure)| failure.clone()).or(state.failure);
+            state.gap = gaps.last().cloned().or(state.gap);
             (state.row(group), state)
         });
         Ok(rows.collect())
@@ -73,7 +73,7 @@ impl GroupState {
             consume_tps: self.topics().fold(0.0, |sum, (_, topic)| sum + topic.finished_tps),
             diff_total: self.lag(),
             behind_ms: self.behind_ms(),
-            error: self.failure.clone(),
+            error: self.failure().cloned(),
         }
     }
 }

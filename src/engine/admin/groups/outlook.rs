@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::engine::admin::Admin;
+use crate::engine::admin::rows_are_answers;
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::admin::view::GroupRow;
 use crate::engine::client::error::Result;
@@ -42,6 +43,8 @@ pub(crate) struct GroupOutlook {
     /// Time until the lag is consumed at the current rates, in ms; null unless the group is catching up.
     pub(crate) catch_up_ms: Option<i64>,
 }
+
+rows_are_answers! { GroupOutlook: row.group, row.error; }
 
 impl Admin {
     /// Returns the groups of users and, if `with_internal` is true, all others.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::engine::admin::Gap;
 use crate::engine::admin::groups::lag::MissingQueues;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
@@ -40,10 +41,8 @@ pub(crate) struct GroupState {
     pub(crate) parts: Vec<(BrokerAt, GroupOnBroker)>,
     /// Whether a broker counts only deliveries, and keeps no ledger.
     pub(crate) is_on_apache: bool,
-    /// Why queues are missing, apart from [`Survey::failures`].
-    pub(crate) failure: Option<Failure>,
-    /// Address of the broker with that failure.
-    pub(crate) failed_broker: Option<String>,
+    /// Why queues are missing, apart from [`Survey::gaps`].
+    pub(crate) gap: Option<Gap>,
     /// Empty unless the members were asked. An error is a member that did not answer in time.
     pub(crate) answers: MemberInfos,
     /// The members that were not asked, because that could have stalled them.
@@ -53,10 +52,15 @@ pub(crate) struct GroupState {
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) groups: BTreeMap<GroupName, GroupState>,
-    pub(crate) failures: Vec<(BrokerAt, Failure)>,
+    /// The brokers that have failed.
+    pub(crate) gaps: Vec<Gap>,
 }
 
 impl GroupState {
+    pub(crate) fn failure(&self) -> Option<&Failure> {
+        self.gap.as_ref().map(|gap| &gap.failure)
+    }
+
     /// The members, and the address of the broker that knows most of them.
     pub(crate) fn online(&self) -> Option<(&ConsumerConnection, &str)> {
         let known = self
@@ -108,12 +112,11 @@ impl Admin {
 
     /// The state of one group. A broker that fails is a gap.
     pub(crate) async fn group_state(&self, group: &GroupName) -> Result<GroupState> {
-        let Survey { mut groups, failures } = self.survey(Some(group)).await?;
+        let Survey { mut groups, gaps } = self.survey(Some(group)).await?;
         let mut state = groups.remove(group).unwrap_or_default();
-        for failure in failures.into_iter().map(|(_, failure)| failure).chain(state.failure.take())
-        {
-            self.note_gap(&failure.message);
-            state.failure = Some(failure);
+        for gap in gaps.into_iter().chain(state.gap.take()) {
+            self.add_gap(gap.clone());
+            state.gap = Some(gap);
         }
         Ok(state)
     }
@@ -129,7 +132,7 @@ impl Admin {
         });
         let (mut survey, mut answering) = (Survey::default(), Vec::new());
         for (part, broker) in parts.await {
-            let noted = |error| survey.failures.push((broker.clone(), Failure::from(&error)));
+            let noted = |error| survey.gaps.push(Gap::at(&broker.address, Failure::from(&error)));
             let Ok((groups, is_apache)) = part.map_err(noted) else { continue };
             for group in groups {
                 let state = survey.groups.entry(group.group.clone()).or_default();
@@ -146,7 +149,7 @@ impl Admin {
                 (group, state)
             }
         });
-        Survey { groups: groups.await.into_iter().collect_sorted(), failures: survey.failures }
+        Survey { groups: groups.await.into_iter().collect_sorted(), gaps: survey.gaps }
     }
 
     async fn add_missing(
@@ -161,8 +164,7 @@ impl Admin {
             let stats = match part {
                 Ok(stats) => ConsumeStats::from(stats),
                 Err(failed) => {
-                    state.failure = failed.error;
-                    state.failed_broker = Some(failed.address);
+                    state.gap = failed.error.map(|failure| Gap::at(&failed.address, failure));
                     continue;
                 }
             };
@@ -172,10 +174,7 @@ impl Admin {
             };
             match self.completed(&broker.address, group.clone(), vec![stats]).await {
                 Ok(part) => state.parts.push((broker.clone(), part)),
-                Err(error) => {
-                    state.failure = Some(Failure::from(&error));
-                    state.failed_broker = Some(broker.address.clone());
-                }
+                Err(error) => state.gap = Some(Gap::at(&broker.address, Failure::from(&error))),
             }
         }
     }

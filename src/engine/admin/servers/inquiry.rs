@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
-use crate::engine::admin::{Admin, Gap, Gaps};
+use crate::engine::admin::{Admin, Answers, Gap};
 use crate::engine::client::error::{ClientError, Result, none_on, unreadable_body};
 use crate::engine::client::session::config::ClientConfig;
 use crate::engine::protocol::bodies::Body;
@@ -23,13 +23,13 @@ impl Admin {
 
     /// Notes that a result lacks something. Outside an inquiry, it is logged.
     pub(crate) fn note_gap(&self, cause: &dyn std::fmt::Display) {
-        self.add_gap(Gap { cause: cause.to_string(), server: None });
+        self.add_gap(Gap::because(cause));
     }
 
-    fn add_gap(&self, gap: Gap) {
+    pub(crate) fn add_gap(&self, gap: Gap) {
         match &self.gaps {
-            Some(gaps) => drop(gaps.lock().unknown.insert(gap)),
-            None => tracing::error!(error = %gap.cause, "a result is incomplete"),
+            Some(answers) => answers.lock().gaps.push(gap),
+            None => tracing::error!(error = %gap.failure.message, "a result is incomplete"),
         }
     }
 
@@ -38,14 +38,13 @@ impl Admin {
         match part {
             Ok(value) => Some(value),
             Err(error) => {
-                let server = error.server().map(str::to_owned);
-                self.add_gap(Gap { cause: error.to_string(), server });
+                self.add_gap(Gap::from(&error));
                 None
             }
         }
     }
 
-    pub(crate) fn take_gaps(&self) -> Gaps {
+    pub(crate) fn take_gaps(&self) -> Answers {
         self.gaps.as_ref().map(|gaps| std::mem::take(&mut *gaps.lock())).unwrap_or_default()
     }
 

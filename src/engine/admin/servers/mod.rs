@@ -1,5 +1,6 @@
 //! Selects the servers for an operation, and sends them a request.
 
+pub(super) mod answers;
 mod controller;
 mod inquiry;
 pub(crate) mod maintenance;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::engine::admin::groups::survey::GroupState;
+use crate::engine::admin::rows_are_answers;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
 use crate::engine::admin::topics::kind::TopicKind;
@@ -42,6 +43,8 @@ pub(crate) struct TopicUsage {
     pub(crate) error: Option<Failure>,
 }
 
+rows_are_answers! { TopicUsage: topic, error; }
+
 impl Admin {
     /// Returns the usage of the topics of users and, if `with_internal` is true, of all others.
     pub(crate) async fn topic_usage(&self, with_internal: bool) -> Result<Vec<TopicUsage>> {
@@ -62,7 +65,7 @@ impl Admin {
             async move { admin.topics_on(&broker, &wanted).await }
         });
         let (parts, mut survey) = tokio::join!(parts, self.survey_on(brokers, None));
-        let mut error = survey.failures.pop().map(|(_, failure)| failure);
+        let mut error = survey.gaps.pop().map(|gap| gap.failure);
         for topic in parts
             .into_iter()
             .flat_map(|part| part.map_err(|own| error = Some(Failure::from(&own))))
@@ -126,7 +129,7 @@ fn add_group(rows: &mut BTreeMap<TopicName, TopicUsage>, group: &GroupName, stat
     for (topic, lag) in lags {
         let Some(row) = rows.get_mut(topic) else { continue };
         row.groups += 1;
-        row.error = row.error.take().or(state.failure.clone());
+        row.error = row.error.take().or(state.failure().cloned());
         if lag > row.largest_lag {
             (row.largest_lag, row.slowest_group) = (lag, Some(group.clone()));
         }

@@ -1,7 +1,7 @@
 //! Finds what is missing or will be: brokers, facts, and valid certificates.
 
 use crate::engine::doctor::checks::span;
-use crate::engine::doctor::facts::{Facts, Further};
+use crate::engine::doctor::facts::{AddedFacts, Facts};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::remoting::tls::EXPIRY_NOTICE_MS;
@@ -21,22 +21,22 @@ const OF_RESTARTS: [&str; 7] = [
 const MOST_GAPS: usize = 10;
 
 /// Lowers an error to a warning while the broker that causes it may be restarting.
-pub(in crate::engine::doctor) fn allow_for_restart(code: &str, hit: &mut Hit, further: &Further) {
+pub(in crate::engine::doctor) fn allow_for_restart(code: &str, hit: &mut Hit, added: &AddedFacts) {
     let is_cause = |stopped: &AbsentBroker| {
         hit.place.split(':').next() == Some(&stopped.name)
             || hit.names.iter().any(|(_, name)| *name == stopped.address)
     };
     if hit.severity == Severity::Error
         && OF_RESTARTS.contains(&code)
-        && further.stopped.iter().any(is_cause)
+        && added.stopped.iter().any(is_cause)
     {
         hit.severity = Severity::Warning;
     }
 }
 
-pub(in crate::engine::doctor) fn vanished(facts: &Facts, further: &Further) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn vanished(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
     // One that is still registered is reported as silent.
-    let gone = further
+    let gone = added
         .vanished
         .iter()
         .filter(|absent| facts.brokers.iter().all(|own| own.at.address != absent.address));
@@ -51,8 +51,8 @@ pub(in crate::engine::doctor) fn vanished(facts: &Facts, further: &Further) -> V
     hits.collect()
 }
 
-pub(in crate::engine::doctor) fn not_checked(_: &Facts, further: &Further) -> Vec<Hit> {
-    further
+pub(in crate::engine::doctor) fn not_checked(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+    added
         .gaps
         .iter()
         .take(MOST_GAPS)
@@ -60,24 +60,24 @@ pub(in crate::engine::doctor) fn not_checked(_: &Facts, further: &Further) -> Ve
         .collect()
 }
 
-pub(in crate::engine::doctor) fn certificates(facts: &Facts, further: &Further) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn certificates(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
     let of_brokers = facts
         .health()
         .filter_map(|(broker, health)| Some((broker.label(), health.certificate_expires?)));
-    let hits = of_brokers.chain(further.certificates.clone()).filter_map(|(server, end)| match end
-        .since(TimestampMs::now())
-    {
-        left @ ..0 => Some(Hit::new(
-            Severity::Error,
-            server,
-            format!("its certificate expired {} ago", span(left.saturating_neg())),
-        )),
-        left @ 0..EXPIRY_NOTICE_MS => Some(Hit::new(
-            Severity::Warning,
-            server,
-            format!("its certificate expires in {}", span(left)),
-        )),
-        _ => None,
+    let hits = of_brokers.chain(added.certificates.clone()).filter_map(|(server, end)| {
+        match end.since(TimestampMs::now()) {
+            left @ ..0 => Some(Hit::new(
+                Severity::Error,
+                server,
+                format!("its certificate expired {} ago", span(left.saturating_neg())),
+            )),
+            left @ 0..EXPIRY_NOTICE_MS => Some(Hit::new(
+                Severity::Warning,
+                server,
+                format!("its certificate expires in {}", span(left)),
+            )),
+            _ => None,
+        }
     });
     hits.collect()
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{NOTABLE_AGE_MS, group_hit, listed, queue_name, span};
 use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::doctor::facts::{Facts, Further, Group};
+use crate::engine::doctor::facts::{AddedFacts, Facts, Group};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::groups::connections::Connection;
 use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, SUBSCRIBE_ALL};
@@ -53,8 +53,8 @@ pub(in crate::engine::doctor) fn offline(facts: &Facts) -> Vec<Hit> {
 }
 
 /// Whether `hit` of the rule `code` calls a group offline although no message waits for an absent member.
-pub(in crate::engine::doctor) fn is_false_alarm(code: &str, hit: &Hit, further: &Further) -> bool {
-    let Some(state) = further.groups.get(hit.place.as_str()) else { return false };
+pub(in crate::engine::doctor) fn is_false_alarm(code: &str, hit: &Hit, added: &AddedFacts) -> bool {
+    let Some(state) = added.groups.get(hit.place.as_str()) else { return false };
     code == "group-offline" && (wants_none_of_its_lag(state) || may_be_behind_proxy(state))
 }
 
@@ -73,9 +73,9 @@ fn wants_none_of_its_lag(state: &GroupState) -> bool {
     lagging.peek().is_some() && lagging.all(|topic| topic.wants_none)
 }
 
-pub(in crate::engine::doctor) fn falling_behind(_: &Facts, further: &Further) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn falling_behind(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for (group, state) in &further.groups {
+    for (group, state) in &added.groups {
         let age_ms = state.behind_ms().unwrap_or(0);
         let growth = measured_growth(state).or_else(|| estimated_growth(state, age_ms));
         let Some(growth) = growth else { continue };

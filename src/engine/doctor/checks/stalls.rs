@@ -4,7 +4,7 @@
 use super::{group_hit, listed, queue_name, span};
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::groups::trouble::blockers::{BLOCKED_MS, Blocker};
-use crate::engine::doctor::facts::{Facts, Further};
+use crate::engine::doctor::facts::{AddedFacts, Facts};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::survey::StallCause;
 use crate::engine::protocol::names::ClientId;
@@ -50,17 +50,17 @@ fn stalls_of<'s>(group: &'s str, blockers: &[Blocker], cause: StallCause) -> Vec
     stalls.collect()
 }
 
-fn hits(further: &Further, cause: StallCause, describe: fn(&Stall<'_>) -> Hit) -> Vec<Hit> {
+fn hits(added: &AddedFacts, cause: StallCause, describe: fn(&Stall<'_>) -> Hit) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for (group, state) in &further.groups {
+    for (group, state) in &added.groups {
         hits.extend(stalls_of(group, &state.blockers(), cause).iter().map(describe));
     }
     hits
 }
 
-pub(in crate::engine::doctor) fn blocked(_: &Facts, further: &Further) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn blocked(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for (group, state) in &further.groups {
+    for (group, state) in &added.groups {
         let blockers = state.blockers();
         let in_listener =
             Vec::from_iter(blockers.iter().filter(|own| own.cause == StallCause::Listener));
@@ -100,8 +100,8 @@ fn hanging_message(group: &str, state: &GroupState, blocker: &Blocker) -> Hit {
         .with("OFFSET", offset)
 }
 
-pub(in crate::engine::doctor) fn limited(_: &Facts, further: &Further) -> Vec<Hit> {
-    hits(further, StallCause::RateLimit, |stall| {
+pub(in crate::engine::doctor) fn limited(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+    hits(added, StallCause::RateLimit, |stall| {
         let found = format!(
             "waiting for a rate limit for up to {}: {}",
             span(stall.longest_ms),
@@ -111,8 +111,8 @@ pub(in crate::engine::doctor) fn limited(_: &Facts, further: &Further) -> Vec<Hi
     })
 }
 
-pub(in crate::engine::doctor) fn locked(_: &Facts, further: &Further) -> Vec<Hit> {
-    hits(further, StallCause::Lock, |stall| {
+pub(in crate::engine::doctor) fn locked(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+    hits(added, StallCause::Lock, |stall| {
         let time = span(stall.longest_ms);
         let client = stall.client.as_deref().unwrap_or("-");
         stall.hit(
@@ -122,8 +122,8 @@ pub(in crate::engine::doctor) fn locked(_: &Facts, further: &Further) -> Vec<Hit
     })
 }
 
-pub(in crate::engine::doctor) fn unowned(_: &Facts, further: &Further) -> Vec<Hit> {
-    hits(further, StallCause::NoOwner, |stall| {
+pub(in crate::engine::doctor) fn unowned(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+    hits(added, StallCause::NoOwner, |stall| {
         let found = format!(
             "no member has asked for the messages of {} for {}",
             stall.queues,
@@ -133,8 +133,8 @@ pub(in crate::engine::doctor) fn unowned(_: &Facts, further: &Further) -> Vec<Hi
     })
 }
 
-pub(in crate::engine::doctor) fn unpolled(_: &Facts, further: &Further) -> Vec<Hit> {
-    let unpolled = hits(further, StallCause::NoPoll, |stall| {
+pub(in crate::engine::doctor) fn unpolled(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+    let unpolled = hits(added, StallCause::NoPoll, |stall| {
         let time = span(stall.longest_ms);
         let found = match &stall.client {
             Some(client) => format!(
@@ -145,7 +145,7 @@ pub(in crate::engine::doctor) fn unpolled(_: &Facts, further: &Further) -> Vec<H
         };
         stall.hit(Severity::Warning, found)
     });
-    let uncommitted = hits(further, StallCause::NoCommit, |stall| {
+    let uncommitted = hits(added, StallCause::NoCommit, |stall| {
         let found = format!(
             "nothing of {} was committed for {}; it is not known whether the application polls and commits later",
             stall.queues,
@@ -156,8 +156,8 @@ pub(in crate::engine::doctor) fn unpolled(_: &Facts, further: &Further) -> Vec<H
     [unpolled, uncommitted].concat()
 }
 
-pub(in crate::engine::doctor) fn unexplained(_: &Facts, further: &Further) -> Vec<Hit> {
-    let mut hits = hits(further, StallCause::Unknown, |stall| {
+pub(in crate::engine::doctor) fn unexplained(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+    let mut hits = hits(added, StallCause::Unknown, |stall| {
         let found = format!(
             "no progress in {} for {}; the cause is not known",
             stall.queues,
@@ -165,7 +165,7 @@ pub(in crate::engine::doctor) fn unexplained(_: &Facts, further: &Further) -> Ve
         );
         stall.hit(Severity::Warning, found)
     });
-    for (group, state) in &further.groups {
+    for (group, state) in &added.groups {
         let Some(age_ms) = unmeasured_stall(state) else { continue };
         let found = format!(
             "a message has waited for {}, and none was delivered in the last minute; it is not known whether the members have just started",

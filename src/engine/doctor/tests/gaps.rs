@@ -1,7 +1,5 @@
 //! Tests which gaps of an examination the doctor reports.
 
-use std::collections::BTreeSet;
-
 use super::{Broker, Failure, at, figure, healthy};
 use crate::engine::admin::Gap;
 use crate::engine::doctor::gather::gaps_to_report;
@@ -11,8 +9,7 @@ fn only_the_gaps_of_a_failed_server_are_left_out() {
     let mut facts = healthy();
     let failure = Failure { message: "down".into(), code: None, unreachable: true, refused: false };
     facts.brokers.push(Broker { at: at("z", 0, "h:1091"), told: Err(failure) });
-    let gap =
-        |server: &str| Gap { cause: format!("{server} refused"), server: Some(server.into()) };
+    let gap = |server: &str| Gap::at(server, Gap::because(&format!("{server} refused")).failure);
     let reported = gaps_to_report(&facts, [gap("h:1091"), gap("h:10911")].into());
     assert_eq!(Vec::from_iter(reported), ["h:10911 refused"]);
 }
@@ -21,7 +18,7 @@ fn only_the_gaps_of_a_failed_server_are_left_out() {
 fn an_unreadable_health_report_is_a_gap() {
     let mut facts = healthy();
     figure(&mut facts, 0, "lostMessages", "some");
-    let reported = Vec::from_iter(gaps_to_report(&facts, BTreeSet::new()));
+    let reported = Vec::from_iter(gaps_to_report(&facts, Vec::new()));
     assert!(
         matches!(&reported[..], [gap] if gap.ends_with("lostMessages is `some`, expected a number"))
     );

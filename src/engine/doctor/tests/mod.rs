@@ -13,7 +13,7 @@ use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::messages::waiting::{Delay, Half};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::doctor::facts::Further;
+use crate::engine::doctor::facts::AddedFacts;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
@@ -128,7 +128,7 @@ fn group(members: &[&str], queue: &str) -> Group {
 
 /// Returns code, severity and place of all findings.
 fn found(facts: &Facts) -> Vec<(&'static str, Severity, String)> {
-    findings(facts, &Further::default(), |_| true)
+    findings(facts, &AddedFacts::default(), |_| true)
         .into_iter()
         .map(|f| (f.code, f.severity, f.place))
         .collect()
@@ -157,12 +157,12 @@ fn the_worst_comes_first_and_has_its_names_in_the_fix() {
         server.known.as_mut().unwrap().topics.insert("Only".into());
     }
     told(&mut facts, 2).config.insert("brokerPermission".into(), "4".into());
-    let found = findings(&facts, &Further::default(), |_| true);
+    let found = findings(&facts, &AddedFacts::default(), |_| true);
     let codes: Vec<&str> = found.iter().map(|f| f.code).collect();
     assert_eq!(codes, ["broker-not-writable", "topic-one-broker"]);
     assert!(found[0].fix.contains("rmq broker add-write b`"), "{}", found[0].fix);
     assert_eq!(found[1].fix, "`rmq topic create Only --like a --cluster C`");
-    assert!(findings(&facts, &Further::default(), |rule| rule.code == "disk").is_empty());
+    assert!(findings(&facts, &AddedFacts::default(), |rule| rule.code == "disk").is_empty());
 }
 
 #[test]
@@ -231,7 +231,7 @@ fn a_broker_that_is_being_emptied_says_what_it_still_holds() {
     let (next, max) = (QueueOffset(5), QueueOffset(9));
     told(&mut facts, 0).delays = vec![Delay { level: 3, next, max, due: None }];
     told(&mut facts, 0).figures.0.insert("timerMessages".into(), "2".into());
-    let mut all = findings(&facts, &Further::default(), |_| true);
+    let mut all = findings(&facts, &AddedFacts::default(), |_| true);
     all.retain(|finding| finding.code == "broker-not-writable");
     let held: Vec<&str> = all.iter().map(|f| f.found.split_once("; ").unwrap().1).collect();
     let on_a = "it still holds messages: 4 with a delay level, 2 with a delivery time, 7 for g";
@@ -325,7 +325,7 @@ fn a_group_without_a_leader() {
         figure(&mut facts, place, "groupMembers", "n0,n1,n2");
     }
     let of_groups = |facts: &Facts| {
-        let mut all = findings(facts, &Further::default(), |_| true);
+        let mut all = findings(facts, &AddedFacts::default(), |_| true);
         all.retain(|finding| finding.code.starts_with("group-no-"));
         all
     };
@@ -348,7 +348,7 @@ fn topics_with_odd_queues() {
     };
     finds(&odd(4, 8), "topic-queues-differ", Error, "T");
     finds(&odd(8, 4), "topic-queues-differ", Note, "T");
-    let fix = findings(&odd(8, 4), &Further::default(), |_| true).remove(0).fix;
+    let fix = findings(&odd(8, 4), &AddedFacts::default(), |_| true).remove(0).fix;
     assert!(fix.starts_with("`rmq topic update T --read-queues 4 --broker a`"), "{fix}");
 }
 
@@ -379,7 +379,7 @@ fn messages_that_stay() {
     finds(&delay(5, 9, Some(100_000)), "delay-stuck", Error, "a");
     finds(&delay(9, 5, None), "delay-stuck", Error, "a");
     assert_eq!(found(&delay(5, 9, Some(-10_000))), [], "it is not due");
-    let fix = findings(&delay(9, 5, None), &Further::default(), |_| true).remove(0).fix;
+    let fix = findings(&delay(9, 5, None), &AddedFacts::default(), |_| true).remove(0).fix;
     assert!(fix.contains("scheduleMessageOffset_3 --broker 10.0.0.1:10911"), "{fix}");
 }
 
@@ -457,13 +457,13 @@ fn a_broker_that_checks_rights_is_advised_to_check_lists_too() {
 }
 
 /// The findings with the code `rule`, each as its severity and its details.
-fn details(facts: &Facts, further: &Further, rule: &str) -> Vec<String> {
-    let found = findings(facts, further, |own| own.code == rule);
+fn details(facts: &Facts, added: &AddedFacts, rule: &str) -> Vec<String> {
+    let found = findings(facts, added, |own| own.code == rule);
     found.iter().map(|own| format!("{} {}: {}", own.severity, own.place, own.found)).collect()
 }
 
 /// The group `g` with a lag, these further fields of its queue, and these losses.
-fn surveyed(queue: &str, losses: &[(&str, bool)]) -> Further {
+fn surveyed(queue: &str, losses: &[(&str, bool)]) -> AddedFacts {
     let loss = |(cause, known): &(&str, bool)| {
         format!(
             r#"["T",5,{{"cause":"{cause}","offsets":{{"start":0,"end":7}},"messages":7,"time":1,"acknowledged":{known}}}]"#
@@ -474,9 +474,9 @@ fn surveyed(queue: &str, losses: &[(&str, bool)]) -> Further {
         r#"{{"group":"g","topics":[{{"topic":"T","queues":[{{"next":1,"end":9{queue}}}]}}],"losses":[{losses}]}}"#
     );
     let parts = vec![(healthy().brokers.remove(0).at, serde_json::from_str(&part).unwrap())];
-    Further {
+    AddedFacts {
         groups: [("g".into(), GroupState { parts, ..GroupState::default() })].into(),
-        ..Further::default()
+        ..AddedFacts::default()
     }
 }
 
@@ -512,15 +512,15 @@ fn losses_are_announced_and_stay_errors_until_they_are_acknowledged() {
 #[test]
 fn filtered_messages_come_with_the_command_that_replays_them() {
     let facts = healthy();
-    let mut further = surveyed("", &[("filtered", false), ("filtered", true)]);
-    let part = &mut further.groups.values_mut().next().unwrap().parts[0].1;
+    let mut added = surveyed("", &[("filtered", false), ("filtered", true)]);
+    let part = &mut added.groups.values_mut().next().unwrap().parts[0].1;
     part.filtered_since.insert("T".into(), TimestampMs(1_700_000_000_001));
-    assert!(details(&facts, &further, "group-lost").is_empty());
+    assert!(details(&facts, &added, "group-lost").is_empty());
     assert_eq!(
-        details(&facts, &further, "group-filtered"),
+        details(&facts, &added, "group-filtered"),
         ["error g: 7 messages of T have reached no member that wanted them"]
     );
-    let fix = &findings(&facts, &further, |rule| rule.code == "group-filtered")[0].fix;
+    let fix = &findings(&facts, &added, |rule| rule.code == "group-filtered")[0].fix;
     assert!(fix.contains("`rmq offset reset g T --to 1700000000000 --backward-only`"), "{fix}");
 }
 
@@ -529,16 +529,16 @@ fn a_stopped_master_is_a_warning_and_a_vanished_one_an_error() {
     let mut facts = healthy();
     let BrokerAt { cluster, name, id, address } = facts.brokers.remove(0).at;
     let absent = vec![AbsentBroker { cluster, name, id, address, since: TimestampMs(NOW) }];
-    let stopped = Further { stopped: absent.clone(), ..Further::default() };
+    let stopped = AddedFacts { stopped: absent.clone(), ..AddedFacts::default() };
     assert_eq!(
         details(&facts, &stopped, "broker-no-master"),
         ["warning a: only slaves are registered"]
     );
-    let further = Further {
+    let added = AddedFacts {
         vanished: absent,
         gaps: ["refused".to_owned()].into(),
         certificates: vec![("old".into(), TimestampMs(1)), ("new".into(), TimestampMs(i64::MAX))],
-        ..Further::default()
+        ..AddedFacts::default()
     };
     for (rule, start) in [
         ("broker-no-master", "error a"),
@@ -547,7 +547,7 @@ fn a_stopped_master_is_a_warning_and_a_vanished_one_an_error() {
         ("certificate-expires", "error old"),
     ] {
         assert!(
-            matches!(&details(&facts, &further, rule)[..], [only] if only.starts_with(start)),
+            matches!(&details(&facts, &added, rule)[..], [only] if only.starts_with(start)),
             "{rule}"
         );
     }
@@ -557,8 +557,8 @@ fn with_policies(rule: &str, limits: Vec<Limit>, holds: Vec<Hold>) -> String {
     let (owner, at) = (OwnerKind::Group.named("g"), healthy().brokers.remove(0).at);
     let own =
         PoliciesOnBroker { owner, policies: Default::default(), limits, holds, covered: None };
-    let further = Further { policies: [(at, own)].into(), ..Further::default() };
-    details(&healthy(), &further, rule).concat()
+    let added = AddedFacts { policies: [(at, own)].into(), ..AddedFacts::default() };
+    details(&healthy(), &added, rule).concat()
 }
 
 #[test]
@@ -574,8 +574,8 @@ fn a_mark_is_reported_if_no_broker_has_its_topic() {
             };
             (healthy().brokers.remove(0).at, own)
         });
-        let further = Further { policies: parts.into(), ..Further::default() };
-        details(&healthy(), &further, "mark-covers-nothing").concat()
+        let added = AddedFacts { policies: parts.into(), ..AddedFacts::default() };
+        details(&healthy(), &added, "mark-covers-nothing").concat()
     };
     assert_eq!(reported("A B", [&["A"], &["B"]]), "");
     assert_eq!(
@@ -624,11 +624,13 @@ fn an_invalid_policy_and_an_unreadable_purge_are_reported() {
         .into();
     let own =
         PoliciesOnBroker { owner, policies, limits: Vec::new(), holds: Vec::new(), covered: None };
-    let further =
-        Further { policies: [(facts.brokers[0].at.clone(), own)].into(), ..Further::default() };
+    let added = AddedFacts {
+        policies: [(facts.brokers[0].at.clone(), own)].into(),
+        ..AddedFacts::default()
+    };
     figure(&mut facts, 0, "purgesMissed", "true");
     assert_eq!(
-        details(&facts, &further, "policy-without-effect"),
+        details(&facts, &added, "policy-without-effect"),
         [
             "error a: topic T has the invalid value rmq.retention=72",
             "warning a: a purge could not be read"

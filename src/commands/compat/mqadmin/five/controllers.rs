@@ -5,8 +5,8 @@ use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::compat::java_text::{list, or_null};
 use crate::commands::compat::mqadmin::brokers::print_config;
 use crate::commands::compat::mqadmin::call::Call;
-use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::Admin;
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::five::controller::{Epoch, SyncState};
@@ -51,7 +51,7 @@ pub fn update_config(call: &Call<'_>) -> CommandResult {
         for address in &addresses {
             outcomes.push(admin.controller_config_set(address, key, value).await);
         }
-        conclude("controllers did not accept the setting", results(&outcomes))
+        Answers::of(&outcomes).conclude("controllers did not accept the setting")
     })?;
     call.line(format_args!(
         "update controller config success!{}\n{key} : {value}",

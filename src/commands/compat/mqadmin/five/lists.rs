@@ -6,7 +6,7 @@ use super::read_json;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::compat::mqadmin::call::Call;
 use crate::commands::compat::mqadmin::succeeded;
-use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::Target;
 use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModeBody};
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
@@ -22,7 +22,7 @@ pub fn topics(call: &Call<'_>) -> CommandResult {
             "submit batch of topic config to {address} success, please check the result later."
         ));
     }
-    conclude("brokers did not accept the topics", results(&outcomes))
+    Answers::of(&outcomes).conclude("brokers did not accept the topics")
 }
 
 /// `updateSubGroupList`: creates or changes the consumer groups in a file.
@@ -36,7 +36,7 @@ pub fn groups(call: &Call<'_>) -> CommandResult {
             "submit batch of {kind} config to {address} success, please check the result later."
         ));
     }
-    conclude("brokers did not accept the groups", results(&outcomes))
+    Answers::of(&outcomes).conclude("brokers did not accept the groups")
 }
 
 /// Returns the JSON array in the file of `-f`. Brokers get its text, so that they also get the fields
@@ -68,7 +68,7 @@ pub fn receive_mode(call: &Call<'_>) -> CommandResult {
     for address in succeeded(&outcomes) {
         call.line(format_args!("set consume mode to {address} success."));
     }
-    conclude("brokers did not set the mode", results(&outcomes))?;
+    Answers::of(&outcomes).conclude("brokers did not set the mode")?;
     call.print(format_args!(
         "topic[{topic}] group[{group}] consume mode[{name}] popShareQueueNum[{shared}]"
     ));

@@ -7,7 +7,7 @@ use crate::commands::compat::java_text::{pretty_json_5, time};
 use crate::commands::compat::mqadmin::brokers::{heading, role};
 use crate::commands::compat::mqadmin::call::Call;
 use crate::commands::compat::mqadmin::succeeded;
-use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::maintenance::Maintenance;
 use crate::engine::protocol::headers::five::RemoveBrokerHeader;
 use crate::engine::util::clock::TimestampMs;
@@ -47,7 +47,7 @@ pub(super) fn on_masters(call: &Call<'_>, change: &Maintenance<'_>, done: &str) 
     for address in succeeded(&outcomes) {
         call.line(format_args!("{done}, {address}"));
     }
-    conclude("brokers did not make the change", results(&outcomes))
+    Answers::of(&outcomes).conclude("brokers did not make the change")
 }
 
 /// `updateColdDataFlowCtrGroupConfig`: limits the bytes that a group reads from disk.

@@ -4,7 +4,7 @@
 use super::maintenance::on_masters;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::compat::mqadmin::call::Call;
-use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::Target;
 use crate::engine::admin::servers::maintenance::Maintenance;
 use crate::engine::protocol::headers::five::CheckQueuesHeader;
@@ -52,7 +52,7 @@ pub fn export_tables(call: &Call<'_>) -> CommandResult {
         let masters = admin.masters_of(&target).await?;
         Ok(admin.maintain(&masters, &Maintenance::ExportTables(&tables)).await)
     })?;
-    conclude("brokers did not export their tables", results(&outcomes))?;
+    Answers::of(&outcomes).conclude("brokers did not export their tables")?;
     call.print(format_args!("broker export done."));
     Ok(())
 }

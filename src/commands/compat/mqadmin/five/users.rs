@@ -4,7 +4,7 @@ use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::compat::java_text::{list as java_list, or_null};
 use crate::commands::compat::mqadmin::call::Call;
 use crate::commands::compat::mqadmin::succeeded;
-use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::Answers;
 use crate::engine::admin::access::users::UserChange;
 use crate::engine::admin::servers::Target;
 use crate::engine::protocol::bodies::users::{AclInfo, EntryInfo, PolicyInfo, UserInfo};
@@ -20,7 +20,7 @@ fn change(call: &Call<'_>, what: &str, change: &UserChange) -> CommandResult {
     for address in succeeded(&outcomes) {
         call.line(format_args!("{what} to {address} success."));
     }
-    conclude(&format!("brokers did not {what}"), results(&outcomes))
+    Answers::of(&outcomes).conclude(&format!("brokers did not {what}"))
 }
 
 fn user(call: &Call<'_>) -> CommandResult<UserInfo> {

@@ -10,7 +10,7 @@ use super::succeeded;
 use super::topics::{attribute_changes, delete_from_cluster};
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::compat::java_text::{list, map, object, object_5, or_null};
-use crate::commands::output::changes::{conclude, results};
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::Target;
 use crate::engine::protocol::bodies::groups::retry_policy::{GroupRetryPolicy, RetryPolicyType};
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
@@ -47,7 +47,7 @@ pub fn update(call: &Call<'_>) -> CommandResult {
         settings.iter().map(|(key, value)| (*key, value as &dyn Display)).collect();
     let format = if call.is_5() { object_5 } else { object };
     call.print(format_args!("{}", format("SubscriptionGroupConfig", &fields)));
-    conclude("brokers did not make the group", results(&outcomes))
+    Answers::of(&outcomes).conclude("brokers did not make the group")
 }
 
 fn asked_settings(call: &Call<'_>) -> CommandResult<SubscriptionGroupConfig> {
@@ -147,8 +147,7 @@ pub fn config(call: &Call<'_>) -> CommandResult {
             call.line(format_args!("{key:<40}=  {value}"));
         }
     }
-    let failures = rows.iter().map(|row| (row.address.as_str(), row.error.as_ref()));
-    conclude("brokers did not tell their groups", failures)
+    Answers::of(&rows).conclude("brokers did not tell their groups")
 }
 
 /// `deleteSubGroup`: deletes a consumer group.
@@ -167,7 +166,7 @@ pub fn delete(call: &Call<'_>) -> CommandResult {
                 "delete subscription group [{group}] from broker [{address}]{place} success."
             ));
         }
-        conclude("brokers did not delete the group", results(&outcomes))?;
+        Answers::of(&outcomes).conclude("brokers did not delete the group")?;
         if let Target::Cluster(cluster) = &target {
             let print = |line: std::fmt::Arguments<'_>| {
                 if !call.is_5() {

@@ -3,8 +3,8 @@
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::compat::java_text::{front, parse_time};
 use crate::commands::compat::mqadmin::call::Call;
-use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::Admin;
+use crate::engine::admin::Answers;
 use crate::engine::admin::groups::offset::END_OF_QUEUES;
 use crate::engine::admin::groups::reset::{Mover, Reset};
 use crate::engine::admin::view::{OffsetReset, RollbackRow, TargetRow};
@@ -24,7 +24,7 @@ pub fn clone(call: &Call<'_>) -> CommandResult {
         call.print(format_args!(
             "clone group offset success. srcGroup[{source}], destGroup=[{target}], topic[{topic}]"
         ));
-        conclude("brokers did not tell how far the group is", results(&progress.failures))
+        Answers::of(&progress.failures).conclude("brokers did not tell how far the group is")
     })
 }
 

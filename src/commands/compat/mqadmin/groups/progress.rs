@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, HashMap};
 use crate::commands::cli::error::CommandResult;
 use crate::commands::compat::java_text::{front, half_up, time};
 use crate::commands::compat::mqadmin::call::Call;
-use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::Admin;
+use crate::engine::admin::Answers;
 use crate::engine::admin::servers::Target;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::topics::reports::total;
@@ -78,7 +78,7 @@ fn progress_of_queues(call: &Call<'_>, group: &GroupName) -> CommandResult {
     } else {
         call.line(format_args!("Diff Total: {lag}"));
     }
-    conclude("brokers did not tell how far the group is", results(&failures))
+    Answers::of(&failures).conclude("brokers did not tell how far the group is")
 }
 
 /// Returns the progress of `group` in the topic of `-t` and the cluster of `-c`, and the brokers that
@@ -172,6 +172,5 @@ fn progress_of_groups(call: &Call<'_>) -> CommandResult {
             &group.diff_total.to_string(),
         ]);
     }
-    let failures = rows.iter().map(|row| (row.group.as_str(), row.error.as_ref()));
-    conclude("groups are not fully told", failures)
+    Answers::of(&rows).conclude("groups are not fully told")
 }

@@ -11,8 +11,8 @@ use crate::commands::compat::java_text::{
     ends_of_queue, file_name, object, properties, time, time_ms,
 };
 use crate::commands::compat::mqadmin::call::Call;
-use crate::commands::output::changes::{conclude, results};
 use crate::engine::admin::Admin;
+use crate::engine::admin::Answers;
 use crate::engine::admin::messages::message::KeyQuery;
 use crate::engine::admin::topics::search::Search;
 use crate::engine::admin::view::{TraceKind, TraceRow, TraceStatus};
@@ -149,7 +149,7 @@ pub fn by_key(call: &Call<'_>) -> CommandResult {
     let (messages, failures) = call.with_admin(async |admin| Ok(admin.search(&search).await?))?;
     let (topic, kind) = (&search.query.topic, search.index_type());
     if messages.is_empty() {
-        conclude("brokers did not search", results(&failures))?;
+        Answers::of(&failures).conclude("brokers did not search")?;
         let what = if search.by_tag { "tag" } else { "key" };
         let headline = format!("topic {topic} has no message with {what} {key}");
         return Err(CommandError::not_found(headline));
@@ -165,7 +165,7 @@ pub fn by_key(call: &Call<'_>) -> CommandResult {
         let index_key = format!("{hour}@{topic}@{kind}@{key}@{id}@{offset}");
         row(&id, &message.queue_id, &message.queue_offset, &index_key);
     }
-    let outcome = conclude("brokers did not search", results(&failures));
+    let outcome = Answers::of(&failures).conclude("brokers did not search");
     outcome.map_err(|error| CommandError { kind: Kind::Partial, ..error })
 }
 
@@ -194,7 +194,7 @@ pub fn by_unique_key(call: &Call<'_>) -> CommandResult {
 async fn with_unique_id(admin: &Admin, search: &Search<'_>) -> CommandResult<Vec<ReceivedMessage>> {
     let (mut messages, failures) = admin.search(search).await?;
     if messages.is_empty() {
-        conclude("brokers did not search", results(&failures))?;
+        Answers::of(&failures).conclude("brokers did not search")?;
         let KeyQuery { topic, key, .. } = &search.query;
         return Err(CommandError::not_found(format!("topic {topic} has no message {key}")));
     }

@@ -1,0 +1,98 @@
+//! How asking several servers has gone: how many answers are complete, and what the others lack.
+//!
+//! An inquiry collects its gaps in [`Answers`] as it goes. The [`Outcome`] of a change, and a row with an
+//! error, are the released forms of one [`Answer`]. Commands decide their exit code from this type alone.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
+use super::outcome::{Failure, Outcome};
+use crate::engine::client::error::{ClientError, Result};
+
+#[derive(Debug, Default)]
+pub(crate) struct Answers {
+    /// Number of answers without a gap. An inquiry does not count them.
+    pub(crate) complete: usize,
+    pub(crate) gaps: Vec<Gap>,
+    /// A sentence for each search that has reached its limit.
+    pub(crate) cut: BTreeSet<String>,
+}
+
+/// Something that could not be found out or changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Gap {
+    /// What was asked: the address of a server, or a name such as that of a topic. `None` if the cause is
+    /// no single one.
+    pub(crate) subject: Option<String>,
+    pub(crate) failure: Failure,
+}
+
+impl Gap {
+    pub(crate) fn at(subject: &str, failure: Failure) -> Self {
+        Self { subject: Some(subject.to_owned()), failure }
+    }
+
+    /// A gap that no error of a server explains.
+    pub(crate) fn because(cause: &dyn Display) -> Self {
+        let failure =
+            Failure { message: cause.to_string(), code: None, unreachable: false, refused: false };
+        Self { subject: None, failure }
+    }
+}
+
+impl From<&ClientError> for Gap {
+    fn from(error: &ClientError) -> Self {
+        Self { subject: error.server().map(str::to_owned), failure: error.into() }
+    }
+}
+
+/// One of several results.
+pub(crate) trait Answer {
+    /// See [`Gap::subject`].
+    fn subject(&self) -> &str;
+
+    fn failure(&self) -> Option<&Failure>;
+}
+
+/// Implements [`Answer`] for rows: `Type: field with the subject, field with the failure;`.
+macro_rules! rows_are_answers {
+    ($($row:ty: $($subject:ident).+, $($failure:ident).+;)+) => {$(
+        impl $crate::engine::admin::Answer for $row {
+            fn subject(&self) -> &str {
+                self.$($subject).+.as_str()
+            }
+
+            fn failure(&self) -> Option<&$crate::engine::admin::servers::outcome::Failure> {
+                self.$($failure).+.as_ref()
+            }
+        }
+    )+};
+}
+pub(crate) use rows_are_answers;
+
+rows_are_answers! {
+    Outcome: address, error;
+}
+
+impl Answers {
+    pub(crate) fn of(rows: &[impl Answer]) -> Self {
+        let mut answers = Self::default();
+        for row in rows {
+            answers.add(row.subject(), row.failure());
+        }
+        answers
+    }
+
+    pub(crate) fn add(&mut self, subject: &str, failure: Option<&Failure>) {
+        match failure {
+            Some(failure) => self.gaps.push(Gap::at(subject, failure.clone())),
+            None => self.complete += 1,
+        }
+    }
+
+    /// Counts `result`, and returns its value.
+    pub(crate) fn take<T>(&mut self, subject: &str, result: Result<T>) -> Option<T> {
+        self.add(subject, result.as_ref().err().map(Failure::from).as_ref());
+        result.ok()
+    }
+}
