@@ -1,5 +1,5 @@
-//! Interrupts the saves of the tables at every call of the disk, with a crash or with an error. The next
-//! start must have each confirmed change, and must not take what it finds for a lost table.
+//! Interrupts the saves and repairs of the tables at every call of the disk, with a crash or an error. The
+//! next start must have each confirmed change, and must not take what it finds for a lost table.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,6 +11,7 @@ use rand::rngs::StdRng;
 
 use super::settings::{Role, SimSettings, Table};
 use crate::store::disk::{Crash, EIO, Hook, Image, MemDisk, Op, Verdict};
+use crate::support::damage::Damage;
 use crate::support::runs::sized;
 
 struct Change {
@@ -160,7 +161,7 @@ fn problems(role: Role, recorder: &Recorder, step: usize, repeats: bool) -> Vec<
 }
 
 #[test]
-fn no_crash_during_a_save_or_a_repair_undoes_a_change() {
+fn no_crash_during_a_save_undoes_a_change() {
     let mut found = Vec::new();
     for role in [Role::Master, Role::Member] {
         found.extend(problems(role, &record(role, &SMALL, None), sized(3, 1), true));
@@ -179,6 +180,30 @@ fn no_crash_after_a_failed_save_undoes_a_change() {
                 let recorder = record(role, changes, Some(failing));
                 found.extend(problems(role, &recorder, sized(5, 1), false));
             }
+        }
+    }
+    assert!(found.is_empty(), "{found:#?}");
+}
+
+#[test]
+fn no_crash_during_the_repair_of_a_file_undoes_a_change() {
+    let mut found = Vec::new();
+    let random = &mut StdRng::seed_from_u64(0);
+    for role in [Role::Master, Role::Member] {
+        let mut images = std::mem::take(&mut record(role, &SMALL, None).state.lock().interruptions);
+        let Interruption { image: intact, confirmed, .. } = images.pop().unwrap();
+        let old = &images[images.len() / 3].image;
+        let files = MemDisk::from_image(&intact).files(Path::new("/"));
+        let cases = files.iter().flat_map(|file| Damage::ALL.map(|damage| (file, damage)));
+        for (file, damage) in cases.step_by(sized(4, 1)) {
+            let disk = MemDisk::from_image(&intact);
+            disk.damage(file, damage, old, random);
+            let damaged = Interruption {
+                image: disk.image(Crash::Kill, random),
+                confirmed: confirmed.clone(),
+                place: format!("{role:?}: {damage:?} in {}", file.display()),
+            };
+            found.extend(check(role, &damaged, true).err());
         }
     }
     assert!(found.is_empty(), "{found:#?}");

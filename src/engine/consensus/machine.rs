@@ -43,7 +43,8 @@ impl Machine {
     /// the group confirms that they are committed.
     pub fn new(storage: Arc<Storage>) -> io::Result<Self> {
         let mut journal = storage.journal.lock();
-        let (removed, start) = (journal.removed(), journal.removed_end());
+        let removed = journal.removed();
+        let start = journal.removed_end();
         let snapshot = removed.map(|last| snapshot_at(last, journal.membership_at(removed), start));
         let (applied, end) = journal.applied();
         let membership = journal.membership_at(applied);
@@ -73,7 +74,8 @@ impl Machine {
     /// Lets journal and commit log continue after the entry `last`, at `end`. The log comes first: after
     /// a crash in between, the member knows that it lacks entries.
     fn continue_after(&self, last: LogId, end: PhysicalOffset) -> io::Result<()> {
-        let (log, mut journal) = (&self.storage.log, self.storage.journal.lock());
+        let log = &self.storage.log;
+        let mut journal = self.storage.journal.lock();
         let is_copied = journal.has_older_messages() && log.end() == end;
         if is_copied || log.committed() >= Some(end) || journal.contains(Some(last))? {
             // Nobody sends these messages again.

@@ -160,7 +160,8 @@ pub(super) async fn name_servers(admin: &Admin) -> Result<Vec<NameServer>> {
         let admin = admin.clone();
         async move {
             let is_here = async { Ok(is_loopback(&address).await) };
-            let (brokers, topics) = (admin.brokers_at(&address), admin.topics_at(&address));
+            let brokers = admin.brokers_at(&address);
+            let topics = admin.topics_at(&address);
             let known = tokio::try_join!(is_here, brokers, topics);
             (address, known)
         }
@@ -277,7 +278,8 @@ async fn stranded(
     topics: Vec<TopicName>,
 ) -> BTreeMap<TopicName, i64> {
     let counts = for_all(topics, |topic| {
-        let (admin, address) = (admin.clone(), address.to_owned());
+        let admin = admin.clone();
+        let address = address.to_owned();
         async move {
             let ends = admin.or_gap(admin.topic_ends_at(&address, &topic).await).flatten();
             let mut count = 0;

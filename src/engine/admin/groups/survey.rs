@@ -127,10 +127,12 @@ impl Admin {
         only: Option<&GroupName>,
     ) -> Survey {
         let parts = for_all(one_of_each_name(brokers), |broker| {
-            let (admin, only) = (self.clone(), only.cloned());
+            let admin = self.clone();
+            let only = only.cloned();
             async move { (admin.groups_on(&broker, only).await, broker) }
         });
-        let (mut survey, mut answering) = (Survey::default(), Vec::new());
+        let mut survey = Survey::default();
+        let mut answering = Vec::new();
         for (part, broker) in parts.await {
             let noted = |error| survey.gaps.push(Gap::at(&broker.address, Failure::from(&error)));
             let Ok((groups, is_apache)) = part.map_err(noted) else { continue };
@@ -141,9 +143,12 @@ impl Admin {
             }
             answering.push(broker);
         }
-        let (missing, answering) = (MissingQueues::new(self, answering.len()), Arc::new(answering));
+        let missing = MissingQueues::new(self, answering.len());
+        let answering = Arc::new(answering);
         let groups = for_all(survey.groups, |(group, mut state)| {
-            let (admin, missing, answering) = (self.clone(), missing.clone(), answering.clone());
+            let admin = self.clone();
+            let missing = missing.clone();
+            let answering = answering.clone();
             async move {
                 admin.add_missing(&group, &mut state, &missing, &answering).await;
                 (group, state)
@@ -199,7 +204,8 @@ impl Admin {
             Err(error) => return Err(error),
         };
         let groups = for_all(self.progress_on(&broker.address, only).await?, |(group, stats)| {
-            let (admin, address) = (self.clone(), broker.address.clone());
+            let admin = self.clone();
+            let address = broker.address.clone();
             async move {
                 let online = admin.group_connections_at(&group, &address).await?;
                 let part = admin.completed(&address, group, stats).await?;
@@ -288,7 +294,8 @@ impl Admin {
         );
         let spans =
             none_on(ResponseCode::TopicNotExist, spans)?.unwrap_or_default().consume_time_span_set;
-        let (ends, now) = (ends?.unwrap_or_default().offset_table, TimestampMs::now());
+        let ends = ends?.unwrap_or_default().offset_table;
+        let now = TimestampMs::now();
         own.in_tps = self.or_gap(puts).flatten().map_or(0.0, |puts| puts.stats_minute.tps);
         for queue in &mut own.queues {
             let min = ends

@@ -86,7 +86,8 @@ impl Acl {
         let mut account_at_start = None;
         let acl = match saved.filter(|saved| !saved.files.is_empty()) {
             Some(saved) => {
-                let (found, base) = (found_in(home)?, checksum(&saved.files));
+                let found = found_in(home)?;
+                let base = checksum(&saved.files);
                 editing.seen = checksum(&found);
                 if editing.seen != base {
                     tracing::warn!(
@@ -108,7 +109,8 @@ impl Acl {
                 Self::open(home).inspect(|acl| editing.saved.files = acl.files())?
             }
         };
-        let (home, leading) = (home.into(), OnceLock::new());
+        let home = home.into();
+        let leading = OnceLock::new();
         let confirmed = Some(Confirmed { home, file, leading, account_at_start });
         Ok(Self { confirmed, editing: editing.into(), ..acl })
     }
@@ -147,7 +149,8 @@ impl Acl {
     /// On the leader: considers the offer of the member `from`. Blocks.
     pub(in crate::engine::broker) fn consider(&self, from: Option<u64>, offer: &Offer) {
         let Some(voters) = self.confirmed.as_ref().and_then(Confirmed::voters) else { return };
-        let (mut editing, offered) = (self.editing.lock(), checksum(&offer.files));
+        let mut editing = self.editing.lock();
+        let offered = checksum(&offer.files);
         if offer.base != checksum(&editing.saved.files) {
             return;
         }
@@ -214,7 +217,8 @@ impl Confirmed {
     pub(super) fn check(&self, editing: &mut Editing) -> Result<(), AclError> {
         let Editing { saved: Saved { files, earlier }, seen, offer, .. } = editing;
         let found = found_in(&self.home)?;
-        let (now, base) = (checksum(&found), checksum(files));
+        let now = checksum(&found);
+        let base = checksum(files);
         let is_new = std::mem::replace(seen, now) != now;
         offer.take_if(|offer| is_new && !offer.needs_majority);
         if now == base || offer.as_ref().is_some_and(|offer| !offer.needs_majority) {

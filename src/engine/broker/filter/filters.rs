@@ -117,7 +117,8 @@ impl Filters {
             }
             let expression = compile(&data.expression_type, &data.expression);
             let expression = expression.inspect_err(|error| {
-                let (group, topic) = (&data.consumer_group, &data.topic);
+                let group = &data.consumer_group;
+                let topic = &data.topic;
                 tracing::error!(%group, %topic, %error, "a kept filter does not compile");
             });
             if data.dead_time.0 == 0 {
@@ -212,7 +213,8 @@ impl Filters {
     ) -> Change {
         let bloom = self.bloom.of(group, &subscription.topic);
         if let Some(old) = old {
-            let (known, version) = (old.data.client_version, subscription.sub_version);
+            let known = old.data.client_version;
+            let version = subscription.sub_version;
             if version < known || (version == known && !old.is_dead()) {
                 return Change::None;
             }

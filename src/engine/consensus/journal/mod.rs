@@ -313,7 +313,8 @@ impl Journal {
     /// but at least one, if pieces and settings have more than `max_bytes`.
     pub fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let range = range.start.max(self.first_index())..range.end.min(self.next_index());
-        let (mut entries, mut total) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut total = 0;
         let in_memory = self.next_index() - self.newest.len() as u64;
         let mut at = range.start;
         while at < range.end {
@@ -361,7 +362,8 @@ impl Journal {
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(Change::Piece(piece)) if piece.start == self.log_end => {
-                let (len, checksum) = (piece.len, piece.checksum);
+                let len = piece.len;
+                let checksum = piece.checksum;
                 record = Record { end: piece.end(), len, checksum, kind: Kind::Piece, ..record };
             }
             EntryPayload::Normal(Change::Piece(_) | Change::Nothing) => record.kind = Kind::Nothing,
@@ -488,7 +490,8 @@ impl Journal {
         &self,
         offset: PhysicalOffset,
     ) -> io::Result<Option<(LogId, PhysicalOffset)>> {
-        let (mut low, mut high) = (self.first_index(), self.next_index());
+        let mut low = self.first_index();
+        let mut high = self.next_index();
         while low < high {
             let middle = low + (high - low) / 2;
             match self.end_after(middle)? <= offset {

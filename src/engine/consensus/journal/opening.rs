@@ -109,7 +109,8 @@ impl Journal {
 
     /// Removes the entries after `last`, which `place` lacks. That is a loss if a mark names one of them.
     pub(crate) fn keep_up_to(&mut self, last: Option<LogId>, place: &str) -> io::Result<()> {
-        let (confirmed, applied) = (self.confirmed.id(), self.applied.id());
+        let confirmed = self.confirmed.id();
+        let applied = self.applied.id();
         if confirmed.max(applied) > last
             || (confirmed > self.removed() && !self.contains(confirmed)?)
         {

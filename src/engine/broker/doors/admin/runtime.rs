@@ -157,7 +157,8 @@ fn keys_of_version_5(broker: &Broker, table: &mut Table) {
 }
 
 fn store(broker: &Broker, table: &mut Table) {
-    let (store, config) = (&broker.store, broker.config());
+    let store = &broker.store;
+    let config = broker.config();
     table.put("commitLogMinOffset", store.min_physical_offset());
     table.put("commitLogMaxOffset", store.max_physical_offset());
     table.put("dispatchBehindBytes", store.dispatch_behind_bytes());
@@ -188,7 +189,8 @@ fn store(broker: &Broker, table: &mut Table) {
         table.put("diskSpaceAmple", 1);
     }
     if let Some((total, free)) = disk_bytes(config.root()) {
-        let (total, free) = (readable_bytes(total), readable_bytes(free));
+        let total = readable_bytes(total);
+        let free = readable_bytes(free);
         table.put("commitLogDirCapacity", format!("Total : {total}, Free : {free}."));
     }
 }
@@ -203,8 +205,10 @@ fn start_on_clock(started: TimestampMs, running: Duration, now: TimestampMs) -> 
 /// Formats a duration as `[ 0 days, 0 hours, 5 minutes, 24 seconds ]`.
 fn running_for(time: Duration) -> String {
     let seconds = time.as_secs();
-    let (days, hours) = (seconds / 86_400, seconds / 3600 % 24);
-    let (minutes, seconds) = (seconds / 60 % 60, seconds % 60);
+    let days = seconds / 86_400;
+    let hours = seconds / 3600 % 24;
+    let minutes = seconds / 60 % 60;
+    let seconds = seconds % 60;
     format!("[ {days} days, {hours} hours, {minutes} minutes, {seconds} seconds ]")
 }
 
@@ -213,7 +217,8 @@ fn readable_bytes(bytes: u64) -> String {
     if bytes < 1024 {
         return format!("{bytes} B");
     }
-    let (mut value, mut unit) = (bytes as f64 / 1024.0, 0);
+    let mut value = bytes as f64 / 1024.0;
+    let mut unit = 0;
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     while value >= 1024.0 && unit + 1 < UNITS.len() {
         value /= 1024.0;

@@ -91,8 +91,9 @@ impl Groups {
         let mut modes = ReceiveModes::default();
         for (group, settings) in &self.snapshot().entries {
             for topic in &settings.pop_topics {
-                let (consumer_group, topic, mode) =
-                    (group.clone(), topic.clone(), ReceiveMode::Pop);
+                let consumer_group = group.clone();
+                let topic = topic.clone();
+                let mode = ReceiveMode::Pop;
                 let of_topic = modes.message_request_mode_map.entry(topic.clone()).or_default();
                 of_topic.insert(group.clone(), ReceiveModeBody { consumer_group, mode, topic });
             }

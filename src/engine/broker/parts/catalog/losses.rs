@@ -342,8 +342,8 @@ mod tests {
     const PLACE: GroupQueue<'static> = ("g", "T", QueueId(0));
 
     fn add(losses: &Losses, cause: LossCause, offsets: Range<i64>) -> i64 {
-        let (time, offsets) =
-            (TimestampMs(offsets.end), QueueOffset(offsets.start)..QueueOffset(offsets.end));
+        let time = TimestampMs(offsets.end);
+        let offsets = QueueOffset(offsets.start)..QueueOffset(offsets.end);
         losses.add(
             PLACE,
             &Loss { cause, offsets, messages: 0, time, acknowledged: false },
@@ -381,7 +381,8 @@ mod tests {
 
     #[test]
     fn notes_bring_a_copy_up_to_date_also_after_a_failed_append() {
-        let (master, slave) = (Losses::default(), Losses::default());
+        let master = Losses::default();
+        let slave = Losses::default();
         add(&master, LossCause::Skipped, 0..7);
         master.take_note(1).unwrap();
         slave.replace(master.to_versioned());

@@ -19,7 +19,8 @@ pub struct Starts(Mutex<HashMap<(GroupName, TopicName), Vec<QueueOffset>>>);
 impl Starts {
     /// Notes the `ends` of all queues, unless there is an earlier note.
     pub fn note(&self, group: &str, topic: &str, ends: impl Iterator<Item = QueueOffset>) {
-        let (mut starts, key) = (self.0.lock(), (group.into(), topic.into()));
+        let mut starts = self.0.lock();
+        let key = (group.into(), topic.into());
         if !starts.contains_key(&key) {
             if starts.values().map(Vec::len).sum::<usize>() > MOST_ENDS {
                 starts.clear();

@@ -60,7 +60,8 @@ pub fn plain_topic(name: impl Into<TopicName>, queues: i32, perm: i32) -> TopicC
 /// The topics that a broker with this configuration creates when it starts.
 pub fn built_in(config: &BrokerConfig) -> Vec<TopicConfig> {
     let inheritable = |enabled| PERM_INHERIT | if enabled { PERM_READ_WRITE } else { 0 };
-    let (cluster, broker) = (&config.broker_cluster_name, &config.broker_name);
+    let cluster = &config.broker_cluster_name;
+    let broker = &config.broker_name;
     let mut topics = vec![
         plain_topic(SELF_TEST_TOPIC, 1, PERM_READ_WRITE),
         plain_topic(BENCHMARK_TOPIC, BENCHMARK_QUEUES, PERM_READ_WRITE),

@@ -98,8 +98,8 @@ impl Delay {
     /// none is saved or the saved one is outside the queue.
     pub fn next_of(&self, level: i32, store: &Store) -> QueueOffset {
         let queue = queue_of(level);
-        let (min, max) =
-            (store.min_offset(SCHEDULE_TOPIC, queue), store.max_offset(SCHEDULE_TOPIC, queue));
+        let min = store.min_offset(SCHEDULE_TOPIC, queue);
+        let max = store.max_offset(SCHEDULE_TOPIC, queue);
         let mut progress = self.progress.lock();
         let Some(saved) = progress.current.offset_table.get_mut(&level) else { return min };
         if !(min..=max).contains(saved) {
