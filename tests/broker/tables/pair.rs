@@ -72,6 +72,27 @@ async fn a_master_gets_lost_and_outdated_tables_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_returned_topic_hides_no_message_that_was_sent_while_it_was_lost() {
+    let (mut master, names) = master().await;
+    master.fill().await;
+    let mut slave = slave_of(&master, &names).await;
+    slave.stop().await;
+    master.stop().await;
+    restore(&master.path("config"), &Files::new());
+    master.start().await;
+    let mut to_new_queue = send("T");
+    to_new_queue.fields.set("defaultTopicQueueNums", "4");
+    to_new_queue.fields.set("queueId", "3");
+    master.confirm(to_new_queue).await;
+    slave.start().await;
+    let written = || master.broker().topics.get("T").unwrap().write_queue_nums;
+    until("the master has its topic", || written() == 3).await;
+    assert_eq!(master.queues("T"), Some(4));
+    slave.stop().await;
+    master.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_table_passes_between_brokers_with_different_logs() {
     let (mut master, names) = master().await;
     master.fill().await;

@@ -68,6 +68,9 @@ pub(super) enum Unsaved {
 /// change. Must not use the table. Is not called when the table of another broker is adopted.
 pub type ChangeListener = Box<dyn Fn(&str) + Send + Sync>;
 
+/// Makes one entry of the own one and that of another broker.
+pub(in crate::engine::broker) type Merge<V> = fn(&V, V) -> V;
+
 impl<V: Settings> VersionedTable<V> {
     /// Loads the file. Entries of `built_in` are used if the file has none with the same name.
     pub fn open(
@@ -178,12 +181,16 @@ impl<V: Settings> VersionedTable<V> {
     }
 
     /// Stores the entries of a slave, except those that operators have changed since the start.
-    pub(in crate::engine::broker) fn restore(&self, mut theirs: Vec<(V::Name, V)>) {
+    pub(in crate::engine::broker) fn restore(
+        &self,
+        mut theirs: Vec<(V::Name, V)>,
+        merge: Merge<V>,
+    ) {
         let decided = self.decided.lock();
         theirs.retain(|(name, _)| {
             check_len(name.borrow()).is_ok() && !decided.contains::<str>(name.borrow())
         });
-        self.put_all(theirs);
+        self.put_merged(theirs, merge);
     }
 
     fn nothing(&self) -> Snapshot<V> {
@@ -192,12 +199,23 @@ impl<V: Settings> VersionedTable<V> {
 
     /// Stores those entries of another broker that differ from this table, with one write.
     pub fn put_all(&self, theirs: Vec<(V::Name, V)>) {
-        drop(self.add(Unsaved::Keep, |own| {
-            let theirs = theirs.into_iter().map(|(name, value)| (name, value.within_limits()));
-            let differs = |(name, value): &(V::Name, V)| {
-                own.get(name.borrow()).is_none_or(|own| **own != *value)
-            };
-            theirs.filter(differs).collect()
+        self.put_merged(theirs, |_, theirs| theirs);
+    }
+
+    fn put_merged(&self, theirs: Vec<(V::Name, V)>, merge: Merge<V>) {
+        drop(self.add(Unsaved::Keep, |entries| {
+            let mut changed = Vec::new();
+            for (name, theirs) in theirs {
+                let own = entries.get(name.borrow());
+                let new = match own {
+                    Some(own) => merge(own, theirs.within_limits()),
+                    None => theirs.within_limits(),
+                };
+                if own.is_none_or(|own| **own != new) {
+                    changed.push((name, new));
+                }
+            }
+            changed
         }));
     }
 

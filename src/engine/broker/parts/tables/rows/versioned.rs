@@ -68,8 +68,11 @@ impl Table for Topics {
         returned.topics = TopicConfig::to_file(&self.snapshot());
     }
 
+    /// Also restores a table that is not lost, because it can be an old copy.
     fn restore(&self, returned: &mut Returned) -> Result<(), NotApplied> {
-        restore(self.table(), mem::take(&mut returned.topics))
+        let (_, topics) = TopicConfig::from_file(mem::take(&mut returned.topics));
+        self.table().restore(topics, keep_written_queues);
+        Ok(())
     }
 
     fn watch(&self, watcher: &Watcher) {
@@ -126,7 +129,9 @@ impl Table for Groups {
     }
 
     fn restore(&self, returned: &mut Returned) -> Result<(), NotApplied> {
-        restore(self.table(), mem::take(&mut returned.groups))
+        let (_, groups) = SubscriptionGroupConfig::from_file(mem::take(&mut returned.groups));
+        self.table().restore(groups, |_, returned| returned);
+        Ok(())
     }
 
     fn watch(&self, watcher: &Watcher) {
@@ -144,11 +149,11 @@ impl Table for Groups {
     }
 }
 
-/// Also restores a table that is not lost, because it can be an old copy.
-fn restore<V: Settings>(table: &VersionedTable<V>, returned: V::File) -> Result<(), NotApplied> {
-    let (_, entries) = V::from_file(returned);
-    table.restore(entries);
-    Ok(())
+/// Since its start, the master has accepted messages for its `own` queues. It can have more than before,
+/// for example because a send has created the lost topic again. These queues must stay readable.
+fn keep_written_queues(own: &TopicConfig, returned: TopicConfig) -> TopicConfig {
+    let read_queue_nums = returned.read_queue_nums.max(own.write_queue_nums);
+    TopicConfig { read_queue_nums, ..returned }
 }
 
 fn listener(watcher: &Watcher, names: fn(&mut Changed) -> &mut BTreeSet<String>) -> ChangeListener {
