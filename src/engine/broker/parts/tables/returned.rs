@@ -11,14 +11,13 @@ use crate::engine::protocol::bodies::users::UserTable;
 
 /// The key `tables` in the report of a slave.
 #[derive(Default, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub struct Returned {
     pub(super) topics: TopicConfigTable,
     pub(super) groups: SubscriptionGroupTable,
     pub(super) users: Option<UserTable>,
     #[serde(default)]
     pub(super) losses: LossList,
-    #[serde(default)]
+    #[serde(default, rename = "lossesVersion")]
     pub(super) losses_version: Option<u64>,
 }
 
