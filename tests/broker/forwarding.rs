@@ -230,6 +230,19 @@ async fn the_last_route_is_served_without_name_servers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_has_never_had_the_route_refuses_only_message_groups() {
+    let root = tempfile::tempdir().unwrap();
+    let absent = format!("namesrvAddr=127.0.0.1:{}\n", crate::support::ports::free_port());
+    let broker = TestBroker::start(root.path(), &absent).await;
+    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    let client = Client::connect(&broker, Some("c")).await;
+    let ordered = with("ordered", |system| system.message_group = Some("k".into()));
+    assert_eq!(client.send(vec![ordered]).await, Code::ProxyTimeout);
+    assert_eq!(client.send(vec![with("plain", |_| ())]).await, Code::Ok);
+    assert_eq!(broker.stored("T", 0).len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_message_is_renewed_only_while_its_path_lives() {
     let root = tempfile::tempdir().unwrap();
     let (broker, clock) = TestBroker::start_gated(root.path(), "").await;

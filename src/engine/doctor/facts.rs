@@ -12,7 +12,7 @@ use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
 use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::policy::PoliciesOnBroker;
 use crate::engine::protocol::bodies::stats::{ConsumeStats, OffsetWrapper};
-use crate::engine::protocol::bodies::survey::AbsentBroker;
+use crate::engine::protocol::bodies::survey::{AbsentBroker, SharedName};
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, MessageQueue, TopicName};
 use crate::engine::util::clock::TimestampMs;
@@ -229,6 +229,10 @@ pub(super) struct AddedFacts {
     pub stopped: Vec<AbsentBroker>,
     /// Whether a name server knows about those two kinds.
     pub is_remembered: bool,
+    /// From all name servers, so a name can be repeated.
+    pub shared_names: Vec<SharedName>,
+    /// The masters that create no consumer group by themselves, each with the groups that it has.
+    pub closed_masters: Vec<(BrokerAt, BTreeSet<GroupName>)>,
     /// When the certificates of the name servers expire, by address.
     pub certificates: Vec<(String, TimestampMs)>,
     /// What could not be found out from servers that answer.

@@ -20,7 +20,7 @@ use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::name_rules::CHECK_MAX_TIME_TOPIC;
-use crate::engine::protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, TopicName};
+use crate::engine::protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
@@ -101,6 +101,7 @@ async fn added_facts(
     let mut added = AddedFacts {
         groups: survey.groups,
         policies: admin.policies(&masters).await,
+        closed_masters: closed_masters(admin, facts).await,
         ..AddedFacts::default()
     };
     for (address, answer) in admin.survey_name_servers().await {
@@ -111,6 +112,7 @@ async fn added_facts(
         }
         added.vanished.extend(own.vanished);
         added.stopped.extend(own.stopped);
+        added.shared_names.extend(own.shared_names);
         added.certificates.extend(own.certificate_expires.map(|time| (address, time)));
     }
     if !added.is_remembered {
@@ -134,6 +136,19 @@ async fn added_facts(
     gaps.extend(added.groups.values().filter_map(|group| group.gap.clone()));
     added.gaps = gaps_to_report(facts, gaps);
     added
+}
+
+/// See [`AddedFacts::closed_masters`].
+async fn closed_masters(admin: &Admin, facts: &Facts) -> Vec<(BrokerAt, BTreeSet<GroupName>)> {
+    let mut closed = Vec::new();
+    for (Broker { at, .. }, told) in facts.masters() {
+        if told.config.get("autoCreateSubscriptionGroup").is_some_and(|value| value == "false")
+            && let Some(table) = admin.or_gap(admin.user_groups(&at.address).await)
+        {
+            closed.push((at.clone(), table.subscription_group_table.into_keys().collect_sorted()));
+        }
+    }
+    closed
 }
 
 /// The causes of `gaps`, and the health reports that cannot be read. A server that has failed

@@ -4,7 +4,7 @@
 //! provides. Thresholds are defined next to the checks.
 
 use super::checks::{
-    absences, backlogs, brokers, damage, groups, losses, members, name_servers, policies,
+    absences, backlogs, brokers, damage, groups, losses, masters, members, name_servers, policies,
     replication, stalls, topics,
 };
 use super::facts::Facts;
@@ -31,6 +31,8 @@ type AddedCheck = fn(&Facts, &AddedFacts) -> Vec<Hit>;
 /// The checks that need [`AddedFacts`], each with the code of its rule.
 pub(super) const ADDED_CHECKS: &[(&str, AddedCheck)] = &[
     ("broker-vanished", absences::vanished),
+    ("broker-name-shared", masters::shared_names),
+    ("group-missing", masters::missing_groups),
     ("not-checked", absences::not_checked),
     ("certificate-expires", absences::certificates),
     ("group-lost", losses::lost),
@@ -115,6 +117,10 @@ pub static RULES: &[Rule] = &[
         "A broker has vanished",
         "It has crashed, or its machine or network has failed: it did not unregister. Messages that only it has are out of reach.",
         "Start the broker. If it is gone for good, run `rmq broker forget <BROKER>`"),
+    rule("broker-name-shared", added_only,
+        "Two running brokers have the same name and id",
+        "One of them was started with a copy of the other's configuration. Each registration takes the route from the other broker, whose messages are then out of reach.",
+        "Stop the second broker, and start it with another brokerName. Consumers then also get its messages if their groups exist there"),
     rule("broker-silent", brokers::silent,
         "A broker does not answer at the address it advertises",
         "The broker is down and the name server has not noticed it yet, which takes up to two minutes. Or the address cannot be reached from here: another network, the internal address of a container, or a firewall.",
@@ -267,6 +273,10 @@ pub static RULES: &[Rule] = &[
         "A purge, retention, mark or limit may have no effect",
         "The record of a purge is damaged or from a newer version, or an attribute got an invalid value in a file or on Apache.",
         "Repeat the purge, or set the value again. An unreadable record is reported until its log file expires"),
+    rule("group-missing", added_only,
+        "A broker refuses a consumer group that consumes its topics",
+        "The group was not created on this broker, and autoCreateSubscriptionGroup is off. The messages that producers send to this broker do not reach the group.",
+        "Run `rmq group create <GROUP> --broker <BROKER>` with the settings that `rmq group describe <GROUP>` shows"),
     rule("group-offline", groups::offline,
         "A consumer group has a lag and no members online",
         "Its consumers are down, or connected to another cluster.",

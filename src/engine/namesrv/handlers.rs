@@ -158,6 +158,7 @@ pub fn unregister_broker(
 /// SURVEY_NAMESRV (51126).
 pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Reply {
     let registered = server.routes.read().cluster_info().broker_addr_table.into_keys().collect();
+    let shared_names = server.routes.read().shared_names();
     let (vanished, stopped) = server.absences.at(TimestampMs::now());
     let certificate_expires = server.certificate.0.get().and_then(|tls| tls.expires());
     Reply::with_body(
@@ -165,6 +166,7 @@ pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Rep
             vanished,
             stopped,
             registered,
+            shared_names,
             certificate_expires,
             has_forgotten: server.absences.has_forgotten,
         }

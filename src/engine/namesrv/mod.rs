@@ -7,6 +7,7 @@
 
 mod absences;
 mod answers;
+mod claims;
 pub mod config;
 mod expiry;
 mod handlers;

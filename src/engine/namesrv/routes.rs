@@ -12,11 +12,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use super::claims::{Claim, shared_names};
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::route::{
     BrokerData, ClusterInfo, MASTER_ID, QueueData, TopicRouteData,
 };
+use crate::engine::protocol::bodies::survey::SharedName;
 use crate::engine::protocol::bodies::topic_config::{
     MAX_QUEUES, PERM_READ, PERM_WRITE, TopicConfig, TopicConfigTable,
 };
@@ -87,7 +89,7 @@ pub enum UnitTopics {
 
 #[derive(Clone, Debug)]
 struct Live {
-    seen: Instant,
+    claim: Claim,
     version: DataVersion,
     connection: ConnectionId,
     ha_address: String,
@@ -163,6 +165,7 @@ impl Routes {
         filter_servers: Option<&[String]>,
         now: Instant,
     ) -> Option<Master> {
+        let claim = self.renew_claim(who, now);
         let first = self.take_in(who);
         let version = topics.data_version;
         if who.id == MASTER_ID && (first || self.version_of(&who.address) != Some(version)) {
@@ -181,8 +184,9 @@ impl Routes {
                 }
             }
         }
-        let (ha_address, advertised) = (who.ha_address.clone(), who.advertised.clone());
-        let live = Live { seen: now, version, connection: who.connection, ha_address, advertised };
+        let ha_address = who.ha_address.clone();
+        let advertised = who.advertised.clone();
+        let live = Live { claim, version, connection: who.connection, ha_address, advertised };
         let before = self.live.insert(who.address.clone(), live);
         if before.is_none() {
             tracing::info!(broker = %who.broker, id = who.id, address = %who.address, "registered");
@@ -197,6 +201,30 @@ impl Routes {
         let address = self.brokers.get(&who.broker)?.master_addr()?.to_owned();
         let ha_address = self.live.get(&address)?.ha_address.clone();
         Some(Master { address, ha_address })
+    }
+
+    /// The claim of a broker that registers. Logs it if that takes the route from a running broker.
+    fn renew_claim(&self, who: &Registration, now: Instant) -> Claim {
+        let before = self.live.get(&who.address).map(|live| &live.claim);
+        let since = before
+            .filter(|claim| claim.is_for(&who.broker, who.id))
+            .map_or(now, |claim| claim.since);
+        let claim = Claim { name: who.broker.clone(), id: who.id, since, seen: now };
+        let routed = self.brokers.get(&who.broker).and_then(|data| data.broker_addrs.get(&who.id));
+        if let Some(other) = routed.filter(|routed| **routed != who.address)
+            && self.live.get(other).is_some_and(|live| live.claim.is_rival_of(&claim))
+        {
+            tracing::warn!(broker = %who.broker, id = who.id, address = %who.address, other,
+                "two running brokers have the same name and id, and take the route from each other");
+        }
+        claim
+    }
+
+    /// The names and ids that several running brokers use.
+    pub(super) fn shared_names(&self) -> Vec<SharedName> {
+        shared_names(
+            self.live.iter().map(|(address, live)| (address.as_str(), &live.claim)).collect(),
+        )
     }
 
     /// Adds or replaces queues of `topic`. Returns false, and changes nothing, if one of their brokers
@@ -285,7 +313,7 @@ impl Routes {
     /// Notes that the broker at `address` is alive.
     pub fn heard_of(&mut self, address: &str, now: Instant) {
         if let Some(live) = self.live.get_mut(address) {
-            live.seen = now;
+            live.claim.seen = now;
         }
     }
 
@@ -309,7 +337,7 @@ impl Routes {
     /// Removes all brokers that have not registered for [`BROKER_LIFETIME`]. Returns their
     /// connections, which the caller must close.
     pub fn expire(&mut self, now: Instant) -> Vec<ConnectionId> {
-        let dead = |live: &Live| now.saturating_duration_since(live.seen) > BROKER_LIFETIME;
+        let dead = |live: &Live| now.saturating_duration_since(live.claim.seen) > BROKER_LIFETIME;
         let dead = self.addresses_of(dead);
         let connection = |address: &String| self.live.get(address).map(|live| live.connection);
         let connections = dead.iter().filter_map(connection).collect();

@@ -7,6 +7,7 @@ pub(super) mod brokers;
 pub(super) mod damage;
 pub(super) mod groups;
 pub(super) mod losses;
+pub(super) mod masters;
 pub(super) mod members;
 pub(super) mod name_servers;
 pub(super) mod policies;

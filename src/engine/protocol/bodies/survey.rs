@@ -271,9 +271,19 @@ pub struct NamesrvSurvey {
     pub stopped: Vec<AbsentBroker>,
     /// The broker names of which any node is registered.
     pub registered: Vec<BrokerName>,
+    pub shared_names: Vec<SharedName>,
     pub certificate_expires: Option<TimestampMs>,
     /// Whether the list of vanished brokers was unreadable at the start.
     pub has_forgotten: bool,
+}
+
+/// A name and id with which several running brokers register.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SharedName {
+    pub name: BrokerName,
+    pub id: i64,
+    /// The broker that has registered first comes first.
+    pub addresses: Vec<String>,
 }
 
 impl<T: Serialize + serde::de::DeserializeOwned> Body for SurveyPage<T> {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinSet};
 
+use super::name_lookup::NameLookup;
 use super::name_server_list::NameServerList;
 use super::{
     NameServer, RegisterError, Registration, accepted, knows_version, timeout_of,
@@ -69,12 +70,16 @@ impl Announcer<'_> {
         // If this task is aborted, the set is dropped, which aborts all tasks in it.
         let (mut tasks, mut kept) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
         let mut changes = config.changes();
-        let mut list = NameServerList::new(&config.current());
+        let configured = || {
+            let looks_up = config.added().fetch_name_srv_addr_by_dns_lookup;
+            NameLookup::new(NameServerList::new(&config.current()), looks_up)
+        };
+        let mut list = configured();
         loop {
             let addresses = tokio::select! {
                 addresses = list.next() => addresses,
                 Ok(()) = changes.changed() => {
-                    list = NameServerList::new(&config.current());
+                    list = configured();
                     continue;
                 }
             };

@@ -56,6 +56,19 @@ impl Announcer<'_> {
             .await
     }
 
+    /// Like [`Announcer::known_route`] at any age. Also fails while this broker has name servers,
+    /// but does not know their addresses yet.
+    pub async fn certain_route(&self, topic: &str) -> Answer<TopicRouteData> {
+        let route = self.known_route(topic, None).await?;
+        let config = self.config.current();
+        let is_named = config.namesrv_addr.as_deref().is_some_and(|list| !list.trim().is_empty());
+        let has_name_servers = is_named || config.fetch_namesrv_addr_by_address_server;
+        match route {
+            None if has_name_servers && self.registration.status().is_empty() => Err(NoAnswer),
+            route => Ok(route),
+        }
+    }
+
     /// The current route of `topic`, or else the last known one, with the broker addresses that the
     /// `advertise` rules select for `client`. A client that is new during an outage gets the default addresses.
     pub async fn route_for(&self, topic: &str, client: Ends) -> Answer<TopicRouteData> {

@@ -96,12 +96,6 @@ pub const BROKER: &[Row] = &[
         "rmq has no external replication. Remove the setting, and use a slave or `rmq mirror`",
     ),
     (
-        "fetchNameSrvAddrByDnsLookup",
-        "false",
-        "rmq uses one address for each name. List all name servers in namesrvAddr, and remove \
-         the setting",
-    ),
-    (
         "forceVerifyPropCRC",
         "false",
         "rmq has checksums of its own, and Apache would take its messages for damaged. Remove \

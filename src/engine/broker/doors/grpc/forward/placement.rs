@@ -41,11 +41,13 @@ impl Placement {
         topic: &str,
         settings: Option<Arc<TopicConfig>>,
     ) -> Result<Self, Status> {
-        let (broker, entrance, is_placed) =
-            (&call.broker, call.origin.entrance, call.origin.is_placed);
+        let broker = &call.broker;
+        let entrance = call.origin.entrance;
+        let is_placed = call.origin.is_placed;
         let own = BrokerName::from(broker.config().broker_name.as_str());
-        let route = broker.announcer().known_route(topic, None).await.ok().flatten();
-        let route = route.filter(|route| {
+        let route = broker.announcer().certain_route(topic).await;
+        let is_route_unknown = route.is_err();
+        let route = route.ok().flatten().filter(|route| {
             route.order_topic_conf.is_some()
                 || route.queue_datas.iter().any(|data| data.broker_name != own)
         });
@@ -63,6 +65,14 @@ impl Placement {
             },
             _ => known.unwrap_or_default(),
         };
+        let needs_route = rule == Rule::Early || entrance != Entrance::LocalProxy;
+        if is_route_unknown && needs_route && settings.is_some() {
+            // The earlier messages of the message group can be on another broker, or in another queue.
+            let reason = format!(
+                "no name server has sent the route of {topic}, so the queue of a message group is unknown"
+            );
+            return Err(status(Code::ProxyTimeout, reason));
+        }
         let others_count = match (settings, rule) {
             (None, _) => true,
             (Some(settings), Rule::Apache) => {

@@ -1,0 +1,58 @@
+//! Finds masters that do not fit together: two with one name, and one without a consumer group of the
+//! others.
+
+use std::collections::BTreeSet;
+
+use super::{group_hit, listed};
+use crate::engine::admin::topics::tables::is_user_group;
+use crate::engine::doctor::facts::{AddedFacts, Facts};
+use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::bodies::survey::SharedName;
+use crate::engine::protocol::bodies::topic_config::PERM_READ;
+use crate::engine::protocol::names::is_group_topic;
+
+pub(in crate::engine::doctor) fn shared_names(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+    let mut reported = BTreeSet::new();
+    let mut hits = Vec::new();
+    for SharedName { name, id, addresses } in &added.shared_names {
+        if reported.insert(format!("{name}:{id}")) {
+            let found = format!("{} register with broker id {id}", addresses.join(" and "));
+            hits.push(Hit::new(Severity::Error, name, found));
+        }
+    }
+    hits
+}
+
+pub(in crate::engine::doctor) fn missing_groups(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for (broker, told) in facts.masters() {
+        let closed = added.closed_masters.iter().find(|(at, _)| *at == broker.at);
+        let Some((_, known)) = closed else { continue };
+        let serves = |topic: &str| {
+            let settings = told.topics.get(topic).filter(|_| !is_group_topic(topic));
+            settings.is_some_and(|settings| settings.perm & PERM_READ != 0)
+        };
+        for (group, state) in &added.groups {
+            if known.contains(group) || !is_user_group(group) {
+                continue;
+            }
+            // A group that is gone from all brokers can have left offsets behind.
+            let is_refused_there = |address: &str| {
+                let mut closed = added.closed_masters.iter();
+                closed.any(|(at, groups)| at.address == address && !groups.contains(group))
+            };
+            let consumed = state.topics().filter(|(at, _)| !is_refused_there(&at.address));
+            let mut topics = BTreeSet::new();
+            topics.extend(
+                consumed.map(|(_, own)| own.topic.to_string()).filter(|topic| serves(topic)),
+            );
+            if !topics.is_empty() {
+                let name = &broker.at.name;
+                let found =
+                    format!("{name} lacks the group, but has {}", listed(&Vec::from_iter(topics)));
+                hits.push(group_hit(Severity::Error, group, found).with("BROKER", name));
+            }
+        }
+    }
+    hits
+}
