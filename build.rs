@@ -1,5 +1,5 @@
 //! Sets `RMQ_BUILD`, the part of `rmq --version` in brackets: commit, date of the commit, target.
-//! Also lets an unoptimised binary start faster.
+//! Also lets an unoptimised binary start faster, and an optimised one compile in less memory.
 //!
 //! Only release builds contain the commit. All other builds would compile the package again after
 //! each commit. Without a repository, as in a package from a registry, the commit is left out.
@@ -11,13 +11,18 @@ use std::process::Command;
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     let target = env::var("TARGET").unwrap_or_default();
-    let commit = if env::var("PROFILE").as_deref() == Ok("release") { commit() } else { None };
+    let is_release = env::var("PROFILE").as_deref() == Ok("release");
+    let commit = if is_release { commit() } else { None };
     let build = commit.map_or_else(|| target.clone(), |commit| format!("{commit}, {target}"));
     println!("cargo:rustc-env=RMQ_BUILD={build}");
     // The tests start thousands of commands. At a fixed address, the loader need not relocate the
     // 350,000 pointers of an unoptimised binary at each start.
     if env::var("OPT_LEVEL").as_deref() == Ok("0") && target == "x86_64-unknown-linux-gnu" {
         println!("cargo:rustc-link-arg-bins=-no-pie");
+    }
+    // The allocator of the official compiler keeps freed memory for 10 s, and for each thread separately.
+    if is_release && env::var_os("MALLOC_CONF").is_none() {
+        println!("cargo:rustc-env=MALLOC_CONF=narenas:1,dirty_decay_ms:500");
     }
 }
 
