@@ -3,6 +3,7 @@
 
 mod gaps;
 mod groups;
+mod masters;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
 use crate::engine::protocol::bodies::policy::{Hold, Limit, OwnerKind, PoliciesOnBroker, Rate};
-use crate::engine::protocol::bodies::survey::{AbsentBroker, SharedName};
+use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::{QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
@@ -551,33 +552,6 @@ fn a_stopped_master_is_a_warning_and_a_vanished_one_an_error() {
             "{rule}"
         );
     }
-}
-
-#[test]
-fn a_shared_name_is_reported_once_with_both_addresses() {
-    let shared =
-        SharedName { name: "a".into(), id: 0, addresses: vec!["h:1".into(), "h:2".into()] };
-    let added = AddedFacts { shared_names: vec![shared.clone(), shared], ..AddedFacts::default() };
-    assert_eq!(
-        details(&healthy(), &added, "broker-name-shared"),
-        ["error a: h:1 and h:2 register with broker id 0"]
-    );
-}
-
-#[test]
-fn a_master_with_the_topic_of_a_group_needs_the_group() {
-    let facts = healthy();
-    let masters: Vec<_> = facts.masters().map(|(broker, _)| broker.at.clone()).collect();
-    let missing = |closed: &[(usize, &str)]| {
-        let closed =
-            closed.iter().map(|(at, group)| (masters[*at].clone(), [(*group).into()].into()));
-        let added = AddedFacts { closed_masters: closed.collect(), ..surveyed("", &[]) };
-        details(&facts, &added, "group-missing")
-    };
-    assert_eq!(missing(&[(0, "g"), (1, "other")]), ["error g: b lacks the group, but has T"]);
-    assert!(missing(&[(0, "g"), (1, "g")]).is_empty());
-    assert!(missing(&[(0, "g")]).is_empty(), "the second master creates the group itself");
-    assert!(missing(&[(0, "other"), (1, "other")]).is_empty(), "the group is deleted");
 }
 
 fn with_policies(rule: &str, limits: Vec<Limit>, holds: Vec<Hold>) -> String {
