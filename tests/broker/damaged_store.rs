@@ -231,6 +231,28 @@ async fn a_log_file_is_repaired_without_its_checksums_and_queue_entries() {
     }
 }
 
+/// A power cut can take checksums and pages of a queue, which then say nothing about a copy.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_queue_entry_does_not_outweigh_an_intact_copy() {
+    for (log_file, queue_file) in [(16384, 800), (32768, 1600)] {
+        let (_namesrv, master, slave, _) = pair().await;
+        master.stop().await;
+        for folder in ["commitlog", "checksums"] {
+            truncate(&master.path(folder, log_file), 0);
+        }
+        let entries = master.path("consumequeue/T/0", queue_file);
+        File::options().write(true).open(&entries).unwrap().write_all_at(&[0; 60], 100).unwrap();
+        if log_file == 16384 {
+            // The log offset in another entry.
+            flip(&entries, 247);
+        }
+        let master = master.start_again().await;
+        assert_eq!(master.missing().await, [0; 0], "file {log_file}");
+        assert_eq!(master.scrub().await["lostMessages"], "0");
+        tokio::join!(master.stop(), slave.stop());
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_file_that_ends_inside_an_entry_costs_no_message() {
     let mut node = Node::start("").await;

@@ -66,6 +66,7 @@ pub(crate) use self::log::records::has_lost_records;
 pub use self::log::scan::EndCause;
 pub(crate) use self::log::scan::resembles_lost_sector;
 pub(crate) use self::mending::Health;
+pub(crate) use self::mending::overwrite::History;
 pub(crate) use self::purges::{Purge, Purger, RETENTION_NOTES, topics_behind};
 pub use self::queues::consume_queue::queue::Queue;
 pub use self::read::query::IndexQuery;

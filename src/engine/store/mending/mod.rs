@@ -4,7 +4,7 @@
 //! too long for a reader. The store knows no network: the broker fetches the bytes of other copies.
 
 pub mod notes;
-mod overwrite;
+pub mod overwrite;
 pub mod repair;
 mod scrub;
 pub mod units;

@@ -15,10 +15,19 @@ pub struct Offer {
     pub head_differences: usize,
     /// Whether the record only marks a lost message.
     pub is_lost: bool,
-    /// Whether the queue unit of its message points to this place. `None` without such a unit.
+    /// Whether the queue unit of its message points to this place. `None` without a written unit.
     pub fits_unit: Option<bool>,
-    /// Whether the other broker has the next intact record of this log too.
-    pub has_same_history: bool,
+    pub history: History,
+}
+
+/// How the log of the other broker compares with this log after the damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum History {
+    NotCompared,
+    /// The other broker has the next intact record of this log too.
+    Shared,
+    /// This log has no intact record after the damage, and so nothing that could contradict the copy.
+    Uncontradicted,
 }
 
 impl Offer {
@@ -45,10 +54,13 @@ pub fn identify(offer: Offer) -> Identity {
         Offer { is_lost: true, .. } => Identity::Unproven,
         // This broker has written the unit from the original record.
         Offer { fits_unit: Some(true), .. } => Identity::Original,
+        // Two logs with the same later record have the same bytes before it. A unit can be damaged too.
+        Offer { history: History::Shared, .. } => Identity::Original,
+        // The unit is the only witness, and it describes another record.
         Offer { fits_unit: Some(false), .. } => Identity::Unproven,
-        // Two logs with the same later record have the same bytes before it.
-        Offer { has_same_history: true, .. } => Identity::Original,
-        Offer { has_same_history: false, .. } => Identity::Unproven,
+        // Nothing speaks against the copy, and refusing it would lose the message.
+        Offer { history: History::Uncontradicted, .. } => Identity::Original,
+        Offer { history: History::NotCompared, .. } => Identity::Unproven,
     }
 }
 
@@ -117,26 +129,34 @@ pub fn plan(ruin: Ruin) -> Overwrite {
 
 #[cfg(test)]
 mod tests {
+    use super::History::{NotCompared, Shared, Uncontradicted};
     use super::Identity::{Original, Unproven};
     use super::Overwrite::{Blank, Lost, Nothing};
     use super::{BLANK_HEAD_LEN, LONGEST_UNKNOWN, MIN_LOST_LEN, Offer, Ruin, identify, plan};
 
     const STRANGE: Offer =
-        Offer { head_differences: 2, is_lost: false, fits_unit: None, has_same_history: false };
+        Offer { head_differences: 2, is_lost: false, fits_unit: None, history: NotCompared };
 
     #[test]
     fn a_copy_needs_one_proof() {
         assert_eq!(identify(STRANGE), Unproven);
         assert_eq!(identify(Offer { head_differences: 1, ..STRANGE }), Original);
         assert_eq!(identify(Offer { fits_unit: Some(true), ..STRANGE }), Original);
-        assert_eq!(identify(Offer { has_same_history: true, ..STRANGE }), Original);
+        assert_eq!(identify(Offer { history: Shared, ..STRANGE }), Original);
+        assert_eq!(identify(Offer { history: Uncontradicted, ..STRANGE }), Original);
     }
 
     #[test]
-    fn the_history_does_not_outweigh_a_unit_or_spread_a_loss() {
-        let related = Offer { has_same_history: true, ..STRANGE };
-        assert_eq!(identify(Offer { fits_unit: Some(false), ..related }), Unproven);
-        assert_eq!(identify(Offer { is_lost: true, fits_unit: Some(true), ..related }), Unproven);
+    fn only_a_shared_record_outweighs_a_unit() {
+        let misfit = Offer { fits_unit: Some(false), ..STRANGE };
+        assert_eq!(identify(Offer { history: Shared, ..misfit }), Original);
+        assert_eq!(identify(Offer { history: Uncontradicted, ..misfit }), Unproven);
+    }
+
+    #[test]
+    fn a_loss_does_not_spread() {
+        let lost = Offer { is_lost: true, fits_unit: Some(true), history: Shared, ..STRANGE };
+        assert_eq!(identify(lost), Unproven);
     }
 
     const UNKNOWN: Ruin = Ruin {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::notes::NotesFile;
-use super::overwrite::{Identity, Offer, Overwrite, Ruin, identify, plan};
+use super::overwrite::{History, Identity, Offer, Overwrite, Ruin, identify, plan};
 use crate::engine::protocol::message::lost::{self, Place};
 use crate::engine::protocol::message::record::{
     BLANK_HEAD_LEN, MIN_RECORD_LEN, Record, blank_head,
@@ -131,7 +131,7 @@ impl Repair {
     pub fn recheck(&self, range: Range<PhysicalOffset>) -> Result<bool, StoreError> {
         let _patching = self.log.damaged.patching.lock();
         let Some(window) = self.window(range)? else { return Ok(false) };
-        self.take_intact(&window, &window.bytes, false)
+        self.take_intact(&window, &window.bytes, History::NotCompared)
     }
 
     /// Repairs the damage at `at` with `copy`, the bytes that another broker has there. Returns whether any
@@ -140,7 +140,7 @@ impl Repair {
         &self,
         at: PhysicalOffset,
         copy: &[u8],
-        has_same_history: bool,
+        history: History,
     ) -> Result<bool, StoreError> {
         let _patching = self.log.damaged.patching.lock();
         let Some(window) = self.window(at..at.plus(copy.len() as i64))? else {
@@ -148,7 +148,7 @@ impl Repair {
         };
         let skipped = window.start.since(at) as usize;
         let copy = &copy[skipped..skipped + window.bytes.len()];
-        self.take_intact(&window, copy, has_same_history)
+        self.take_intact(&window, copy, history)
     }
 
     /// The offset and the bytes of the first intact record from `from` on. A broker that has this record at
@@ -173,7 +173,7 @@ impl Repair {
         &self,
         window: &Window,
         copy: &[u8],
-        has_same_history: bool,
+        history: History,
     ) -> Result<bool, StoreError> {
         let mut records = Records::new(&self.log);
         let mut copy = copy.to_vec();
@@ -213,7 +213,7 @@ impl Repair {
                 (None, None) if offered.starts_with(&blank) => {
                     Checked { len: offered.len(), is_intact: true }
                 }
-                (None, None) => self.check_without_sum(at, offered, own, has_same_history)?,
+                (None, None) => self.check_without_sum(at, offered, own, history)?,
             };
             if is_intact {
                 match intact.last_mut() {
@@ -237,7 +237,7 @@ impl Repair {
         at: PhysicalOffset,
         offered: &[u8],
         own: &[u8],
-        has_same_history: bool,
+        history: History,
     ) -> Result<Checked, StoreError> {
         let Ok(record) = consistent_record(offered, at) else {
             return Ok(Checked { len: next_candidate(offered), is_intact: false });
@@ -248,11 +248,14 @@ impl Repair {
             head_differences: head.filter(|(theirs, ours)| theirs != ours).count(),
             is_lost: record.is_lost(),
             fits_unit: None,
-            has_same_history,
+            history,
         };
         if offer.needs_unit()
             && let Some(queue) = self.queues.find(record.topic, record.queue_id)
             && let Some(unit) = self.queues.files.unit_at(&queue, record.queue_offset)?
+            // A power cut can leave zeros between written units.
+            && unit.is_written()
+            && !unit.is_blank()
         {
             offer.fits_unit = Some(unit.physical_offset == at && unit.size as usize == len);
         }
@@ -267,7 +270,7 @@ impl Repair {
     ) -> Result<(), StoreError> {
         let _patching = self.log.damaged.patching.lock();
         let Some(mut window) = self.window(range)? else { return Ok(()) };
-        if self.take_intact(&window, &window.bytes, false)? {
+        if self.take_intact(&window, &window.bytes, History::NotCompared)? {
             return Ok(());
         }
         let range = window.start..window.at(window.bytes.len());

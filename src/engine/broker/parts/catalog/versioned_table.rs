@@ -68,7 +68,7 @@ pub(super) enum Unsaved {
 /// change. Must not use the table. Is not called when the table of another broker is adopted.
 pub type ChangeListener = Box<dyn Fn(&str) + Send + Sync>;
 
-/// Makes one entry of the own one and that of another broker.
+/// Combines the entry of this table with the entry that another broker has under the same name.
 pub(in crate::engine::broker) type Merge<V> = fn(&V, V) -> V;
 
 impl<V: Settings> VersionedTable<V> {

@@ -16,7 +16,7 @@ use crate::engine::consensus::local::Scope;
 #[derive(Clone)]
 pub struct Watcher {
     pub changes: Arc<Changes>,
-    /// Is called first when accounts or users have changed.
+    /// Is called when accounts or users have changed, before `changes` gets the change.
     pub on_new_accounts: Arc<dyn Fn() + Send + Sync>,
 }
 

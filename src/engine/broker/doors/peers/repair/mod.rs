@@ -24,7 +24,7 @@ use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, NoRequests};
 use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::store::{Store, StoreError};
+use crate::engine::store::{History, Store, StoreError};
 use crate::engine::util::generics::spawn_blocking;
 
 /// Pause between two looks for damage.
@@ -172,23 +172,23 @@ impl Copies {
         store: &Arc<Store>,
         range: &Range<PhysicalOffset>,
     ) -> Result<bool, Waits> {
-        let (start, bytes) = (range.start, Bytes::from(self.fetch(address, range).await?));
-        let patch = |has_same_history: bool| {
-            let (store, bytes) = (store.clone(), bytes.clone());
-            spawn_blocking(move || store.mender().repair.patch(start, &bytes, has_same_history))
+        let start = range.start;
+        let bytes = Bytes::from(self.fetch(address, range).await?);
+        let patch = |history: History| {
+            let store = store.clone();
+            let bytes = bytes.clone();
+            spawn_blocking(move || store.mender().repair.patch(start, &bytes, history))
         };
-        if patch(false).await?? {
+        if patch(History::NotCompared).await?? {
             return Ok(true);
         }
         let store = store.clone();
-        // If the log ends with the damage, it has nothing that the copy could contradict.
-        if let Some((at, own)) =
-            spawn_blocking(move || store.mender().repair.next_intact(start)).await??
-            && self.fetch(address, &(at..at.plus(own.len() as i64))).await? != own
-        {
+        let next = spawn_blocking(move || store.mender().repair.next_intact(start)).await??;
+        let Some((at, own)) = next else { return Ok(patch(History::Uncontradicted).await??) };
+        if self.fetch(address, &(at..at.plus(own.len() as i64))).await? != own {
             return Ok(false);
         }
-        Ok(patch(true).await??)
+        Ok(patch(History::Shared).await??)
     }
 
     /// The bytes that the broker at `address` has from the start of `range` on.
