@@ -16,7 +16,7 @@ pub(in crate::engine::doctor) fn shared_names(_: &Facts, added: &AddedFacts) -> 
     let mut hits = Vec::new();
     for SharedName { name, id, addresses } in &added.shared_names {
         if reported.insert(format!("{name}:{id}")) {
-            let found = format!("{} register with broker id {id}", addresses.join(" and "));
+            let found = format!("these addresses have broker id {id}: {}", listed(addresses));
             hits.push(Hit::new(Severity::Error, name, found));
         }
     }

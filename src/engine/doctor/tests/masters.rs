@@ -11,7 +11,7 @@ fn a_shared_name_is_reported_once_with_both_addresses() {
     let added = AddedFacts { shared_names: vec![shared.clone(), shared], ..AddedFacts::default() };
     assert_eq!(
         details(&healthy(), &added, "broker-name-shared"),
-        ["error a: h:1 and h:2 register with broker id 0"]
+        ["error a: these addresses have broker id 0: h:1, h:2"]
     );
 }
 
