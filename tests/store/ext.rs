@@ -115,6 +115,34 @@ fn a_tag_filter_looks_at_the_code_in_the_extension() {
 }
 
 #[test]
+fn an_extension_that_ends_inside_its_tags_code_rejects_no_message() {
+    const LEN_WITHOUT_BIT_MAP: usize = 20;
+    let dir = tempfile::tempdir().unwrap();
+    let root = unpack(NAME, dir.path());
+    for derived in ["consumequeue", "consumequeue_ext"] {
+        std::fs::remove_dir_all(root.join(derived)).unwrap();
+    }
+    let count_tagged = || {
+        let store = open(config(&root, true));
+        let found = read_all(&store, "Wire", 0, &|code| code == tags_hash(Some("Tag1")));
+        let has_tag = |record: &&bytes::Bytes| {
+            property_value(Record::decode(record).unwrap().properties, property::TAGS)
+                == Some("Tag1")
+        };
+        let count = found.iter().filter(has_tag).count();
+        store.close().unwrap();
+        count
+    };
+    let intact = count_tagged();
+    assert!(intact > 0);
+    let path = root.join("consumequeue_ext/Wire/0/00000000000000000000");
+    let mut bytes = std::fs::read(&path).unwrap();
+    bytes.chunks_mut(LEN_WITHOUT_BIT_MAP).take(20).for_each(|extension| extension[8..].fill(0));
+    std::fs::write(&path, bytes).unwrap();
+    assert_eq!(count_tagged(), intact);
+}
+
+#[test]
 fn rebuilt_extensions_have_the_bytes_that_java_wrote() {
     let dir = tempfile::tempdir().unwrap();
     let root = unpack(NAME, dir.path());

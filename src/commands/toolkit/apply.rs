@@ -167,7 +167,7 @@ async fn verify(
     (target, wanted, prune): (&Target, &Wanted, bool),
     rows: &[ApplyRow],
 ) -> CommandResult {
-    Answers::of(&rows).conclude("changes failed")?;
+    Answers::of(rows).conclude("changes failed")?;
     let plan = match Plan::new(admin, target, wanted, prune).await {
         // The files have changed the account that signs the requests.
         Err(error) if error.is_refused() => return Ok(()),

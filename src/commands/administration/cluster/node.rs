@@ -161,7 +161,7 @@ fn missing_members(group: &BrokerName, brokers: &[BrokerRow]) -> CommandResult<V
         return Err(ClientError::NoBroker { broker: group.clone() }.into());
     }
     // A member that refuses to answer is not missing.
-    let mut refusals = Answers { complete: 0, ..Answers::of(&brokers) };
+    let mut refusals = Answers { complete: 0, ..Answers::of(brokers) };
     refusals.gaps.retain(|gap| !gap.failure.unreachable);
     refusals.conclude("members did not return their state")?;
     if brokers.iter().any(|row| row.broker_id == MASTER_ID && row.error.is_none()) {
