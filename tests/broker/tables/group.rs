@@ -123,6 +123,17 @@ async fn a_reset_that_no_member_has_followed_survives_the_leader() {
     stop(&mut nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_leader_gives_its_offsets_to_a_follower() {
+    let mut nodes = start("").await;
+    let report = || Request::bare(RequestCode::GetAllConsumerOffset).with_body(r#"{"member":2}"#);
+    assert_eq!(nodes[0].call(report()).await.code, 0);
+    assert_eq!(nodes[1].call(report()).await.code, 14);
+    let of_operator = Request::bare(RequestCode::GetAllConsumerOffset);
+    assert_eq!(nodes[1].call(of_operator).await.code, 0);
+    stop(&mut nodes).await;
+}
+
 /// Plays a leader that has delivered nothing. Its log grows by 100 kB with each of the `copies` that
 /// followers make of its progress, so that these wait for the log.
 async fn serve_old_progress(listener: TcpListener, copies: Arc<AtomicU64>) {

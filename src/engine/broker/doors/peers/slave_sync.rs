@@ -27,7 +27,6 @@ use super::queue_ends;
 use super::queue_ends::Page;
 use super::report::Report;
 use crate::engine::broker::Broker;
-use crate::engine::broker::parts::failover::GroupPlace;
 use crate::engine::broker::parts::tables::master_copy::{CopiedProgress, Copying, MasterCopy};
 use crate::engine::broker::parts::tables::{Kind, NotApplied};
 use crate::engine::protocol::bodies::health::HealthReport;
@@ -105,9 +104,9 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let mut copied = Copied::default();
     loop {
         let registered = master.borrow_and_update().clone();
-        let leader = |group: &GroupPlace| group.master.borrow().address().map(str::to_owned);
-        let address = broker.group.get().and_then(leader).or(registered);
         let is_member = broker.config().enable_dleger_commit_log;
+        // The name servers can still name a former leader, which lacks the latest entries.
+        let address = if is_member { serving_leader(&broker) } else { registered };
         let mut pause = if is_member { GROUP_PERIOD } else { PERIOD };
         if let Some(address) = address {
             let round = tokio::select! {
@@ -130,6 +129,11 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
             _ = stop.wait_for(|stop| *stop) => return,
         }
     }
+}
+
+/// The address of the member that serves as the master in the current term.
+fn serving_leader(broker: &Broker) -> Option<String> {
+    broker.group.get()?.master.borrow().address().map(str::to_owned)
 }
 
 /// Copies all tables. Returns the first error.
