@@ -109,7 +109,11 @@ impl Members {
         let term = term_of(leader);
         let next = member(&self.followers[usize::from(to) % 2]).storage.member;
         let header = TransferLeaderHeader { transferee_id: Some(format!("n{next}")) };
-        match leader.peer.call(Request::new(RequestCode::TransferLeader, &header)).await.code {
+        let answer = leader.peer.call(Request::new(RequestCode::TransferLeader, &header)).await;
+        let remark = answer.remark.clone().unwrap_or_default();
+        // The leader would have stopped serving for the time of an election.
+        assert!(!remark.contains("has not taken over"), "{remark}");
+        match answer.code {
             0 => self.settle(leader, term).await,
             _ => Change::Refused,
         }

@@ -219,7 +219,14 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
         rpc: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>> {
-        match self.call(Request::Transfer(rpc), option.hard_ttl()).await? {
+        let mut answer = self.call(Request::Transfer(rpc.clone()), option.hard_ttl()).await;
+        if answer.is_err() {
+            // The library sends this request once, and nobody leads until an election if it is lost. A
+            // member that has just restarted can still count as unreachable from an earlier attempt.
+            self.paced.peer.disconnect().await;
+            answer = self.call(Request::Transfer(rpc), option.hard_ttl()).await;
+        }
+        match answer? {
             Response::Transfer(answer) => Ok(answer),
             _ => Err(unexpected()),
         }
