@@ -89,7 +89,8 @@ impl ExtFiles {
     pub fn get(&self, queue: &Queue, tags_code: i64) -> Option<ExtUnit> {
         let at = layout::ext_offset(tags_code)?;
         match self.read(queue, at) {
-            Ok(unit) => unit,
+            // Zeros follow the cut of a truncated file, so its last tags code can be incomplete.
+            Ok(unit) => unit.filter(|unit| unit.store_timestamp.0 != 0),
             Err(error) => {
                 tracing::debug!(%error, topic = %queue.topic(), at, "an extension is not read");
                 None

@@ -238,9 +238,7 @@ impl QueueReader<'_> {
         }
         // Like Java: if the extension is lost, the consumer filters by tags itself.
         let extension = self.files.ext.get(self.queue, unit.tags_code)?;
-        // Zeros follow the cut of a truncated file, so its last tags code can be incomplete.
-        let is_complete = extension.store_timestamp.0 != 0;
-        (is_complete && !wanted.by_extension(&extension)).then_some(extension.tags_code)
+        (!wanted.by_extension(&extension)).then_some(extension.tags_code)
     }
 
     /// Replaces the address of an extension unit in `unit` by the tags code of its message. If the
