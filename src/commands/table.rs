@@ -11,13 +11,13 @@ use super::administration::acl::{
 use super::administration::broker::{
     Broker, clean::BrokerClean, config_get::BrokerConfigGet, config_set::BrokerConfigSet,
     consume_stats::BrokerConsumeStats, damage::BrokerScrub, damage::BrokerSkipDamaged,
-    drain::BrokerDrain, list::BrokerList, producers::BrokerProducers, status::BrokerStatus,
-    write_perm::AddWrite, write_perm::WipeWrite,
+    drain::BrokerDrain, join::BrokerJoin, list::BrokerList, producers::BrokerProducers,
+    retire::BrokerRetire, status::BrokerStatus, write_perm::AddWrite, write_perm::WipeWrite,
 };
 use super::administration::clients::ClientList;
 use super::administration::cluster::{
-    health::ClusterHealth, list::ClusterList, node::NodeAdd, node::NodeRemove, node::NodeReplace,
-    node::Recover, transfer_leader::TransferLeader,
+    align::ClusterAlign, health::ClusterHealth, list::ClusterList, node::NodeAdd, node::NodeRemove,
+    node::NodeReplace, node::Recover, transfer_leader::TransferLeader,
 };
 use super::administration::context::{
     add::ContextAdd, list::ContextList, remove::ContextRemove, show::ContextShow,
@@ -120,6 +120,8 @@ const SECTIONS: &[(&str, &[Row])] = &[
         view::<BrokerProducers>            ("broker producers",         "producer, producerConnection"),
         command::<WipeWrite>               ("broker wipe-write",        "wipeWritePerm"),
         command::<AddWrite>                ("broker add-write",         "addWritePerm"),
+        command::<BrokerJoin>              ("broker join",              ""),
+        command::<BrokerRetire>            ("broker retire",            ""),
         command::<BrokerDrain>             ("broker drain",             ""),
         command::<BrokerClean>             ("broker clean",             "cleanExpiredCQ, deleteExpiredCommitLog, cleanUnusedTopic"),
         command::<BrokerScrub>             ("broker scrub",             ""),
@@ -153,6 +155,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         view::<Find>                       ("find",                     ""),
         view::<ClusterList>                ("cluster list",             "clusterList").alias("cluster-list"),
         view::<ClusterHealth>              ("cluster health",           ""),
+        command::<ClusterAlign>            ("cluster align",            ""),
         command::<TransferLeader>          ("cluster transfer-leader",  ""),
         command::<NodeAdd>                 ("cluster node add",         ""),
         command::<NodeRemove>              ("cluster node remove",      ""),

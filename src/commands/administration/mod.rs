@@ -13,5 +13,6 @@ pub mod kv;
 pub mod namesrv_config;
 pub mod offset;
 pub(crate) mod policies;
+pub(crate) mod reach;
 pub mod stats;
 pub mod topic;

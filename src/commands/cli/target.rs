@@ -28,6 +28,15 @@ impl TargetArgs {
         Self { cluster: None, broker: Some(broker.to_owned()) }
     }
 
+    /// Whether `--broker` is given.
+    pub(crate) fn is_one_broker(&self) -> bool {
+        self.broker.is_some()
+    }
+
+    pub(crate) fn cluster(&self) -> Option<&str> {
+        self.cluster.as_deref()
+    }
+
     /// Returns the selected cluster or broker. Without a selection, returns the only cluster.
     ///
     /// # Errors

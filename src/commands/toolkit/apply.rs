@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use crate::commands::administration::reach::Reach;
 use crate::commands::administration::topic::confirm_stranding;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
@@ -19,6 +20,7 @@ use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::toolkit::apply::ClusterFile;
 use crate::engine::admin::toolkit::apply::files::{FileError, Wanted};
 use crate::engine::admin::toolkit::apply::plan::{Action, Change, Difference, Plan};
+use crate::engine::admin::toolkit::masters;
 use crate::engine::admin::{Answers, rows_are_answers};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::policy::Owner;
@@ -80,40 +82,53 @@ impl Command for Apply {
         }
         let wanted = Wanted::read(&self.files)?;
         cli.with_admin(async |admin| {
-            let target =
-                TargetArgs::of_cluster(self.cluster.clone()).one(&admin.cluster_info().await?)?;
+            let cluster = TargetArgs::of_cluster(self.cluster.clone());
+            let target = cluster.one(&admin.cluster_info().await?)?;
+            let reach = Reach::begin(cli, &admin, &cluster, self.dry_run || self.check).await?;
             let plan = Plan::new(&admin, &target, &wanted, self.prune).await?;
-            plan.warnings.iter().for_each(|warning| cli.out.warn(warning));
-            if plan.changes.is_empty() {
-                cli.out.note("The cluster matches the files");
-                return if cli.out.is_table() { Ok(()) } else { cli.out.list::<ApplyRow>(&[]) };
-            }
-            let planned: Vec<ApplyRow> = plan.changes.iter().map(ApplyRow::planned).collect();
-            if self.dry_run || self.check {
-                cli.out.list(&planned)?;
-                confirm_stranding(cli, &plan.stranding, true)?;
-                if let Err(error) = self.check_queues(&plan) {
-                    cli.out.warn(&format!("{}; this needs --fewer-queues", error.headline));
-                }
-                let differences = counted(planned.len(), "difference");
-                let error = CommandError::failed(format!("the cluster has {differences}"));
-                return if self.check { Err(error) } else { Ok(()) };
-            }
-            self.check_queues(&plan)?;
-            confirm_stranding(cli, &plan.stranding, false)?;
-            confirm_deletions(cli, &plan, &wanted)?;
-            if !plan.expiring.is_empty() {
-                let names = Vec::from_iter(plan.expiring.iter().map(Owner::to_string)).join(", ");
-                cli.confirm(&format!("Let the messages of {names} expire sooner?"))?;
-            }
-            let rows = make(cli, &admin, &plan).await;
-            cli.out.list(&rows)?;
-            verify(&admin, (&target, &wanted, self.prune), &rows).await
+            let ending = self.apply(cli, &admin, &target, &wanted, &plan).await;
+            reach.end(ending, &plan.missed()).await
         })
     }
 }
 
 impl Apply {
+    async fn apply(
+        &self,
+        cli: &Cli,
+        admin: &Admin,
+        target: &Target,
+        wanted: &Wanted,
+        plan: &Plan,
+    ) -> CommandResult {
+        plan.warnings.iter().for_each(|warning| cli.out.warn(warning));
+        if plan.changes.is_empty() {
+            cli.out.note("The cluster matches the files");
+            return if cli.out.is_table() { Ok(()) } else { cli.out.list::<ApplyRow>(&[]) };
+        }
+        let planned: Vec<ApplyRow> = plan.changes.iter().map(ApplyRow::planned).collect();
+        if self.dry_run || self.check {
+            cli.out.list(&planned)?;
+            confirm_stranding(cli, &plan.stranding, true)?;
+            if let Err(error) = self.check_queues(plan) {
+                cli.out.warn(&format!("{}; this needs --fewer-queues", error.headline));
+            }
+            let differences = counted(planned.len(), "difference");
+            let error = CommandError::failed(format!("the cluster has {differences}"));
+            return if self.check { Err(error) } else { Ok(()) };
+        }
+        self.check_queues(plan)?;
+        confirm_stranding(cli, &plan.stranding, false)?;
+        confirm_deletions(cli, plan, wanted)?;
+        if !plan.expiring.is_empty() {
+            let names = Vec::from_iter(plan.expiring.iter().map(Owner::to_string)).join(", ");
+            cli.confirm(&format!("Let the messages of {names} expire sooner?"))?;
+        }
+        let rows = make(cli, admin, plan).await;
+        cli.out.list(&rows)?;
+        verify(admin, (target, wanted, self.prune), &rows).await
+    }
+
     fn check_queues(&self, plan: &Plan) -> CommandResult {
         if self.fewer_queues { Ok(()) } else { refuse_fewer_queues(plan) }
     }
@@ -159,6 +174,27 @@ async fn make(cli: &Cli, admin: &Admin, plan: &Plan) -> Vec<ApplyRow> {
         bar.set(rows.len() as u64);
     }
     rows
+}
+
+/// Shows the changes that masters get from each other, and makes them unless this is a dry run.
+pub(crate) async fn carry_out_plan(
+    cli: &Cli,
+    admin: &Admin,
+    plan: &masters::plan::Plan,
+    dry_run: bool,
+) -> CommandResult {
+    let planned = |difference| ApplyRow { difference, result: WOULD_CHANGE, failure: None };
+    let mut rows = Vec::from_iter(plan.differences().into_iter().map(planned));
+    if !dry_run {
+        for (row, failure) in rows.iter_mut().zip(plan.carry_out(admin).await) {
+            row.result = if failure.is_some() { "failed" } else { "done" };
+            row.failure = failure;
+        }
+    }
+    if !rows.is_empty() || !cli.out.is_table() {
+        cli.out.list(&rows)?;
+    }
+    Answers::of(&rows).conclude("changes failed")
 }
 
 /// Fails if a change has failed, or a server has accepted a setting without keeping it.
@@ -273,7 +309,7 @@ impl From<FileError> for CommandError {
 /// A difference, and what has happened to it.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-struct ApplyRow {
+pub(crate) struct ApplyRow {
     #[serde(flatten)]
     difference: Difference,
     /// `done`, `would change` or `failed`.

@@ -1,5 +1,6 @@
 //! Starts and stops local clusters and their nodes: up, down, ps, kill, start.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +17,17 @@ use crate::engine::node::Role;
 use crate::engine::node::host::ports;
 use crate::engine::node::host::process::ProcessId;
 use crate::engine::protocol::bodies::route::MASTER_ID;
+use crate::engine::protocol::headers::register::BrokerNameHeader;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::NoRequests;
+use crate::engine::remoting::frame::Request;
 use crate::engine::util::holder;
 
 /// How long to wait for the end of a process after SIGKILL.
 const KILL_PATIENCE: Duration = Duration::from_secs(5);
+/// Timeout of the request with which a name server forgets a broker.
+const FORGET_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Names of the nodes that were stopped, and of those among them that needed SIGKILL.
 #[derive(Default)]
@@ -72,7 +79,8 @@ impl Clusters {
         self.save(&spec)?;
         spec.issue_certificates(&plan)?;
         let mut launched = Vec::new();
-        if let Err(error) = self.start_all(&plan, &absent, &mut launched).await {
+        let dropped = dropped_brokers(&known, &plan);
+        if let Err(error) = self.start_all(&plan, &absent, &dropped, &mut launched).await {
             // The nodes that were started would otherwise block the next attempt.
             let launched = launched.iter().map(|(node, launched)| (*node, launched.process));
             let mut ignored = Stopped::default();
@@ -245,6 +253,7 @@ impl Clusters {
         &self,
         plan: &'p Plan,
         absent: &[&'p PlannedNode],
+        dropped: &BTreeSet<String>,
         launched: &mut Vec<(&'p PlannedNode, Launched)>,
     ) -> Result<(), ClusterError> {
         let client = plan.client(Arc::new(NoRequests))?;
@@ -260,6 +269,9 @@ impl Clusters {
             for node in plan.nodes.iter().filter(|node| wave_of(node) == wave) {
                 let own = launched.iter_mut().find(|(launched, _)| launched.node == node.node);
                 self.wait_ready(&client, plan, node, own.map(|(_, launched)| launched)).await?;
+            }
+            if wave == 0 {
+                forget_brokers(&client, plan, dropped).await;
             }
         }
         Ok(())
@@ -314,6 +326,28 @@ impl ClusterView {
     /// Whether every node is up.
     pub fn is_up(&self) -> bool {
         self.nodes.iter().all(|node| node.state == NodeState::Up)
+    }
+}
+
+/// Names of the brokers that the cluster `known` has, and `plan` lacks.
+fn dropped_brokers(known: &Spec, plan: &Plan) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    let earlier = Plan::new(known).into_iter().flat_map(|earlier| earlier.nodes);
+    names.extend(earlier.filter_map(|node| node.broker_name));
+    names.retain(|name| plan.nodes.iter().all(|node| node.broker_name.as_ref() != Some(name)));
+    names
+}
+
+/// Keeps the name servers from expecting the brokers called `names`.
+async fn forget_brokers(client: &Client, plan: &Plan, names: &BTreeSet<String>) {
+    for name in names {
+        let header = BrokerNameHeader { broker_name: name.as_str().into() };
+        let request = Request::new(RequestCode::ForgetBroker, &header);
+        for namesrv in plan.of_role(Role::Namesrv) {
+            if let Err(error) = client.call(&namesrv.address, &request, FORGET_PATIENCE).await {
+                tracing::warn!(%error, broker = name, "a name server still expects a removed broker");
+            }
+        }
     }
 }
 

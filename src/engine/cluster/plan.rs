@@ -279,6 +279,9 @@ fn broker_lines(spec: &Spec, seat: &Seat, port: Option<u16>, namesrv: &str) -> L
     }
     lines.set_path("storePathRootDir", &spec.dir.join("store").join(&seat.node));
     lines.set("diskSpaceEnoughBytes", &ENOUGH_BYTES.to_string());
+    if spec.topology != Topology::Folder {
+        lines.set("autoJoinCluster", "true");
+    }
     for (key, value) in seat.keys.iter().filter(|(key, _)| key != "namesrvAddr") {
         lines.set(key, value);
     }

@@ -7,6 +7,8 @@ use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::messages::waiting::{Delay, Half};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::toolkit::masters::Masters;
+use crate::engine::admin::toolkit::masters::drift::Overdue;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
 use crate::engine::protocol::bodies::health::HealthReport;
@@ -227,12 +229,17 @@ pub(super) struct AddedFacts {
     pub vanished: Vec<AbsentBroker>,
     /// Brokers that have unregistered a moment ago.
     pub stopped: Vec<AbsentBroker>,
-    /// Whether a name server knows about those two kinds.
+    /// Masters that have unregistered, however long ago.
+    pub stopped_masters: Vec<AbsentBroker>,
+    /// Whether a name server knows about those kinds.
     pub is_remembered: bool,
     /// From all name servers, so a name can be repeated.
     pub shared_names: Vec<SharedName>,
     /// The masters that create no consumer group by themselves, each with the groups that it has.
     pub closed_masters: Vec<(BrokerAt, BTreeSet<GroupName>)>,
+    /// The masters of each cluster that has several, or one that has missed a change.
+    pub clusters: Vec<Masters>,
+    pub overdue: Vec<Overdue>,
     /// When the certificates of the name servers expire, by address.
     pub certificates: Vec<(String, TimestampMs)>,
     /// What could not be found out from servers that answer.

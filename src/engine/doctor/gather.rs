@@ -13,6 +13,7 @@ use crate::engine::admin::cluster::{group_place, log_end};
 use crate::engine::admin::groups::survey::Survey;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::toolkit::masters::{Detail, Masters};
 use crate::engine::admin::{Admin, Gap, for_all};
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::doctor::facts::AddedFacts;
@@ -63,7 +64,7 @@ pub(super) async fn gather(
     let mut facts = Facts { name_servers, brokers, groups };
     add_new_routes(admin, &mut facts).await;
     // Last, so that it includes a broker that was stopped during the examination.
-    let added = added_facts(admin, &facts, survey, seen).await;
+    let added = added_facts(admin, &facts, survey, seen, examiner).await;
     Ok((facts, added))
 }
 
@@ -94,6 +95,7 @@ async fn added_facts(
     facts: &Facts,
     survey: Survey,
     seen: &[AbsentBroker],
+    examiner: Examiner<'_>,
 ) -> AddedFacts {
     let masters = Vec::from_iter(
         facts.told().map(|(broker, _)| broker.at.clone()).filter(BrokerAt::is_master),
@@ -104,6 +106,7 @@ async fn added_facts(
         closed_masters: closed_masters(admin, facts).await,
         ..AddedFacts::default()
     };
+    add_clusters(admin, facts, examiner, &mut added).await;
     for (address, answer) in admin.survey_name_servers().await {
         let Some(own) = admin.or_gap(answer).flatten() else { continue };
         added.is_remembered = true;
@@ -112,6 +115,7 @@ async fn added_facts(
         }
         added.vanished.extend(own.vanished);
         added.stopped.extend(own.stopped);
+        added.stopped_masters.extend(own.stopped_masters);
         added.shared_names.extend(own.shared_names);
         added.certificates.extend(own.certificate_expires.map(|time| (address, time)));
     }
@@ -136,6 +140,35 @@ async fn added_facts(
     gaps.extend(added.groups.values().filter_map(|group| group.gap.clone()));
     added.gaps = gaps_to_report(facts, gaps);
     added
+}
+
+/// See [`AddedFacts::clusters`].
+async fn add_clusters(
+    admin: &Admin,
+    facts: &Facts,
+    examiner: Examiner<'_>,
+    added: &mut AddedFacts,
+) {
+    let detail = match examiner {
+        Examiner::Command => Detail::WithRights,
+        // The console examines all the time, so it fetches no secrets.
+        Examiner::Console(_) => Detail::Settings,
+    };
+    let mut clusters = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for (Broker { at, .. }, _) in facts.masters() {
+        clusters.entry(&at.cluster).or_default().insert(&at.name, at.clone());
+    }
+    let notes = admin.or_gap(admin.missed_changes().await).unwrap_or_default();
+    for masters in clusters.into_values() {
+        if masters.len() == 1 && !notes.iter().any(|note| masters.contains_key(&note.broker)) {
+            continue;
+        }
+        let reading = Masters::read(admin, masters.into_values().collect(), detail).await;
+        if let Some(masters) = admin.or_gap(reading) {
+            added.overdue.extend(admin.or_gap(masters.overdue(admin).await).into_iter().flatten());
+            added.clusters.push(masters);
+        }
+    }
 }
 
 /// See [`AddedFacts::closed_masters`].

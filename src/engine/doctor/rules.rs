@@ -4,8 +4,8 @@
 //! provides. Thresholds are defined next to the checks.
 
 use super::checks::{
-    absences, backlogs, brokers, damage, groups, losses, masters, members, name_servers, policies,
-    replication, stalls, topics,
+    absences, backlogs, brokers, damage, drift, groups, losses, masters, members, name_servers,
+    policies, replication, stalls, topics,
 };
 use super::facts::Facts;
 use super::rule::{Hit, Rule};
@@ -31,6 +31,9 @@ type AddedCheck = fn(&Facts, &AddedFacts) -> Vec<Hit>;
 /// The checks that need [`AddedFacts`], each with the code of its rule.
 pub(super) const ADDED_CHECKS: &[(&str, AddedCheck)] = &[
     ("broker-vanished", absences::vanished),
+    ("broker-stopped", absences::stopped),
+    ("change-missed", drift::missed_changes),
+    ("masters-differ", drift::differences),
     ("broker-name-shared", masters::shared_names),
     ("group-missing", masters::missing_groups),
     ("not-checked", absences::not_checked),
@@ -117,6 +120,18 @@ pub static RULES: &[Rule] = &[
         "A broker has vanished",
         "It has crashed, or its machine or network has failed: it did not unregister. Messages that only it has are out of reach.",
         "Start the broker. If it is gone for good, run `rmq broker forget <BROKER>`"),
+    rule("broker-stopped", added_only,
+        "A master is stopped",
+        "It was shut down, and has neither returned nor been retired. Its messages cannot be consumed, and changes of the cluster miss it.",
+        "Start the broker. If it will not return, run `rmq broker forget <BROKER>`"),
+    rule("change-missed", added_only,
+        "A master has missed a change",
+        "It was stopped or not registered when a command changed the other masters.",
+        "`rmq cluster align` gives it the settings of the other masters"),
+    rule("masters-differ", added_only,
+        "Masters have different settings",
+        "A change was made on a part of the cluster, or a broker was added by hand. Clients are treated differently depending on the broker that they use.",
+        "If that is not intended, run `rmq cluster align`"),
     rule("broker-name-shared", added_only,
         "Two running brokers have the same name and id",
         "One of them was started with a copy of the other's configuration. Each registration takes the route from the other broker, whose messages are then out of reach.",
@@ -276,7 +291,7 @@ pub static RULES: &[Rule] = &[
     rule("group-missing", added_only,
         "A broker refuses a consumer group that consumes its topics",
         "The group was not created on this broker, and autoCreateSubscriptionGroup is off. The messages that producers send to this broker do not reach the group.",
-        "Run `rmq group create <GROUP> --broker <BROKER>` with the settings that `rmq group describe <GROUP>` shows"),
+        "`rmq cluster align` creates the group there, with its settings and offsets"),
     rule("group-offline", groups::offline,
         "A consumer group has a lag and no members online",
         "Its consumers are down, or connected to another cluster.",

@@ -1,6 +1,6 @@
 //! Remembers the brokers that have left the routes, so that a cluster without them does not look complete.
 //!
-//! Those that have vanished are saved beside the key-value configuration.
+//! Vanished brokers, stopped masters and retired names are saved beside the key-value configuration.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::namesrv::routes::Registration;
-use crate::engine::protocol::bodies::route::ClusterInfo;
+use crate::engine::protocol::bodies::route::{ClusterInfo, MASTER_ID};
 use crate::engine::protocol::bodies::survey::AbsentBroker;
+use crate::engine::protocol::names::BrokerName;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::text::versioned;
 
@@ -29,8 +30,24 @@ pub enum Leaving {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Saved {
     vanished: Vec<AbsentBroker>,
+    /// Masters that have unregistered. They miss the changes of operators until they return.
+    #[serde(default)]
+    stopped_masters: Vec<AbsentBroker>,
+    /// Names of empty brokers that are about to be removed.
+    #[serde(default)]
+    retired: Vec<BrokerName>,
+}
+
+impl Saved {
+    fn note_stopped_master(&mut self, master: AbsentBroker) {
+        let is_known = self.stopped_masters.iter().any(|known| known.name == master.name);
+        if !is_known && self.stopped_masters.len() < MOST {
+            self.stopped_masters.push(AbsentBroker { id: MASTER_ID, ..master });
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -76,6 +93,9 @@ impl Absences {
         let (mut current, mut stopped) = (self.current.lock(), self.stopped.lock());
         stopped.retain(|(_, until)| *until > now);
         for (name, data) in &before.broker_addr_table {
+            if current.retired.contains(name) {
+                continue;
+            }
             let is_there = |id| {
                 after
                     .broker_addr_table
@@ -90,6 +110,11 @@ impl Absences {
                     address: address.clone(),
                     since: now,
                 };
+                // The last member of a failover group leaves as a follower.
+                let is_last = !after.broker_addr_table.contains_key(name);
+                if how == Leaving::Stopped && (*id == MASTER_ID || is_last) {
+                    current.note_stopped_master(absent.clone());
+                }
                 if how == Leaving::Vanished && current.vanished.len() < MOST {
                     tracing::warn!(
                         broker = absent.label(),
@@ -106,7 +131,12 @@ impl Absences {
     }
 
     pub fn returned(&self, who: &Registration, now: TimestampMs) {
-        self.forget(|absent| absent.is_replaced_by(&who.broker, who.id, &who.address));
+        let mut current = self.current.lock();
+        current.vanished.retain(|absent| !absent.is_replaced_by(&who.broker, who.id, &who.address));
+        if who.id == MASTER_ID {
+            current.stopped_masters.retain(|absent| absent.name != who.broker);
+        }
+        drop(current);
         for (_, until) in
             self.stopped.lock().iter_mut().filter(|(absent, _)| absent.address == who.address)
         {
@@ -114,8 +144,38 @@ impl Absences {
         }
     }
 
-    pub fn forget(&self, is_forgotten: impl Fn(&AbsentBroker) -> bool) {
-        self.current.lock().vanished.retain(|absent| !is_forgotten(absent));
+    /// The broker at `address` has not vanished, although its connection may have ended first.
+    pub fn unregistered(&self, address: &str) {
+        let mut current = self.current.lock();
+        let stopped = Vec::from_iter(current.vanished.extract_if(.., |own| own.address == address));
+        for master in stopped.into_iter().filter(|own| own.id == MASTER_ID) {
+            current.note_stopped_master(master);
+        }
+    }
+
+    /// Forgets the broker with this [`AbsentBroker::label`].
+    pub fn forget(&self, label: &str) {
+        let mut current = self.current.lock();
+        current.vanished.retain(|absent| absent.label() != label);
+        current.stopped_masters.retain(|absent| absent.label() != label);
+    }
+
+    /// Sets whether the nodes called `name` can leave without being remembered.
+    pub fn set_retired(&self, name: &BrokerName, is_retired: bool) {
+        let retired = &mut self.current.lock().retired;
+        retired.retain(|known| known != name);
+        if is_retired {
+            retired.truncate(MOST - 1);
+            retired.insert(0, name.clone());
+        }
+    }
+
+    pub fn is_retired(&self, name: &BrokerName) -> bool {
+        self.current.lock().retired.contains(name)
+    }
+
+    pub fn stopped_masters(&self) -> Vec<AbsentBroker> {
+        self.current.lock().stopped_masters.clone()
     }
 
     /// The brokers that have vanished, and those that may be restarting.

@@ -20,6 +20,7 @@ use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
 use crate::engine::protocol::bodies::survey::NamesrvSurvey;
 use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
 use crate::engine::protocol::bodies::{Body, BodyError};
+use crate::engine::protocol::headers::own::IS_RETIRED;
 use crate::engine::protocol::headers::register::{
     AddWritePermReply, BrokerIdentityHeader, BrokerNameHeader, IS_GROUP_ADDRESS,
     QueryDataVersionReply, RegisterBrokerHeader, RegisterBrokerReply, WipeWritePermReply,
@@ -81,6 +82,9 @@ pub fn register_broker(
     server.remember(connection);
     let master = register(server, &who, request, header.compressed)?;
     server.absences.returned(&who, TimestampMs::now());
+    if server.absences.is_retired(&who.broker) && server.routes.read().is_writable(&who.broker) {
+        server.absences.set_retired(&who.broker, false);
+    }
     if request.fields().get(IS_GROUP_ADDRESS)?.is_some() {
         server.routes.write().keep_for_group(&who.address);
     }
@@ -150,8 +154,7 @@ pub fn unregister_broker(
 ) -> Result<Reply, Reply> {
     let header: BrokerIdentityHeader = request.header()?;
     server.remove(Leaving::Stopped, |routes| routes.unregister(&header.broker_addr));
-    // Its connection may have ended first.
-    server.absences.forget(|absent| absent.address == header.broker_addr);
+    server.absences.unregistered(&header.broker_addr);
     Ok(Reply::success())
 }
 
@@ -165,6 +168,7 @@ pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Rep
         NamesrvSurvey {
             vanished,
             stopped,
+            stopped_masters: server.absences.stopped_masters(),
             registered,
             shared_names,
             certificate_expires,
@@ -181,7 +185,10 @@ pub(super) fn forget_broker(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let BrokerNameHeader { broker_name } = request.header()?;
-    server.absences.forget(|absent| absent.label() == *broker_name);
+    server.absences.forget(&broker_name);
+    if request.fields().get(IS_RETIRED)?.is_some() {
+        server.absences.set_retired(&broker_name, true);
+    }
     server.absences.save().map_err(|error| {
         Reply::refuse(ResponseCode::SystemError, format!("the change is not saved: {error}"))
     })?;

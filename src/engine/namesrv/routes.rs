@@ -245,6 +245,13 @@ impl Routes {
         true
     }
 
+    /// Whether producers can send to any topic on `broker`.
+    pub(super) fn is_writable(&self, broker: &str) -> bool {
+        self.topics.values().any(|brokers| {
+            brokers.find(broker).is_ok_and(|at| brokers.0[at].perm & PERM_WRITE != 0)
+        })
+    }
+
     /// The registered addresses of `broker`, by broker id.
     pub(super) fn members_of(&self, broker: &str) -> BTreeMap<i64, String> {
         self.brokers.get(broker).map(|data| data.broker_addrs.clone()).unwrap_or_default()

@@ -7,7 +7,7 @@ use super::host::signals::StopSignals;
 use super::proxy::{Proxy, process};
 use super::run_dir::{self, Announcement, Registration};
 use super::settings::Warning;
-use super::{BrokerOptions, Role, StartError, introduction};
+use super::{BrokerOptions, Role, StartError, introduction, joining};
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::broker::{self, Broker};
@@ -33,6 +33,7 @@ impl BrokerNode {
         refuse_used_store(config.root())?;
         let broker = start_broker(config, options.config.clone()).await?;
         let proxy = process::beside(&broker).await?;
+        joining::begin(&broker);
         let config = broker.config();
         let record = run_dir::announce(Announcement {
             role: Role::Broker,

@@ -5,6 +5,7 @@ pub mod broker;
 pub mod health;
 pub mod host;
 mod introduction;
+mod joining;
 pub mod namesrv;
 pub mod offline_store;
 #[doc(hidden)]

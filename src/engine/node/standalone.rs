@@ -202,6 +202,7 @@ impl Prepared {
             broker.console.get_or_init(|| console.clone());
         }
         let proxy = process::beside(&broker).await?;
+        super::joining::begin(&broker);
         Ok((broker, Beside { expiry: name_server.expire(), proxy }))
     }
 }

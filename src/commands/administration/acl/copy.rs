@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::users::{before_and_after, summary};
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -10,6 +11,8 @@ use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::engine::admin::Admin;
 use crate::engine::admin::access::users::UserChange;
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
 use crate::engine::protocol::bodies::users::{UserRecord, UserTable};
 use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::versioned;
@@ -63,7 +66,13 @@ impl Command for AclCopy {
         // A new password of this command's own user would lock it out of the remaining changes.
         let own = cli.client_config()?.credentials.map(|own| own.access_key);
         source.users.order_by_key(|user| Some(&user.user.username) == own.as_ref());
-        cli.with_admin(async |admin| self.copy(cli, &admin, &source).await)
+        let users = source.users.iter().map(|own| ObjectKind::User.named(&own.user.username));
+        let changes = Vec::from_iter(users.map(Missed::created));
+        cli.with_admin(async |admin| {
+            let reach = Reach::begin(cli, &admin, &self.target, self.dry_run).await?;
+            let ending = self.copy(cli, &admin, &source).await;
+            reach.end(ending, &changes).await
+        })
     }
 }
 

@@ -1,6 +1,8 @@
 //! `rmq acl delete`: delete an account.
 
+use super::of_both_kinds;
 use super::{account, conclude_asked, summary, users};
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -8,6 +10,7 @@ use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::engine::admin::access::account_deletion;
 use crate::engine::admin::access::users::{Access, UserChange};
+use crate::engine::admin::toolkit::masters::missed::Missed;
 
 /// Delete an account, or a user of ACL 2.0
 ///
@@ -51,7 +54,8 @@ impl Command for AclDelete {
             }
             let question = format!("Delete account {name}?");
             let way = Way { dry_run: self.dry_run, question: Some(&question) };
-            carry_out(cli, plan, way, async {
+            let reach = Reach::begin(cli, &admin, &self.target, self.dry_run).await?;
+            let ending = carry_out(cli, plan, way, async {
                 let mut outcomes = Vec::new();
                 for access in &brokers {
                     let account = account(&access.accounts, name).map(|_| account_deletion(name));
@@ -62,7 +66,8 @@ impl Command for AclDelete {
                 }
                 Ok(outcomes)
             })
-            .await
+            .await;
+            reach.end(ending, &of_both_kinds(name).map(Missed::deleted)).await
         })
     }
 }

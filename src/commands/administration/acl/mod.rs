@@ -11,6 +11,7 @@ pub mod versions;
 pub mod white_list;
 
 use crate::commands::cli::error::CommandResult;
+use crate::engine::admin::toolkit::masters::object::{Kind, Subject};
 use crate::engine::admin::view::AclConfigRow;
 use crate::engine::admin::{Answer, Answers};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
@@ -67,6 +68,11 @@ fn summary(account: &PlainAccessConfig) -> String {
     let from = account.white_remote_address.as_deref().filter(|from| !from.is_empty());
     words.extend(from.map(|from| format!("white-list={from}")));
     words.join(" ")
+}
+
+/// A name can be that of an account or of a user.
+fn of_both_kinds(name: &str) -> [Subject; 2] {
+    [Kind::Account.named(name), Kind::User.named(name)]
 }
 
 /// Returns an error if a broker did not return its accounts.

@@ -1,6 +1,8 @@
 //! `rmq acl set`: create or change an account.
 
+use super::of_both_kinds;
 use super::{account, conclude_asked, named_right, right, summary, users};
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -9,6 +11,7 @@ use crate::commands::messages::lines::first_line_of;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::engine::admin::access::users::{Access, UserChange};
 use crate::engine::admin::access::{AccessChange, account_change};
+use crate::engine::admin::toolkit::masters::missed::Missed;
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 use crate::engine::protocol::bodies::users::{
     CUSTOM, DEFAULT, DENY, DISABLED, ENABLED, EntryInfo, NORMAL, SUPER, UserInfo, UserRecord,
@@ -94,14 +97,16 @@ impl Command for AclSet {
             let planned = brokers.iter().map(|access| self.plan(access));
             let (plan, wanted): (Vec<_>, Vec<_>) = planned.collect::<CommandResult<_>>()?;
             let way = Way { dry_run: self.dry_run, question: None };
-            carry_out(cli, plan, way, async {
+            let reach = Reach::begin(cli, &admin, &self.target, self.dry_run).await?;
+            let ending = carry_out(cli, plan, way, async {
                 let mut outcomes = Vec::new();
                 for (access, requests) in brokers.iter().zip(wanted) {
                     outcomes.push(admin.in_turn(&access.accounts.broker, requests).await);
                 }
                 Ok(outcomes)
             })
-            .await
+            .await;
+            reach.end(ending, &of_both_kinds(&self.account).map(Missed::created)).await
         })
     }
 }

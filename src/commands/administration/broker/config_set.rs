@@ -1,5 +1,6 @@
 //! `rmq broker config set`: change a setting of running brokers.
 
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -8,6 +9,7 @@ use crate::commands::cli::values::pair;
 use crate::commands::output::changes::{ChangeRow, Way, conclude_outcomes, with_outcomes};
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::{BrokerAt, Target};
+use crate::engine::admin::toolkit::masters::missed::Missed;
 use crate::engine::node::settings;
 use crate::engine::util::config_keys::SetError;
 use crate::engine::util::config_keys::apache;
@@ -38,47 +40,54 @@ impl Command for BrokerConfigSet {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
+        cli.with_admin(async |admin| {
+            let reach = Reach::begin(cli, &admin, &self.target, self.dry_run).await?;
+            let changes = [Missed::Setting(self.setting.0.clone())];
+            reach.end(self.set(cli, &admin).await, &changes).await
+        })
+    }
+}
+
+impl BrokerConfigSet {
+    async fn set(&self, cli: &Cli, admin: &Admin) -> CommandResult {
         let (key, value) = &self.setting;
         let way = Way { dry_run: self.dry_run, question: None };
-        cli.with_admin(async |admin| {
-            let masters = self.target.masters(&admin).await?;
-            let before = values(&admin, &masters, key).await?;
-            let plan: Vec<ChangeRow> = masters
-                .iter()
-                .zip(before)
-                .map(|(broker, before)| {
-                    let (name, address) = (&broker.name, broker.address.as_str());
-                    ChangeRow::planned(name, address, before, Some(value.clone()))
-                })
-                .collect();
-            // Without --dry-run, the brokers decide.
-            if self.dry_run
-                && let Err(error @ SetError::Invalid { .. }) =
-                    settings::check_broker_value(key, value)
-            {
-                return Err(CommandError::usage(error.to_string()));
-            }
-            if way.is_only_shown(&plan) {
-                return cli.out.list(&plan);
-            }
-            let mut outcomes = Vec::new();
-            for broker in &masters {
-                let target = Target::Broker(broker.address.clone());
-                outcomes.extend(admin.broker_config_set(&target, key, value).await?);
-            }
-            let mut rows = with_outcomes(&plan, &outcomes);
-            if conclude_outcomes(&outcomes).is_ok() {
-                let after = values(&admin, &masters, key).await?;
-                for (row, after) in rows.iter_mut().zip(after) {
-                    if after.as_ref() != Some(value) {
-                        row.after = after;
-                        row.result = "done, in force after a restart";
-                    }
+        let masters = self.target.masters(admin).await?;
+        let before = values(admin, &masters, key).await?;
+        let plan: Vec<ChangeRow> = masters
+            .iter()
+            .zip(before)
+            .map(|(broker, before)| {
+                let (name, address) = (&broker.name, broker.address.as_str());
+                ChangeRow::planned(name, address, before, Some(value.clone()))
+            })
+            .collect();
+        // Without --dry-run, the brokers decide.
+        if self.dry_run
+            && let Err(error @ SetError::Invalid { .. }) = settings::check_broker_value(key, value)
+        {
+            return Err(CommandError::usage(error.to_string()));
+        }
+        if way.is_only_shown(&plan) {
+            return cli.out.list(&plan);
+        }
+        let mut outcomes = Vec::new();
+        for broker in &masters {
+            let target = Target::Broker(broker.address.clone());
+            outcomes.extend(admin.broker_config_set(&target, key, value).await?);
+        }
+        let mut rows = with_outcomes(&plan, &outcomes);
+        if conclude_outcomes(&outcomes).is_ok() {
+            let after = values(admin, &masters, key).await?;
+            for (row, after) in rows.iter_mut().zip(after) {
+                if after.as_ref() != Some(value) {
+                    row.after = after;
+                    row.result = "done, in force after a restart";
                 }
             }
-            cli.out.list(&rows)?;
-            conclude_outcomes(&outcomes)
-        })
+        }
+        cli.out.list(&rows)?;
+        conclude_outcomes(&outcomes)
     }
 }
 

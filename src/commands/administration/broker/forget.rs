@@ -1,4 +1,4 @@
-//! `rmq broker forget`: remove a vanished broker from the brokers that commands expect.
+//! `rmq broker forget`: remove an absent broker from the brokers that commands expect.
 
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
@@ -6,13 +6,13 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::diagnosis::doctor::seen::SeenBrokers;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::protocol::bodies::survey::AbsentBroker;
+use crate::engine::protocol::bodies::survey::{AbsentBroker, NamesrvSurvey};
 use crate::engine::util::generics::join_all;
 
-/// Stop reporting a vanished broker that will not return
+/// Stop expecting a broker that will not return
 ///
-/// Name servers remember a broker that has left without unregistering. For a cluster of Apache, the console
-/// does that: run the command on its machine and with its name servers, or use its button.
+/// Name servers remember a broker that has vanished, and a master that has stopped without being retired.
+/// For a cluster of Apache, the console remembers vanished brokers: run the command on its machine and with its name servers, or use its button.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BrokerForget {
     /// Name of the broker; NAME:ID for a slave
@@ -41,9 +41,10 @@ impl Command for BrokerForget {
             let registered = admin.all_brokers().await?;
             let mut servers = admin.survey_name_servers().await;
             servers.retain(|(_, answer)| {
-                answer
-                    .as_ref()
-                    .map_or(true, |own| own.iter().flat_map(|own| &own.vanished).any(is_named))
+                let remembers = |own: &NamesrvSurvey| {
+                    own.vanished.iter().chain(&own.stopped_masters).any(is_named)
+                };
+                answer.as_ref().map_or(true, |own| own.iter().any(remembers))
             });
             let mut plan: Vec<_> =
                 servers.iter().map(|(address, _)| row("namesrv", address)).collect();
@@ -72,6 +73,8 @@ impl Command for BrokerForget {
                     broker_name: None,
                     error: None,
                 }));
+                let noted = admin.forget_missed(&|broker, _| **broker == *self.broker).await?;
+                outcomes.extend(noted.into_iter().filter(|outcome| !outcome.is_done()));
                 Ok(outcomes)
             })
             .await

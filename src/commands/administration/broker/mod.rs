@@ -7,12 +7,15 @@ pub mod consume_stats;
 pub(crate) mod damage;
 pub(crate) mod drain;
 pub(crate) mod forget;
+pub(crate) mod join;
 pub mod list;
 pub mod producers;
+pub(crate) mod retire;
 pub mod status;
 pub mod write_perm;
 
 pub(crate) mod entries;
+mod leaving;
 mod setting_view;
 
 use std::path::PathBuf;

@@ -1,12 +1,15 @@
 //! `rmq group create`: create or change a consumer group.
 
 use super::state;
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, UNCHANGED, Way, carry_out};
 use crate::engine::admin::servers::Target;
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::names::GroupName;
 
@@ -87,7 +90,8 @@ impl Command for GroupCreate {
                 return Err(exists(&group, row));
             }
             let way = Way { dry_run: self.dry_run, question: None };
-            carry_out(cli, plan, way, async {
+            let reach = Reach::begin(cli, &admin, &self.target, self.dry_run).await?;
+            let ending = carry_out(cli, plan, way, async {
                 let mut outcomes = Vec::new();
                 for broker in &wanted {
                     let changed = admin.group_change(broker, &group, |old| self.applied(old));
@@ -95,7 +99,8 @@ impl Command for GroupCreate {
                 }
                 Ok(outcomes)
             })
-            .await
+            .await;
+            reach.end(ending, &[Missed::created(ObjectKind::Group.named(&group))]).await
         })
     }
 }

@@ -2,14 +2,19 @@
 
 use super::describe::unknown;
 use super::state;
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::counted;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
+use crate::engine::admin::Admin;
 use crate::engine::admin::servers::Target;
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
 use crate::engine::client::error::ClientError;
+use crate::engine::protocol::names::TopicName;
 use crate::engine::protocol::names::{GroupName, dead_letter_topic};
 
 /// Delete a consumer group
@@ -69,7 +74,9 @@ impl Command for GroupDelete {
             topics.retain(|(_, owner)| *owner == group);
             let question = self.question(&plan);
             let way = Way { dry_run: self.dry_run, question: Some(&question) };
-            carry_out(cli, plan.clone(), way, async {
+            let reach = Reach::begin(cli, &admin, &self.target, self.dry_run).await?;
+            let changes = [Missed::deleted(ObjectKind::Group.named(&group))];
+            let mut ending = carry_out(cli, plan.clone(), way, async {
                 let mut outcomes = Vec::new();
                 for row in &plan {
                     let broker = Target::Broker(row.address.clone());
@@ -77,25 +84,34 @@ impl Command for GroupDelete {
                 }
                 Ok(outcomes)
             })
-            .await?;
-            if self.topics && !self.dry_run {
-                for topic in
-                    topics.into_iter().map(|(topic, _)| topic).chain([dead_letter_topic(&group)])
-                {
-                    match admin.topic_route(&topic).await {
-                        // The topic does not exist. For example, a group has no dead-letter topic
-                        // before its first dead letter.
-                        Err(ClientError::NoRoute { .. }) => continue,
-                        route => drop(route?),
-                    }
-                    let deleted = admin.topic_delete(&topic, None).await?;
-                    crate::commands::output::changes::conclude_outcomes(&deleted.brokers)?;
-                    cli.out.note(&format!("Deleted topic {topic}"));
-                }
+            .await;
+            if ending.is_ok() && self.topics && !self.dry_run {
+                let retries = topics.into_iter().map(|(topic, _)| topic);
+                ending = delete_topics(
+                    cli,
+                    &admin,
+                    retries.chain([dead_letter_topic(&group)]).collect(),
+                )
+                .await;
             }
-            Ok(())
+            reach.end(ending, &changes).await
         })
     }
+}
+
+async fn delete_topics(cli: &Cli, admin: &Admin, topics: Vec<TopicName>) -> CommandResult {
+    for topic in topics {
+        match admin.topic_route(&topic).await {
+            // The topic does not exist. For example, a group has no dead-letter topic
+            // before its first dead letter.
+            Err(ClientError::NoRoute { .. }) => continue,
+            route => drop(route?),
+        }
+        let deleted = admin.topic_delete(&topic, None).await?;
+        crate::commands::output::changes::conclude_outcomes(&deleted.brokers)?;
+        cli.out.note(&format!("Deleted topic {topic}"));
+    }
+    Ok(())
 }
 
 impl GroupDelete {

@@ -2,14 +2,17 @@
 
 use serde::Serialize;
 
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::{counted, or_dash};
 use crate::commands::output::changes::{UNCHANGED, WOULD_CHANGE};
 use crate::commands::output::view::{AnyRow, Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::groups::offset::{Goal, Place};
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::toolkit::masters::missed::Missed;
 use crate::engine::admin::{Answers, rows_are_answers};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::names::{
@@ -144,7 +147,26 @@ impl Plan<'_> {
     /// # Errors
     /// The user does not confirm, a queue failed, or members are online although `goal` cannot be
     /// told to them.
-    pub async fn carry_out(mut self, cli: &Cli, admin: &Admin) -> CommandResult {
+    pub async fn carry_out(self, cli: &Cli, admin: &Admin) -> CommandResult {
+        self.carry_out_on(cli, admin, &TargetArgs::of_cluster(None)).await
+    }
+
+    /// Like [`Plan::carry_out`], for a plan that is meant to cover the brokers of `target`.
+    pub(crate) async fn carry_out_on(
+        self,
+        cli: &Cli,
+        admin: &Admin,
+        target: &TargetArgs,
+    ) -> CommandResult {
+        let reach = Reach::begin(cli, admin, target, self.dry_run).await?;
+        let group = self.group;
+        let moved =
+            |topic: &TopicName| Missed::Offsets { group: group.clone(), topic: topic.clone() };
+        let changes = Vec::from_iter(self.topics.iter().map(moved));
+        reach.end(self.move_all(cli, admin).await, &changes).await
+    }
+
+    async fn move_all(mut self, cli: &Cli, admin: &Admin) -> CommandResult {
         let members = members(admin, self.group).await?;
         let told = members > 0 && self.goal.is_some_and(Goal::can_be_told);
         if members > 0 && !told {

@@ -6,6 +6,7 @@ use super::moves::{OffsetMove, Plan, to_goal};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::{Start, start, time};
 use crate::engine::admin::Admin;
 use crate::engine::admin::groups::offset::Goal;
@@ -108,7 +109,9 @@ impl Command for OffsetReset {
                 dry_run: self.dry_run,
                 moves,
             };
-            plan.carry_out(cli, &admin).await
+            let target =
+                self.broker.as_deref().map_or(TargetArgs::of_cluster(None), TargetArgs::of_broker);
+            plan.carry_out_on(cli, &admin, &target).await
         })
     }
 }

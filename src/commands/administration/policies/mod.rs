@@ -5,6 +5,7 @@ pub mod limit;
 use futures_util::future::join_all;
 
 use super::group::losses::known_state;
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
@@ -14,6 +15,8 @@ use crate::engine::admin::Admin;
 use crate::engine::admin::Answers;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::policies::{PolicyChanges, with_changes};
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::policy::{self, Attributes, Owner, OwnerKind};
 use crate::engine::util::text::escaping::one_line;
@@ -122,10 +125,17 @@ pub(super) fn change(
                 summary(&after),
             ));
         }
+        let kind = match owner.kind {
+            OwnerKind::Topic => ObjectKind::Topic,
+            OwnerKind::Group => ObjectKind::Group,
+            OwnerKind::Account => ObjectKind::AccountLimits,
+        };
         let way = Way { question: way.question.filter(|_| keeps_less), ..way };
-        carry_out(cli, plan, way, async {
+        let reach = Reach::begin(cli, &admin, target, way.dry_run).await?;
+        let ending = carry_out(cli, plan, way, async {
             Ok(admin.set_policies(&masters, &owner, &changes).await)
         })
-        .await
+        .await;
+        reach.end(ending, &[Missed::changed(kind.named(&owner.name))]).await
     })
 }

@@ -2,11 +2,14 @@
 
 use super::several::{self, TopicChange, WITH_SEVERAL};
 use super::state_of;
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, conclude_outcomes};
 use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::admin::toolkit::masters::missed::Missed;
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::name_rules::is_system_topic;
@@ -51,8 +54,10 @@ impl Command for TopicDelete {
                 let rows = planned(&admin.topic_route(topic).await?, cluster.as_ref())?;
                 plan.extend(TopicChange::all_of(topic, rows));
             }
+            let target = TargetArgs::of_cluster(self.cluster.clone());
+            let reach = Reach::begin(cli, &admin, &target, self.dry_run).await?;
             if self.dry_run {
-                return several::print(cli, &self.topics, plan);
+                return reach.end(several::print(cli, &self.topics, plan), &[]).await;
             }
             cli.confirm(&question(&topics, &plan))?;
             let mut done = Vec::new();
@@ -74,7 +79,8 @@ impl Command for TopicDelete {
                 outcomes.extend(deleted.name_servers);
             }
             several::print(cli, &self.topics, done)?;
-            conclude_outcomes(&outcomes)
+            let changes = Vec::from_iter(topics.iter().flat_map(Missed::topic_deleted));
+            reach.end(conclude_outcomes(&outcomes), &changes).await
         })
     }
 }

@@ -1,6 +1,7 @@
 //! `rmq topic purge`: put messages of a topic out of reach.
 
 use crate::commands::administration::policies::{masters, only_on_rmq};
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -10,6 +11,7 @@ use crate::commands::output::changes::{ChangeRow, conclude_outcomes};
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
+use crate::engine::admin::toolkit::masters::missed::{Missed, Purge};
 use crate::engine::client::error::none_on;
 use crate::engine::protocol::bodies::policy::space::{PurgeEffect, Unread};
 use crate::engine::protocol::headers::own::PurgeHeader;
@@ -53,7 +55,11 @@ impl Command for TopicPurge {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        cli.inquire_and_change(self.dry_run, async |admin| self.purge(cli, &admin).await)
+        cli.inquire_and_change(self.dry_run, async |admin| {
+            let reach = Reach::begin(cli, &admin, &self.target, self.dry_run).await?;
+            let ending = self.purge(cli, &admin).await;
+            reach.end(ending, &[Missed::Purge(Purge::of(&self.header()?))]).await
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! `rmq topic update`: change the number of queues or the permission of a topic.
 
 use super::{confirm_stranding, parse_perm, spec_of};
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -8,6 +9,8 @@ use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::{BrokerAt, Target};
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
 use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::protocol::bodies::route::TopicRouteData;
@@ -105,7 +108,8 @@ pub async fn update(
         let (before, after) = (Some(state(before)), Some(state(after)));
         ChangeRow::planned(&master.name, master.address.as_str(), before, after)
     });
-    carry_out(cli, plan.collect(), Way { dry_run, question: None }, async {
+    let reach = Reach::begin(cli, admin, target, dry_run).await?;
+    let ending = carry_out(cli, plan.collect(), Way { dry_run, question: None }, async {
         let mut outcomes = Vec::new();
         for (master, _, after) in &changed {
             let target = Target::Broker(master.address.clone());
@@ -113,7 +117,8 @@ pub async fn update(
         }
         Ok(outcomes)
     })
-    .await
+    .await;
+    reach.end(ending, &[Missed::changed(ObjectKind::Topic.named(topic))]).await
 }
 
 fn before(route: &TopicRouteData, topic: &TopicName, master: &BrokerAt) -> Option<TopicSpec> {

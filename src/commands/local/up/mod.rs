@@ -234,8 +234,9 @@ impl Command for Up {
         }
         cli.out.note(&report::summary(&view));
         if !new_masters.is_empty() && setup.is_none() {
-            let command = format!("rmq topic create TOPIC --context {}", plan.name);
-            cli.out.note(&format!("To extend an existing topic to the new master: `{command}`"));
+            let command =
+                format!("rmq broker join {} --topic TOPIC --context {}", new_masters[0], plan.name);
+            cli.out.note(&format!("Ordered and placed topics spread only on request: `{command}`"));
         }
         if let Some(access) = access.filter(|_| self.secure) {
             cli.out.note(&report::java_lines(&access));

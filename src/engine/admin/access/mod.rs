@@ -46,6 +46,15 @@ pub(crate) fn account_deletion(access_key: &str) -> Request {
     Request::new(RequestCode::DeleteAclConfig, &header)
 }
 
+/// The request that replaces a white list. `addresses` are separated by commas.
+pub(crate) fn white_list_change(addresses: &str, file: Option<&str>) -> Request {
+    let header = UpdateGlobalWhiteAddrsHeader {
+        global_white_addrs: addresses.to_owned(),
+        acl_file_full_path: file.map(str::to_owned),
+    };
+    Request::new(RequestCode::UpdateGlobalWhiteAddrsConfig, &header)
+}
+
 impl Admin {
     /// Returns whether a broker accepts the signature of this client.
     ///
@@ -94,11 +103,7 @@ impl Admin {
         addresses: &str,
         file: Option<&str>,
     ) -> Result<Vec<Outcome>> {
-        let header = UpdateGlobalWhiteAddrsHeader {
-            global_white_addrs: addresses.to_owned(),
-            acl_file_full_path: file.map(str::to_owned),
-        };
-        let request = Request::new(RequestCode::UpdateGlobalWhiteAddrsConfig, &header);
+        let request = white_list_change(addresses, file);
         Ok(self.on_each(&self.brokers_of(target).await?, request).await)
     }
 

@@ -34,9 +34,7 @@ impl Gap {
 
     /// A gap that no error of a server explains.
     pub(crate) fn because(cause: &dyn Display) -> Self {
-        let failure =
-            Failure { message: cause.to_string(), code: None, unreachable: false, refused: false };
-        Self { subject: None, failure }
+        Self { subject: None, failure: Failure::because(cause) }
     }
 }
 

@@ -9,7 +9,9 @@ use crate::engine::client::error::{ClientError, Result, none_on, unreadable_body
 use crate::engine::client::session::config::ClientConfig;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::survey::{AbsentBroker, NamesrvSurvey, SurveyPage};
+use crate::engine::protocol::headers::own::IS_RETIRED;
 use crate::engine::protocol::headers::register::BrokerNameHeader;
+use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
@@ -97,6 +99,19 @@ impl Admin {
         let error =
             self.session.ask(address, None, &request).await.err().as_ref().map(Failure::from);
         Outcome { address: address.to_owned(), broker_name: None, error }
+    }
+
+    /// Tells the name servers that the drained broker `name` can stop without being missed.
+    pub(crate) async fn mark_retired(&self, name: &BrokerName) -> Result<Vec<Outcome>> {
+        let header = BrokerNameHeader { broker_name: name.clone() };
+        let mut request = Request::new(RequestCode::ForgetBroker, &header);
+        request.fields.set(IS_RETIRED, true.to_string());
+        let mut outcomes = self.on_each_namesrv(request).await;
+        // Name servers of Apache miss no broker.
+        let unknown = Some(ResponseCode::RequestCodeNotSupported.code());
+        outcomes.retain(|outcome| outcome.error.as_ref().is_none_or(|own| own.code != unknown));
+        outcomes.extend(self.forget_missed(&|broker, _| broker == name).await?);
+        Ok(outcomes)
     }
 
     /// All parts of the survey that `request` begins. `None` if the broker has no surveys.

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::request::responses::ResponseCode;
 
 /// Error of one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
@@ -18,6 +19,19 @@ pub struct Failure {
     pub unreachable: bool,
     /// Whether the server rejected the request because of a missing permission.
     pub refused: bool,
+}
+
+impl Failure {
+    /// A failure that no error of a server explains.
+    pub(crate) fn because(cause: impl std::fmt::Display) -> Self {
+        Self { message: cause.to_string(), code: None, unreachable: false, refused: false }
+    }
+
+    /// Whether a restart, a failover or less load can end it.
+    pub(crate) fn is_temporary(&self) -> bool {
+        let busy = [ResponseCode::SystemBusy, ResponseCode::ServiceNotAvailable];
+        self.unreachable || busy.iter().any(|code| self.code == Some(code.code()))
+    }
 }
 
 impl From<&ClientError> for Failure {

@@ -27,6 +27,18 @@ pub(crate) fn with_changes(mut policies: Attributes, changes: &PolicyChanges) ->
     policies
 }
 
+pub(crate) fn policy_change(owner: &Owner, changes: &PolicyChanges) -> Request {
+    let texts = changes.iter().map(|(name, value)| {
+        value.as_ref().map_or_else(|| format!("-{name}"), |value| format!("+{name}={value}"))
+    });
+    let header = SetPolicyHeader {
+        kind: owner.kind.name().to_owned(),
+        name: owner.name.clone(),
+        changes: Vec::from_iter(texts).join(","),
+    };
+    Request::new(RequestCode::SetPolicy, &header)
+}
+
 impl Admin {
     /// `None` for a broker that has no policies, such as Apache's.
     pub(crate) async fn policies_on(
@@ -54,15 +66,7 @@ impl Admin {
         owner: &Owner,
         changes: &PolicyChanges,
     ) -> Vec<Outcome> {
-        let texts = changes.iter().map(|(name, value)| {
-            value.as_ref().map_or_else(|| format!("-{name}"), |value| format!("+{name}={value}"))
-        });
-        let header = SetPolicyHeader {
-            kind: owner.kind.name().to_owned(),
-            name: owner.name.clone(),
-            changes: Vec::from_iter(texts).join(","),
-        };
-        self.on_each(masters, Request::new(RequestCode::SetPolicy, &header)).await
+        self.on_each(masters, policy_change(owner, changes)).await
     }
 
     /// `None` for a broker that does not tell it, such as Apache's.

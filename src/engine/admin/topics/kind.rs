@@ -23,7 +23,7 @@ impl TopicKind {
     }
 
     /// The kind of `topic`, if it is known whether a broker reserves the name.
-    pub(super) fn given(topic: &str, is_reserved: bool) -> Self {
+    pub(crate) fn given(topic: &str, is_reserved: bool) -> Self {
         if topic.starts_with(RETRY_TOPIC_PREFIX) {
             Self::Retry
         } else if topic.starts_with(DEAD_LETTER_TOPIC_PREFIX) {

@@ -9,11 +9,12 @@ use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGro
 use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
 use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
+use crate::engine::protocol::names::TopicName;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
 /// Maximum time to wait for a whole table (`ExportMetadataCommand`).
-const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 /// Groups that clients create for their own purposes (`DefaultMQAdminExtImpl`), besides
 /// [`BUILT_IN_GROUPS`].
 const GROUPS_OF_CLIENTS: [&str; 6] = [
@@ -31,17 +32,22 @@ impl Admin {
     pub async fn user_topics(&self, address: &str, with_retries: bool) -> Result<TopicConfigTable> {
         let request = Request::bare(RequestCode::GetAllTopicConfig);
         let mut table: TopicConfigTable = self.body_of(address, None, &request, PATIENCE).await?;
-        let request = Request::bare(RequestCode::GetSystemTopicListFromBroker);
-        let system: TopicList = self.body_of(address, None, &request, PATIENCE).await?;
-
+        let system = self.system_topics(address).await?;
         table.topic_config_table.retain(|topic, _| {
-            match TopicKind::given(topic, system.topic_list.contains(topic)) {
+            match TopicKind::given(topic, system.contains(topic)) {
                 TopicKind::User => true,
                 TopicKind::System => false,
                 TopicKind::Retry | TopicKind::DeadLetter => with_retries,
             }
         });
         Ok(table)
+    }
+
+    /// Returns the topics that the broker at `address` reserves (request code 305).
+    pub(crate) async fn system_topics(&self, address: &str) -> Result<Vec<TopicName>> {
+        let request = Request::bare(RequestCode::GetSystemTopicListFromBroker);
+        let system: TopicList = self.body_of(address, None, &request, PATIENCE).await?;
+        Ok(system.topic_list)
     }
 
     /// Returns the consumer groups of the broker at `address` (request code 201) without those of

@@ -21,6 +21,7 @@ config_keys! {
     "diskSpaceEnoughBytes" disk_space_enough_bytes: u64 = 0, Bytes, Start, "Free space with which a disk does not count as full, unless one of the three disk ratios is lowered; 0 for none (rmq only).";
     "optionalGrpcPort" optional_grpc_port: u16 = 0, Port, Start, "A further port for gRPC clients, which the broker opens if it is free; 0 for none (rmq only).";
     "fetchNameSrvAddrByDnsLookup" fetch_name_srv_addr_by_dns_lookup: bool = false, None, Start, "Register at every address of each name in namesrvAddr. With TLS, the certificates must have these addresses (a key of Apache 5).";
+    "autoJoinCluster" auto_join_cluster: bool = false, None, Start, "A broker with a new store gets the topics, groups and rights of the other masters before it takes messages (rmq only).";
     "strictAuthorization" strict_authorization: bool = false, None, Start, "With access control, lists of all topics, groups, offsets and settings need a right (rmq only).";
     "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers and consoles whose word about the address of a client counts, separated by `;` (rmq only).";
     "grpcClientConsumerMinLongPollingTimeoutMillis" grpc_client_consumer_min_long_polling_timeout_millis: u64 = 5000, Milliseconds, Live, "Shortest wait of a gRPC consumer (a key of Apache 5).";

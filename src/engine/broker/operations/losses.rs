@@ -9,6 +9,7 @@ use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::lifecycle::loss_notes;
 use crate::engine::broker::operations::policies::keeping::{kept_topics, readers_of};
 use crate::engine::broker::operations::progress::{is_of_users, oldest_unfinished};
+use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::broker::parts::pop::cursor::Cursor;
 use crate::engine::protocol::bodies::policy::retention_of;
@@ -30,7 +31,8 @@ impl Broker {
     }
 }
 
-/// A filter that rejects purged copies, and counts them and the damaged messages which a read passes.
+/// A filter that rejects purged copies, and counts them and the damaged messages which a read passes. It
+/// also rejects the hidden messages of deleted topics.
 pub struct CountingFilter<'b> {
     bookkeeper: Bookkeeper<'b>,
     place: GroupQueue<'b>,
@@ -48,7 +50,7 @@ impl CountingFilter<'_> {
             let offsets = copy.queue_offset..copy.queue_offset.plus(1);
             self.bookkeeper.count(self.place, LossCause::Purged, offsets);
         }
-        is_purged
+        is_purged || (hides_messages(copy.topic) && is_withdrawn(&self.bookkeeper.0.store, &copy))
     }
 }
 

@@ -10,6 +10,7 @@ pub mod pop;
 pub mod presence;
 pub mod progress;
 pub mod read_checks;
+pub mod release;
 pub mod rescue;
 pub mod retry;
 pub mod send;

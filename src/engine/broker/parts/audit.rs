@@ -58,6 +58,8 @@ pub fn is_change(code: RequestCode) -> bool {
             | R::UnblockQueue
             | R::PurgeTopic
             | R::SetPolicy
+            | R::AddTopics
+            | R::ReleaseMessages
             | R::UpdateBrokerConfig
             | R::CleanExpiredConsumeQueue
             | R::CleanUnusedTopic

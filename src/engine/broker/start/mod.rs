@@ -7,6 +7,7 @@
 //! broker has accepted is saved.
 
 mod housekeeping;
+mod joining;
 
 pub use super::released::start::*;
 
@@ -325,6 +326,7 @@ impl Broker {
             false => self.store.max_physical_offset().0 > 0,
         };
         self.tables().check(was_used);
+        self.begin_join(was_used);
         if !config.is_slave() {
             lifecycle::become_master(self);
         }
@@ -417,6 +419,7 @@ impl Broker {
             tasks.spawn(boxed(acl::run(acl.clone(), stop.subscribe())));
         }
         tasks.spawn(boxed(repair::run(self.clone())));
+        tasks.spawn(boxed(joining::limit_wait(self.clone())));
         tasks.spawn(boxed(delay::keep_saved(self.clone())));
         tasks.spawn(boxed(Announcer::run(self.clone(), Self::announcer)));
         let mut finishing = JoinSet::new();

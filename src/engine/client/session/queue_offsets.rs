@@ -140,7 +140,11 @@ fn queue_header(queue: &MessageQueue) -> TopicQueueHeader {
     TopicQueueHeader { topic: queue.topic.clone(), queue_id: queue.queue_id }
 }
 
-fn offset_update(group: &GroupName, queue: &MessageQueue, offset: QueueOffset) -> Request {
+pub(crate) fn offset_update(
+    group: &GroupName,
+    queue: &MessageQueue,
+    offset: QueueOffset,
+) -> Request {
     let header = UpdateConsumerOffsetHeader {
         consumer_group: group.clone(),
         topic: queue.topic.clone(),

@@ -51,6 +51,22 @@ pub(in crate::engine::doctor) fn vanished(facts: &Facts, added: &AddedFacts) -> 
     hits.collect()
 }
 
+/// Masters that have been stopped for longer than a restart takes.
+pub(in crate::engine::doctor) fn stopped(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
+    let mut hits: Vec<Hit> = Vec::new();
+    for AbsentBroker { name, address, since, .. } in &added.stopped_masters {
+        let is_known = facts.brokers.iter().any(|broker| broker.at.name == *name)
+            || added.stopped.iter().any(|restarting| restarting.name == *name)
+            || hits.iter().any(|hit| hit.place == **name);
+        if !is_known {
+            let ago = span(TimestampMs::now().since(*since).max(0));
+            let found = format!("last seen at {address}, {ago} ago");
+            hits.push(Hit::new(Severity::Note, name, found).with("BROKER", name));
+        }
+    }
+    hits
+}
+
 pub(in crate::engine::doctor) fn not_checked(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
     added
         .gaps

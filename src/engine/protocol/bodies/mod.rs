@@ -11,6 +11,7 @@ pub mod consume_queue;
 pub mod data_version;
 pub(crate) mod five;
 pub mod groups;
+pub(crate) mod growing;
 pub(crate) mod health;
 pub mod json;
 pub mod lists;

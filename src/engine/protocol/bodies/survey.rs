@@ -220,6 +220,9 @@ pub struct TopicOnBroker {
     pub queues: usize,
     pub messages: i64,
     pub in_tps: f64,
+    /// Whether a consumer has locked a queue, to consume it in order.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_locked: bool,
 }
 
 /// What has become of a message in a group.
@@ -269,6 +272,8 @@ pub struct NamesrvSurvey {
     pub vanished: Vec<AbsentBroker>,
     /// Brokers that have unregistered a moment ago, as they do for a restart.
     pub stopped: Vec<AbsentBroker>,
+    /// Masters that have unregistered, and have neither returned nor been retired.
+    pub stopped_masters: Vec<AbsentBroker>,
     /// The broker names of which any node is registered.
     pub registered: Vec<BrokerName>,
     pub shared_names: Vec<SharedName>,

@@ -12,6 +12,9 @@ pub const IS_PROGRESS: &str = "isProgress";
 /// whether further ones match.
 pub const HAS_MORE: &str = "hasMore";
 
+/// With this field, FORGET_BROKER (51127) also applies to the next stop of a master that is read-only.
+pub const IS_RETIRED: &str = "isRetired";
+
 header! {
     /// The surveys that have pages (51121, 51128, 51132, 51133).
     SurveyHeader {

@@ -181,6 +181,9 @@ macro_rules! and_added {
             51131 SetPolicy "SET_POLICY" admin namesrv [-] broker [admin::policies::set] client [-];
             51132 SurveyPolicies "SURVEY_POLICIES" query namesrv [-] broker [admin::policies::survey] client [-];
             51133 SurveySpace "SURVEY_SPACE" query namesrv [-] broker [admin::policies::space::survey] client [-];
+            51134 AddTopics "ADD_TOPICS" admin namesrv [-] broker [admin::topics::add_with_readers] client [-];
+            51135 SurveyReader "SURVEY_READER" query namesrv [-] broker [admin::retiring::reader] client [-];
+            51136 ReleaseMessages "RELEASE_MESSAGES" admin namesrv [-] broker [admin::retiring::release] client [-];
         }
     };
 }

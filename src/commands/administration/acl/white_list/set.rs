@@ -2,12 +2,15 @@
 
 use super::addresses;
 use crate::commands::administration::acl::conclude_asked;
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, Way, carry_out};
 use crate::engine::admin::servers::Target;
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::object::Subject;
 
 /// Replace the addresses that bypass access control
 ///
@@ -55,7 +58,8 @@ impl Command for WhiteListSet {
             let question = format!("Allow all requests from {wanted} without an account?");
             let way = Way { dry_run: self.dry_run, question: Some(&question) };
             let addresses: Vec<String> = plan.iter().map(|row| row.address.clone()).collect();
-            carry_out(cli, plan, way, async {
+            let reach = Reach::begin(cli, &admin, &self.target, self.dry_run).await?;
+            let ending = carry_out(cli, plan, way, async {
                 let mut outcomes = Vec::new();
                 for address in addresses {
                     let (broker, file) = (Target::Broker(address), self.file.as_deref());
@@ -63,7 +67,8 @@ impl Command for WhiteListSet {
                 }
                 Ok(outcomes)
             })
-            .await
+            .await;
+            reach.end(ending, &[Missed::changed(Subject::white_list())]).await
         })
     }
 }

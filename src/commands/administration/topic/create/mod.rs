@@ -8,6 +8,7 @@ use super::retention::ON_APACHE;
 use super::several::{self, TopicChange, WITH_SEVERAL};
 use super::{confirm_stranding, parse_perm, state, state_of, with_type};
 use crate::commands::administration::policies::only_on_rmq;
+use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -15,6 +16,8 @@ use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::changes::{ChangeRow, UNCHANGED, conclude_outcomes, with_outcomes};
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::{BrokerAt, Target, brokers_in};
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
 use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::client::error::ClientError;
@@ -91,9 +94,13 @@ impl Command for TopicCreate {
             let target = self.target.one(&info)?;
             refuse_slave(&info, &target)?;
             let masters = masters(&info, &target);
+            let reach = Reach::begin(cli, &admin, &self.target, self.dry_run).await?;
+            let creation = |topic: &TopicName| Missed::created(ObjectKind::Topic.named(topic));
             if let Some(source) = &self.like {
-                return like::create(cli, &admin, &self.topics, source, &masters, self.dry_run)
-                    .await;
+                let topics = several::expand(&admin, &self.topics).await?;
+                let ending =
+                    like::create(cli, &admin, &self.topics, source, &masters, self.dry_run).await;
+                return reach.end(ending, &Vec::from_iter(topics.iter().map(creation))).await;
             }
             let mut stranding = Stranding::default();
             let mut plans = Vec::new();
@@ -104,7 +111,8 @@ impl Command for TopicCreate {
             if !self.dry_run && plans.iter().any(|plan| plan.expires_sooner) {
                 cli.confirm("Let the messages of existing topics expire sooner?")?;
             }
-            self.carry_out(cli, &admin, &target, plans).await
+            let changes = Vec::from_iter(plans.iter().map(|plan| creation(&plan.spec.topic)));
+            reach.end(self.carry_out(cli, &admin, &target, plans).await, &changes).await
         })
     }
 }

@@ -161,7 +161,7 @@ impl Topic {
     }
 
     /// The request that turns `old` into this topic. It keeps the settings that a file cannot have.
-    pub(super) fn spec(&self, name: &str, old: Option<&TopicConfig>) -> TopicSpec {
+    pub(crate) fn spec(&self, name: &str, old: Option<&TopicConfig>) -> TopicSpec {
         let before = old.map(|old| Self::of(old).all_attributes()).unwrap_or_default();
         let changes = attribute_changes(&before, &self.all_attributes());
         let change = |(name, value): (String, String)| match name.starts_with('+') {
@@ -333,7 +333,7 @@ impl Group {
     }
 
     /// The request that turns `old` into this group. It keeps the settings that a file cannot have.
-    pub(super) fn config(
+    pub(crate) fn config(
         &self,
         name: &str,
         old: Option<&SubscriptionGroupConfig>,

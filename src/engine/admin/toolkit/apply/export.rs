@@ -22,7 +22,7 @@ use crate::engine::util::generics::CollectSorted;
 use crate::engine::util::properties;
 
 /// Returns the accounts of a broker by name, and its white list.
-pub(super) async fn accounts_at(
+pub(crate) async fn accounts_at(
     admin: &Admin,
     address: &str,
 ) -> Result<(BTreeMap<String, PlainAccessConfig>, Vec<String>)> {
@@ -174,7 +174,7 @@ fn add<T: PartialEq>(
 }
 
 /// The keys and values with which `value` is written.
-pub(super) fn keys(value: &dyn erased_serde::Serialize) -> Map<String, Value> {
+pub(crate) fn keys(value: &dyn erased_serde::Serialize) -> Map<String, Value> {
     if let Ok(Value::Object(keys)) = serde_json::to_value(value) { keys } else { Map::new() }
 }
 

@@ -17,10 +17,12 @@ use crate::engine::util::generics::CollectSorted;
 /// Limits by the names of their rates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(super) struct Limits(BTreeMap<String, String>);
+pub(crate) struct Limits(BTreeMap<String, String>);
 
 impl Limits {
-    pub(super) fn take_from(attributes: &mut Attributes) -> Self {
+    pub(crate) const NONE: Self = Self(BTreeMap::new());
+
+    pub(crate) fn take_from(attributes: &mut Attributes) -> Self {
         let taken = Rate::ALL.into_iter().filter_map(|rate| {
             Some((rate.name().to_owned(), attributes.remove(rate.attribute())?))
         });
@@ -44,7 +46,7 @@ impl Limits {
     }
 
     /// The changes after which an owner has exactly these limits.
-    pub(super) fn changes(&self) -> PolicyChanges {
+    pub(crate) fn changes(&self) -> PolicyChanges {
         Rate::ALL.map(|rate| (rate.attribute(), self.0.get(rate.name()).cloned())).into()
     }
 

@@ -7,9 +7,9 @@
 pub(crate) mod catalog;
 pub(crate) mod export;
 pub(crate) mod files;
-mod limits;
+pub(super) mod limits;
 pub(crate) mod plan;
-mod rights;
+pub(super) mod rights;
 
 use std::collections::BTreeMap;
 

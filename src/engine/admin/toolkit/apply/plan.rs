@@ -14,6 +14,8 @@ use crate::engine::admin::Admin;
 use crate::engine::admin::access::users::UserChange;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
 use crate::engine::admin::servers::{BrokerAt, Target};
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::object::Kind;
 use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::client::error::{ClientError, Result};
@@ -85,6 +87,8 @@ pub(crate) struct Plan {
     pub(crate) stranding: Stranding,
     /// The topics and groups whose messages would expire sooner.
     pub(crate) expiring: BTreeSet<Owner>,
+    /// The topics for which the files name the brokers.
+    placed_topics: BTreeSet<String>,
 }
 
 /// Compares one kind of object on one broker.
@@ -147,7 +151,7 @@ impl Comparison<'_> {
 }
 
 /// A value as users write it.
-fn short(value: &Value) -> String {
+pub(crate) fn short(value: &Value) -> String {
     match value {
         Value::Null => "none".to_owned(),
         Value::String(text) => text.clone(),
@@ -201,6 +205,32 @@ impl Plan {
         Ok(plan)
     }
 
+    /// The changes, for a master that is away.
+    pub(crate) fn missed(&self) -> Vec<Missed> {
+        let mut missed = Vec::new();
+        for Difference { action, kind, name, .. } in self.changes.iter().map(|own| &own.difference)
+        {
+            // The key-value configuration is not on the brokers.
+            let Some(kind) = Kind::ALL.into_iter().find(|own| own.name() == *kind) else {
+                continue;
+            };
+            let is_placed = kind == Kind::Topic && self.placed_topics.contains(name);
+            match action {
+                Action::Delete if kind == Kind::Topic => {
+                    missed.extend(Missed::topic_deleted(&name.as_str().into()));
+                }
+                Action::Delete if kind != Kind::AccountLimits => {
+                    missed.push(Missed::deleted(kind.named(name)));
+                }
+                Action::Create if !is_placed => missed.push(Missed::created(kind.named(name))),
+                _ => missed.push(Missed::changed(kind.named(name))),
+            }
+        }
+        missed.order();
+        missed.dedup();
+        missed
+    }
+
     async fn add_topics(
         &mut self,
         admin: &Admin,
@@ -225,6 +255,7 @@ impl Plan {
                 }
                 continue;
             }
+            self.placed_topics.extend(topic.brokers.is_some().then(|| name.clone()));
             let mut named = topic.brokers.iter().flatten().chain(topic.queues_on.keys());
             if let Some(unknown) = named.find(|own| !masters.iter().any(|m| *m.name == ***own)) {
                 return Err(ClientError::Illegal {

@@ -16,7 +16,7 @@ use crate::engine::util::generics::SortIndirect;
 /// An account of RocketMQ 4.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-pub(super) struct Account {
+pub(crate) struct Account {
     /// The secret key. Without `secret` and `secretEnv`, an existing account keeps its own.
     pub(super) secret: Option<String>,
     /// Environment variable with the secret key.
@@ -62,7 +62,7 @@ fn word(constant: impl Serialize) -> String {
 
 impl Account {
     /// Describes an account, without its secret.
-    pub(super) fn of(config: &PlainAccessConfig) -> Self {
+    pub(crate) fn of(config: &PlainAccessConfig) -> Self {
         let rights = |list: &Option<Vec<String>>| {
             let mut rights = BTreeMap::new();
             let pairs = list.iter().flatten().filter_map(|right| right.split_once('='));
@@ -113,7 +113,7 @@ impl Account {
 /// A user of ACL 2.0.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-pub(super) struct User {
+pub(crate) struct User {
     /// The password. Without `secret` and `secretEnv`, an existing user keeps the own.
     pub(super) secret: Option<String>,
     /// Environment variable with the password.
@@ -181,7 +181,7 @@ impl Rule {
 
 impl User {
     /// Describes a user, without the password.
-    pub(super) fn of(user: &UserInfo, acl: Option<&AclInfo>) -> Self {
+    pub(crate) fn of(user: &UserInfo, acl: Option<&AclInfo>) -> Self {
         let is =
             |text: Option<&str>, word: &str| text.is_some_and(|t| t.eq_ignore_ascii_case(word));
         let action = |name: &String| serde_json::from_value(name.as_str().into()).ok();

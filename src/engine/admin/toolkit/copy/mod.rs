@@ -14,7 +14,7 @@ pub(crate) mod notes;
 pub(crate) mod offsets;
 pub(crate) mod origin;
 pub(super) mod placement;
-mod send;
+pub(super) mod send;
 pub(super) mod survey;
 pub(super) mod timers;
 pub(super) mod writer;

@@ -18,6 +18,12 @@ use crate::engine::remoting::frame::Request;
 
 /// Timeout of a send, within the patience. A send that is stored after its timeout can be repeated.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Most messages in a request. No more can be repeated in a queue after a failure.
+const BATCH_COUNT: usize = 1024;
+/// Most bytes of records in a request, unless it has only one.
+pub(super) const BATCH_LEN: usize = 512 << 10;
+/// A batch has one born time, which differs by less than this from that of its messages.
+const BORN_SPREAD_MS: u64 = 1000;
 
 /// Whether the property is an instruction to the first broker, or a note of that broker.
 fn is_left_behind(name: &str) -> bool {
@@ -44,7 +50,7 @@ fn is_left_behind(name: &str) -> bool {
 
 /// Replaces `text` by the properties of a copy of `record`. The caller appends the value of the last
 /// one, `RMQ_ORIGIN`.
-pub(super) fn write_properties(text: &mut String, record: &Record<'_>, names: &Names) {
+pub(crate) fn write_properties(text: &mut String, record: &Record<'_>, names: &Names) {
     text.clear();
     let mut has_id = false;
     for (name, value) in properties(record.properties).filter(|(name, _)| !is_left_behind(name)) {
@@ -62,24 +68,46 @@ pub(super) fn write_properties(text: &mut String, record: &Record<'_>, names: &N
 }
 
 /// The flags that describe the body of `record`.
-pub(super) fn body_flags(record: &Record<'_>) -> i32 {
+fn body_flags(record: &Record<'_>) -> i32 {
     record.sys_flag & (sys_flag::COMPRESSED | sys_flag::COMPRESSION_MASK)
 }
 
 /// What a request contains besides the fields of its first record.
-pub(super) enum Content<'c> {
+pub(crate) enum Content<'c> {
     /// The properties of the only message.
     Single(&'c str),
     /// The encoded messages.
     Batch(Vec<u8>),
+    /// Encoded messages with a delay of their own each. Only brokers of rmq accept them.
+    DelayedBatch(Vec<u8>),
 }
 
-pub(super) fn request(queue: &MessageQueue, first: &Record<'_>, content: Content<'_>) -> Request {
+/// How many of `records`, from the first on, can share a request. At least 1.
+pub(crate) fn batch_len<'a, 'r: 'a>(mut records: impl Iterator<Item = &'a Record<'r>>) -> usize {
+    let Some(first) = records.next() else { return 1 };
+    let mut len = first.encoded_len();
+    let joins = |record: &&Record<'_>| {
+        len += record.encoded_len();
+        len <= BATCH_LEN
+            && body_flags(record) == body_flags(first)
+            && record.reconsume_times == first.reconsume_times
+            && record.born_timestamp.since(first.born_timestamp).unsigned_abs() < BORN_SPREAD_MS
+    };
+    1 + records.take(BATCH_COUNT - 1).take_while(joins).count()
+}
+
+pub(crate) fn request(queue: &MessageQueue, first: &Record<'_>, content: Content<'_>) -> Request {
+    let mut marks = String::new();
     let (code, properties, body) = match content {
         Content::Single(properties) => {
             (RequestCode::SendMessageV2, properties, first.body.to_vec())
         }
         Content::Batch(body) => (RequestCode::SendBatchMessage, "", body),
+        Content::DelayedBatch(body) => {
+            push_property(&mut marks, property::DELAY, "1");
+            push_property(&mut marks, property::OWN_DELAYS, "true");
+            (RequestCode::SendBatchMessage, marks.as_str(), body)
+        }
     };
     let header = SendMessageHeader {
         producer_group: Cow::Borrowed(PRODUCER_GROUP),
@@ -102,7 +130,7 @@ pub(super) fn request(queue: &MessageQueue, first: &Record<'_>, content: Content
 }
 
 /// Sends once. Returns the offset of the first message.
-pub(super) async fn send(site: &Site, address: &str, request: &Request) -> Result<QueueOffset> {
+pub(crate) async fn send(site: &Site, address: &str, request: &Request) -> Result<QueueOffset> {
     let session = site.admin.session();
     let answer = session
         .client

@@ -150,18 +150,21 @@ fn delay_property(
     due: TimestampMs,
     now: TimestampMs,
 ) -> Option<(&'static str, i64)> {
-    let left = due.since(now).max(SHORTEST_MS);
     if broker.has_timers {
-        let is_far = left >= ABSOLUTE_FROM_MS;
-        return Some(if is_far {
-            (property::TIMER_DELIVER_MS, due.0)
-        } else {
-            (property::TIMER_DELAY_MS, left)
-        });
+        return Some(timer_property(due, now));
     }
+    let left = due.since(now).max(SHORTEST_MS);
     let long_enough =
         broker.levels.iter().filter(|(_, delay)| *delay >= Duration::from_millis(left as u64));
     long_enough.min_by_key(|(_, delay)| *delay).map(|(level, _)| (property::DELAY, level.into()))
+}
+
+/// The property that makes a broker with timers deliver a message at `due`.
+pub(crate) fn timer_property(due: TimestampMs, now: TimestampMs) -> (&'static str, i64) {
+    match due.since(now).max(SHORTEST_MS) {
+        ABSOLUTE_FROM_MS.. => (property::TIMER_DELIVER_MS, due.0),
+        left => (property::TIMER_DELAY_MS, left),
+    }
 }
 
 #[cfg(test)]

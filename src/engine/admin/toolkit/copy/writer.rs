@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::names::Names;
 use super::origin::{LogId, Stamp};
-use super::send::{Content, body_flags, request, send, write_properties};
+use super::send::{BATCH_LEN, Content, batch_len, request, send, write_properties};
 use super::survey::Survey;
 use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
 use crate::engine::admin::toolkit::transfer::reading::id_of;
@@ -20,12 +20,6 @@ use crate::engine::protocol::names::{MessageQueue, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Request;
 
-/// Most messages in a request. No more can be repeated in a queue after a failure.
-const BATCH_COUNT: usize = 1024;
-/// Most bytes of records in a request, unless it has only one.
-const BATCH_LEN: usize = 512 << 10;
-/// A batch has one born time, which differs by less than this from that of its messages.
-const BORN_SPREAD_MS: u64 = 1000;
 /// After a longer pause, the writer looks at the queue before it sends.
 const TRUSTED: Duration = Duration::from_millis(100);
 /// Time for a broker to store the last request of a connection that has ended.
@@ -115,17 +109,10 @@ impl Writer {
     /// The first of `missing` that can share a request.
     fn batch<'a, 'r>(&self, missing: &'a [Record<'r>]) -> &'a [Record<'r>] {
         let Some(first) = missing.first() else { return missing };
-        let (mut len, mut offsets) = (0, first.queue_offset.0..);
-        let joins = |record: &&Record<'_>| {
-            len += record.encoded_len();
-            len <= BATCH_LEN
-                && offsets.next() == Some(record.queue_offset.0)
-                && body_flags(record) == body_flags(first)
-                && record.reconsume_times == first.reconsume_times
-                && record.born_timestamp.since(first.born_timestamp).unsigned_abs() < BORN_SPREAD_MS
-        };
-        let most = if self.uses_batches { BATCH_COUNT } else { 1 };
-        &missing[..missing.iter().take(most).take_while(joins).count().max(1)]
+        let most = if self.uses_batches { missing.len() } else { 1 };
+        let offsets = missing.iter().take(most).zip(first.queue_offset.0..);
+        let consecutive = offsets.take_while(|(record, offset)| record.queue_offset.0 == *offset);
+        &missing[..batch_len(consecutive.map(|(record, _)| record))]
     }
 
     fn request(&self, batch: &[Record<'_>]) -> Result<Request> {

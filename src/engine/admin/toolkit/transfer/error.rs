@@ -1,4 +1,4 @@
-//! Errors of backups and mirrors.
+//! Errors of backups, mirrors and the moves of a retiring broker.
 
 use std::io;
 

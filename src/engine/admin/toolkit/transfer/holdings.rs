@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::site::Site;
 use super::tables::queues_of;
 use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::policy::kept_by_name;
 use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
 use crate::engine::protocol::names::{
     BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueId, RETRY_TOPIC_PREFIX,
@@ -100,6 +101,9 @@ impl Site {
         // A group needs the messages of its topics even if it has no offset on this broker yet.
         let mut pairs: BTreeSet<_> = BTreeSet::new();
         pairs.extend(committed.keys().filter(|(_, group)| groups.contains_key(group)).cloned());
+        for (name, group) in &groups {
+            pairs.extend(kept_by_name(&group.attributes).map(|topic| (topic.into(), name.clone())));
+        }
         for other in self.brokers().iter().filter(|other| *other != broker) {
             let groups = self.groups(other).await?;
             let there = self.committed(other).await?.into_keys();
@@ -128,7 +132,9 @@ impl Site {
                 }
                 held.push(of(Reason::DeadLetter, pending, group.into()));
             }
-            for pair in pairs.iter().filter(|(topic, _)| *topic == name) {
+            for pair in
+                pairs.range((name.clone(), GroupName::default())..).take_while(|own| own.0 == name)
+            {
                 let lags = queues.iter().zip(&ends).map(|(queue, (min, max))| {
                     let offset = committed.get(pair).and_then(|own| own.get(&queue.queue_id));
                     max.since(offset.map_or(*min, |offset| *min.max(offset))).max(0)

@@ -17,6 +17,7 @@ pub mod runtime;
 pub mod stats;
 
 pub(super) mod policies;
+pub(super) mod retiring;
 pub(super) mod subscriptions;
 pub(super) mod survey;
 pub mod topics;

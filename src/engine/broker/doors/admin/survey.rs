@@ -1,6 +1,6 @@
 //! Tells the state of all consumer groups or topics in a few answers.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -214,12 +214,17 @@ fn rate_into(stats: &Stats, topic: &str) -> f64 {
 pub fn topics(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     await_dispatch(&broker.store);
     let all = broker.topics.snapshot().entries.into_iter();
+    let mut locked = BTreeSet::new();
+    for (_, locks) in broker.order_locks.owners(None) {
+        locked.extend(locks.into_iter().map(|(queue, _)| queue.topic));
+    }
     page_of(request, all.map(|own| (own.0.to_string(), own)), |(topic, settings)| {
         let (queues, messages) = (
             usize::try_from(settings.write_queue_nums).unwrap_or(0),
             broker.store.messages_in(&topic),
         );
-        Ok(TopicOnBroker { queues, messages, in_tps: rate_into(&broker.stats, &topic), topic })
+        let in_tps = rate_into(&broker.stats, &topic);
+        Ok(TopicOnBroker { queues, messages, in_tps, is_locked: locked.contains(&topic), topic })
     })
 }
 

@@ -1,6 +1,6 @@
-//! Handles the requests about topics. Request code 17 creates or changes a topic, 18 several topics,
-//! 215 deletes a topic, and 5002 several. 21 lists all topics, 305 lists the system topics, and 351 returns the settings of one
-//! topic.
+//! Handles the requests about topics. Request code 17 creates or changes a topic, 18 and 51134 several
+//! topics, 215 deletes a topic, and 5002 several. 21 lists all topics, 305 lists the system topics, and
+//! 351 returns the settings of one topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +13,10 @@ use crate::engine::broker::doors::failover::settings::{confirm, share};
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::parts::catalog::Topics;
-use crate::engine::broker::parts::catalog::settings::Settings;
+use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::static_topic::Mapping;
+use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics};
 use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::policy::{OwnerKind, is_policy};
 use crate::engine::protocol::bodies::topic_config::{
@@ -109,6 +110,37 @@ pub(in crate::engine::broker) fn update_all(
     put(broker, topics).map(|()| Reply::success())
 }
 
+/// ADD_TOPICS (51134). The groups get their offsets first, so that no crash leaves a topic without them.
+pub(in crate::engine::broker) fn add_with_readers(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    check_master(broker)?;
+    let AddedTopics { topics: asked, readers, ends_join } = Body::decode(request.body())?;
+    check_list_len(asked.len().max(readers.len()))?;
+    let caller = Caller::of(&broker.acl, connection, request);
+    let mut topics = BTreeMap::new();
+    for AddedTopic { settings, changes } in asked {
+        let topic = checked(broker, &caller, settings, changes.split(','))?;
+        topics.insert(topic.topic_name.clone(), topic);
+    }
+    let queues_of = |name: &TopicName| match topics.get(name) {
+        Some(new) => new.read_queue_nums,
+        None => broker.topics.get(name).map_or(0, |old| old.read_queue_nums),
+    };
+    lifecycle::new_queues::begin_readers(broker, &readers, &queues_of);
+    confirm(broker)?;
+    tracing::info!(topics = topics.len(), from = %connection.peer(), "topics created or changed");
+    let changed = store(broker, topics.into_iter().collect())?;
+    if ends_join {
+        broker.topics.set_joining(false);
+    }
+    confirm(broker)?;
+    broker.announcer().announce(&changed, Duration::MAX);
+    Ok(Reply::success())
+}
+
 fn put(broker: &Broker, topics: Vec<(TopicName, TopicConfig)>) -> Result<(), Reply> {
     let queues_of =
         |name: &str| broker.topics.get(name).map_or(0, |old| old.read_queue_nums.max(0));
@@ -116,17 +148,24 @@ fn put(broker: &Broker, topics: Vec<(TopicName, TopicConfig)>) -> Result<(), Rep
         .iter()
         .map(|(name, new)| (name.clone(), queues_of(name)..new.read_queue_nums))
         .collect();
+    let changed = store(broker, topics)?;
+    lifecycle::new_queues::begin(broker, added);
+    confirm(broker)?;
+    broker.announcer().announce(&changed, Duration::MAX);
+    Ok(())
+}
+
+/// Saves the settings of `topics`, and returns them with the new version of the table.
+fn store(
+    broker: &Broker,
+    topics: Vec<(TopicName, TopicConfig)>,
+) -> Result<Snapshot<TopicConfig>, Reply> {
     let mut folders = broker.topics.folders();
     if let Some(folders) = &mut folders {
         let claimed = topics.iter().try_for_each(|(name, _)| folders.claim(name));
         claimed.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
     }
-    let changed = broker.topics.table().try_put(topics).map_err(not_saved)?;
-    drop(folders);
-    lifecycle::new_queues::begin(broker, added);
-    confirm(broker)?;
-    broker.announcer().announce(&changed, Duration::MAX);
-    Ok(())
+    broker.topics.table().try_put(topics).map_err(not_saved)
 }
 
 /// Checks the settings in a request. The result has the current attributes with `changes`.

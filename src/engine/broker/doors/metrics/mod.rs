@@ -74,6 +74,9 @@ impl Monitored for Broker {
             let is_alone = self.group.get().is_none_or(|group| group.lacks_master_for(ELECTION));
             return is_alone.then(|| "this member knows no leader of its group".to_owned());
         }
+        if !self.config().is_slave() && self.topics.keeps_producers_away() {
+            return Some("the broker is joining its cluster".to_owned());
+        }
         let servers = self.registration.status();
         let is_known = servers.is_empty() || servers.values().any(|knows| *knows);
         (!is_known).then(|| "not registered with any name server".to_owned())

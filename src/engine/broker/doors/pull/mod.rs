@@ -3,6 +3,7 @@
 
 pub mod by_time;
 mod limited;
+mod moved;
 pub mod offset_moved;
 mod own_filter;
 pub mod query;
@@ -166,6 +167,7 @@ fn run(
         broker.store.read_in_memory(place, &limits, &wanted).ok_or(NotServed::MayWait)?
     };
     filters.remove_foreign(broker, &header, &mut read);
+    moved::remove_unwanted(broker, &header, &mut read);
     let code = direct(broker, &config, &header, &mut read);
     commit();
     meter.charge_records(read.records.iter());

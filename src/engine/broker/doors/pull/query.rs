@@ -10,6 +10,7 @@ use super::by_time::with_tag;
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::caller::Caller;
+use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
 use crate::engine::protocol::bodies::policy::PURGED;
@@ -21,6 +22,8 @@ use crate::engine::protocol::headers::offsets::{
     EarliestStoreTimeReply, OffsetReply, SearchOffsetHeader, TopicQueueHeader,
 };
 use crate::engine::protocol::headers::own::HAS_MORE;
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::hides_messages;
 use crate::engine::protocol::names::QueueOffset;
 use crate::engine::protocol::request::ext::Header;
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
@@ -105,7 +108,7 @@ pub fn by_id(
 ) -> Result<Reply, Reply> {
     let ViewMessageHeader { offset } = request.header()?;
     let record = match broker.store.record_at(offset, None) {
-        Ok(Some(record)) if broker.store.holds_purged(&record) => {
+        Ok(Some(record)) if is_out_of_reach(&broker.store, &record) => {
             let remark = format!("can not find message by the offset, {offset}: {PURGED}");
             return Err(Reply::refuse(ResponseCode::SystemError, remark));
         }
@@ -123,6 +126,17 @@ pub fn by_id(
     Caller::of(&broker.acl, connection, request)
         .check_record(&record, Actions::SUB.or(Actions::GET))?;
     Ok(Reply::with_body(record).in_json())
+}
+
+/// Whether a message is purged, or waits for a topic that was deleted.
+fn is_out_of_reach(store: &Store, bytes: &[u8]) -> bool {
+    Record::decode(bytes).is_ok_and(|record| {
+        if hides_messages(record.topic) {
+            is_withdrawn(store, &record)
+        } else {
+            store.is_purged(&record)
+        }
+    })
 }
 
 /// QUERY_CONSUME_QUEUE (321): the units of a queue, without their messages.

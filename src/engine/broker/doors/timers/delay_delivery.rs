@@ -154,6 +154,11 @@ impl Level {
     /// Delivers one batch of due messages. Those before `kept` in the log have become timer
     /// messages. Blocks.
     fn deliver(&mut self, appender: &Appender, delays: &Delay, kept: PhysicalOffset) {
+        // An operator can have released messages.
+        if let Some(next) = delays.progress_of(self.number).filter(|next| *next > self.next) {
+            self.next = next;
+            self.head = Head::Unknown;
+        }
         if !self.may_be_due(&appender.store) {
             return;
         }

@@ -8,6 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::progress::is_of_users;
+use crate::engine::protocol::bodies::growing::Readers;
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::names::{GroupName, QueueId, TopicName, is_group_topic};
 
@@ -31,14 +32,7 @@ pub fn begin(broker: &Broker, added: Vec<(TopicName, Range<i32>)>) {
                 usize::from(Instant::now() > deadline || runtime.block_on(asking) != Ok(true));
         }
         for group in groups.into_iter().filter(|group| is_of_users(&broker.groups, group)) {
-            for id in ids.clone().map(QueueId) {
-                offsets.advance(&group, &topic, id, store.min_offset(&topic, id));
-            }
-            if let Some(place) = broker.group.get() {
-                place
-                    .changes
-                    .note_progress(|changed| changed.offsets.insert((topic.clone(), group)));
-            }
+            begin_group(broker, group, &topic, ids.clone());
             is_changed = true;
         }
     }
@@ -50,6 +44,27 @@ pub fn begin(broker: &Broker, added: Vec<(TopicName, Range<i32>)>) {
     }
     if is_changed {
         offsets.save_behind(store);
+    }
+}
+
+/// Gives `readers` an offset in each queue in which they have none. Blocks.
+pub fn begin_readers(broker: &Broker, readers: &Readers, queues_of: &dyn Fn(&TopicName) -> i32) {
+    for (topic, groups) in readers {
+        for group in groups.iter().filter(|group| is_of_users(&broker.groups, group)) {
+            begin_group(broker, group.clone(), topic, 0..queues_of(topic));
+        }
+    }
+    broker.offsets.save_behind(&broker.store);
+}
+
+fn begin_group(broker: &Broker, group: GroupName, topic: &TopicName, ids: Range<i32>) {
+    // An offset below the first message stays, because it shows what the group has lost.
+    let known = broker.offsets.of_group(&group, topic);
+    for id in ids.map(QueueId).filter(|id| known.get(id).is_none_or(|offset| offset.0 < 0)) {
+        broker.offsets.advance(&group, topic, id, broker.store.min_offset(topic, id));
+    }
+    if let Some(place) = broker.group.get() {
+        place.changes.note_progress(|changed| changed.offsets.insert((topic.clone(), group)));
     }
 }
 

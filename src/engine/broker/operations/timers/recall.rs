@@ -5,8 +5,8 @@
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::caller::Refusal;
-use crate::engine::broker::parts::appends::NotPut;
 use crate::engine::broker::parts::appends::hidden_messages::{INDEXING, records_with_id};
+use crate::engine::broker::parts::appends::{Appender, NotPut, Puts};
 use crate::engine::broker::parts::timers::records::{entry_of_record, recall_key};
 use crate::engine::broker::parts::timers::state::QUEUE;
 use crate::engine::protocol::message::properties::{property, property_value, push_property};
@@ -36,18 +36,9 @@ pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refu
         }
         false => handle.due,
     };
-    let mut properties = String::new();
-    push_property(&mut properties, property::TIMER_OUT_MS, &due.to_string());
-    let key = recall_key(&handle.topic, &handle.message_id);
-    push_property(&mut properties, property::TIMER_DELETED_KEY, &key);
-    push_property(&mut properties, property::REAL_TOPIC, &handle.topic);
-    // Lets the timeline of the message find the note.
-    push_property(&mut properties, property::KEYS, &handle.message_id);
-    // The timers of Apache 5 stop at an overdue record without a queue.
-    push_property(&mut properties, property::REAL_QUEUE_ID, "0");
     let mut puts = broker.appender.flushed();
-    let note = broker.appender.record((TIMER_TOPIC, QUEUE), b"", &properties);
-    let added = puts.add(&note).map_err(NotPut::from).and_then(|()| puts.submit());
+    let added = add_recall_note(&broker.appender, &mut puts, topic, &handle.message_id, due);
+    let added = added.and_then(|()| puts.submit());
     let stored = added.and_then(|outcome| outcome.first_blocking());
     stored.map_err(|error| Refusal::new(ResponseCode::SystemError, error.to_string()))?;
     // A round of deliveries reads the clock first, and then the notes that are dispatched.
@@ -55,6 +46,25 @@ pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refu
         return Err(refuse("the message was delivered in this moment"));
     }
     Ok(handle.message_id)
+}
+
+/// Adds the note that drops the message of `topic` with this unique id, which is due at `due`.
+pub fn add_recall_note(
+    appender: &Appender,
+    puts: &mut Puts<'_>,
+    topic: &str,
+    id: &str,
+    due: TimestampMs,
+) -> Result<(), NotPut> {
+    let mut properties = String::new();
+    push_property(&mut properties, property::TIMER_OUT_MS, &due.to_string());
+    push_property(&mut properties, property::TIMER_DELETED_KEY, &recall_key(topic, id));
+    push_property(&mut properties, property::REAL_TOPIC, topic);
+    // Lets the timeline of the message find the note.
+    push_property(&mut properties, property::KEYS, id);
+    // The timers of Apache 5 stop at an overdue record without a queue.
+    push_property(&mut properties, property::REAL_QUEUE_ID, "0");
+    Ok(puts.add(&appender.record((TIMER_TOPIC, QUEUE), b"", &properties))?)
 }
 
 /// When the message of `handle` is due. Apache rounds this time down, so its handles name a later one.

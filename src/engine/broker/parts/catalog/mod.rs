@@ -4,6 +4,7 @@
 
 mod found_files;
 pub mod groups;
+mod joining;
 pub mod losses;
 pub mod new_topics;
 pub mod offsets;
@@ -21,6 +22,7 @@ pub mod wake;
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use self::settings::{Settings, Snapshot};
 use self::system_topics::{PERM_READ_WRITE, SystemTopics, plain_topic};
@@ -47,6 +49,8 @@ pub struct Topics {
     system: SystemTopics,
     registration: Wake,
     letter_case: LetterCase,
+    /// See `joining.rs`.
+    is_open_while_joining: AtomicBool,
 }
 
 impl Topics {
@@ -64,7 +68,13 @@ impl Topics {
         let built_in = built_in.into_iter().map(|topic| (topic.topic_name.clone(), topic));
         let table = VersionedTable::open_file(folder.file("topics.json"), built_in)?;
         let letter_case = LetterCase::of_store(config.root());
-        Ok(Self { table, system: SystemTopics::new(config), registration, letter_case })
+        Ok(Self {
+            table,
+            system: SystemTopics::new(config),
+            registration,
+            letter_case,
+            is_open_while_joining: AtomicBool::new(false),
+        })
     }
 
     /// On a disk that ignores letter case, returns the folders that new topics have to claim. Blocks.
@@ -116,6 +126,9 @@ impl Topics {
         queue_nums: i32,
         unit_mode: bool,
     ) -> Option<TopicConfig> {
+        if self.keeps_producers_away() {
+            return None;
+        }
         let sys_flag = if unit_mode { SYS_FLAG_UNIT } else { 0 };
         inherit(config, &self.table, topic, default_topic, queue_nums, sys_flag).or_else(|| {
             let topic_sys_flag = if unit_mode { SYS_FLAG_UNIT_SUB } else { 0 };

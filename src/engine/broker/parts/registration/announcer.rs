@@ -21,10 +21,10 @@ use crate::engine::broker::parts::catalog::system_topics::{PERM_READ_WRITE, plai
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::lists::KvTable;
-use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
+use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicConfigTable};
 use crate::engine::protocol::headers::register::RegisterBrokerReply;
 use crate::engine::protocol::names::dead_letter_topic;
-use crate::engine::remoting::frame::Frame;
+use crate::engine::remoting::frame::{Frame, Request};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{CollectSorted, boxed};
 
@@ -165,7 +165,7 @@ impl Announcer<'_> {
             }
         };
         let registered = table.data_version;
-        let request = self.registration.register_request(&config, table);
+        let request = self.register_request(&config, table);
         let answer = accepted(connection.call(&request, timeout).await?)?;
         self.registration.with_server(server, |known| known.complete = Some(registered));
         if let Some(request) = unregister_follower(&config).filter(|_| unchanged_on.is_none()) {
@@ -175,6 +175,13 @@ impl Announcer<'_> {
             self.take_over(&config, &answer);
         }
         Ok(connection.id())
+    }
+
+    fn register_request(&self, config: &BrokerConfig, mut table: TopicConfigTable) -> Request {
+        if self.topics.keeps_producers_away() {
+            table.topic_config_table.values_mut().for_each(|topic| topic.perm &= !PERM_WRITE);
+        }
+        self.registration.register_request(config, table)
     }
 
     /// Applies the answer to a registration: the addresses of a slave's master, and which topics
@@ -206,7 +213,7 @@ impl Announcer<'_> {
         let config = self.config.current();
         let mut part = TopicConfig::to_file(topics);
         part.data_version = version_of_part(topics.version);
-        let request = Arc::new(self.registration.register_request(&config, part));
+        let request = Arc::new(self.register_request(&config, part));
         let timeout = timeout_of(&config);
         let (answered, answers) = std::sync::mpsc::channel();
         let known = self.registration.status().into_iter().filter(|(_, knows)| *knows);

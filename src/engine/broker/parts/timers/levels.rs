@@ -126,6 +126,11 @@ impl Delay {
         }
     }
 
+    /// The offset before which the messages of `level` are delivered, if any are.
+    pub(in crate::engine::broker) fn progress_of(&self, level: i32) -> Option<QueueOffset> {
+        self.progress.lock().current.offset_table.get(&level).copied()
+    }
+
     /// Records that all messages of `level` before `next` are delivered.
     pub fn delivered_to(&self, level: i32, next: QueueOffset) {
         self.progress.lock().current.offset_table.insert(level, next);

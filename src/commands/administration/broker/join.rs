@@ -1,0 +1,125 @@
+//! `rmq broker join`: give a new master what the other masters have.
+
+use std::time::Duration;
+
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::counted;
+use crate::commands::toolkit::apply::{ApplyRow, carry_out_plan};
+use crate::engine::admin::Admin;
+use crate::engine::admin::toolkit::masters::{Detail, Masters};
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::admin::toolkit::transfer::tables::queues_of;
+use crate::engine::protocol::names::{BrokerName, QueueOffset, TopicName};
+
+/// Time for which an ordered topic must get no message before it spreads.
+const QUIET: Duration = Duration::from_secs(1);
+
+/// Add a new master to its cluster
+///
+/// Gives the broker the accounts, users, limits, consumer groups and topics of the other masters. The
+/// topics come last, so producers use the broker only when consumers can read there. Consumer groups
+/// begin at its first message. A topic that is ordered, or that only some masters have, stays where it is
+/// unless --topic names it. A new broker with autoJoinCluster=true does all this by itself.
+#[derive(Debug, clap::Args)]
+pub(crate) struct BrokerJoin {
+    /// Names of the new brokers
+    #[arg(required = true, value_name = "BROKER")]
+    brokers: Vec<String>,
+    /// Also spread this ordered or placed topic; can be repeated
+    #[arg(short, long = "topic", value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Show the planned changes without applying them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Command for BrokerJoin {
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq broker join broker-a --dry-run", "rmq broker join broker-a --topic TopicTest"];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ApplyRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        cli.with_admin(async |admin| self.join(cli, &admin).await)
+    }
+}
+
+impl BrokerJoin {
+    async fn join(&self, cli: &Cli, admin: &Admin) -> CommandResult {
+        let names = Vec::from_iter(self.brokers.iter().map(|name| BrokerName::from(&**name)));
+        let requested = Vec::from_iter(self.topics.iter().map(|name| TopicName::from(&**name)));
+        let masters = Masters::around(admin, &names[0], Detail::WithRights).await?;
+        for name in &names {
+            if !masters.named(name)?.is_writable() {
+                cli.out.warn(&format!(
+                    "{name} is read-only; `rmq broker config set brokerPermission=6 --broker {name}` lets producers in"
+                ));
+            }
+        }
+        let is_unknown =
+            |topic: &&TopicName| masters.all.iter().all(|own| own.topic(topic).is_none());
+        if let Some(topic) = requested.iter().find(is_unknown) {
+            let headline = format!("no master has the topic `{topic}`");
+            return Err(CommandError::not_found(headline).hint("rmq topic list"));
+        }
+        let cluster = &masters.named(&names[0])?.at.cluster;
+        for master in admin.absent_masters(&admin.all_brokers().await?, Some(cluster)).await? {
+            cli.out.warn(&format!("{master}, so its topics and groups are not copied"));
+        }
+        let plan = masters.plan_join(&names, &requested)?;
+        plan.warnings.iter().for_each(|warning| cli.out.warn(warning));
+        let mut ordered = plan.new_topics();
+        ordered.retain(|topic| masters.is_ordered(topic));
+        for topic in ordered {
+            match require_pause(admin, &masters, topic).await {
+                Err(error) if self.dry_run => cli.out.warn(&error.headline),
+                checked => checked?,
+            }
+            cli.out.warn(&format!(
+                "to keep the order of {topic}, its producers must pause for 30 s after the join, until they have the new route"
+            ));
+        }
+        let names = self.brokers.join(", ");
+        if plan.differences().is_empty() {
+            cli.out.note(&format!("Nothing is left to copy to {names}"));
+        }
+        carry_out_plan(cli, admin, &plan, self.dry_run).await
+    }
+}
+
+/// Fails if new queues would let messages overtake earlier ones with the same key.
+async fn require_pause(admin: &Admin, masters: &Masters, topic: &str) -> CommandResult {
+    let refusal = |state: String| {
+        CommandError::failed(format!("topic {topic} is ordered, and {state}"))
+            .because("messages in the new queues would overtake earlier ones; nothing was changed")
+            .hint("stop its producers, let its consumers finish, and run the command again")
+    };
+    let before = ends_of(admin, masters, topic).await?;
+    tokio::time::sleep(QUIET).await;
+    let mut waiting = 0;
+    for master in masters.all.iter().filter(|_| masters.readers_of(topic).next().is_some()) {
+        let queues = master.topic(topic).map_or(0, |own| own.read_queue_nums);
+        let site = Site::of_broker(admin.clone(), &master.at);
+        waiting += site.unconsumed(master.name(), &topic.into(), 0..queues).await?;
+    }
+    if before != ends_of(admin, masters, topic).await? {
+        return Err(refusal("producers are sending to it".to_owned()));
+    }
+    match waiting {
+        ..=0 => Ok(()),
+        count => Err(refusal(format!("has {}", counted(count as usize, "unconsumed message")))),
+    }
+}
+
+async fn ends_of(admin: &Admin, masters: &Masters, topic: &str) -> CommandResult<Vec<QueueOffset>> {
+    let mut ends = Vec::new();
+    for master in &masters.all {
+        let queues = master.topic(topic).into_iter().flat_map(|own| queues_of(master.name(), own));
+        let own = Site::of_broker(admin.clone(), &master.at).all_ends(queues.collect()).await?;
+        ends.extend(own.into_iter().map(|(_, end)| end));
+    }
+    Ok(ends)
+}

@@ -1,0 +1,188 @@
+//! The steps that `rmq broker drain` and `rmq broker retire` share: stop the writes to a broker, wait
+//! until it holds nothing, and declare it removable.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use crate::commands::administration::cluster::node::members;
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::output::changes::conclude_outcomes;
+use crate::commands::output::progress::Status;
+use crate::commands::output::report::abridged;
+use crate::engine::admin::Admin;
+use crate::engine::admin::cluster::log_end;
+use crate::engine::admin::servers::{BrokerAt, Target};
+use crate::engine::admin::toolkit::masters::{Detail, Masters};
+use crate::engine::admin::toolkit::transfer::holdings::{Holding, Reason};
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE};
+use crate::engine::protocol::names::BrokerName;
+use crate::engine::util::properties;
+
+const PERMISSION: &str = "brokerPermission";
+/// Pause between two looks at the broker.
+const POLL: Duration = Duration::from_secs(1);
+
+pub(super) struct Leaving<'l> {
+    cli: &'l Cli,
+    pub(super) site: Site,
+    pub(super) name: BrokerName,
+    /// The registered nodes with this name.
+    nodes: Vec<BrokerAt>,
+    /// The end of its log at the last look, and when that end was first seen.
+    log_end: Option<i64>,
+    quiet_since: Instant,
+    /// Whether it has held nothing since then.
+    is_empty: bool,
+    /// Shown while the command waits.
+    status: Option<Status<'l>>,
+}
+
+impl<'l> Leaving<'l> {
+    /// Servers that fail later are waited for only if the command `waits`.
+    pub(super) async fn find(
+        cli: &'l Cli,
+        admin: Admin,
+        name: &str,
+        waits: bool,
+    ) -> CommandResult<Self> {
+        let mut nodes = admin.all_brokers().await?;
+        nodes.retain(|node| *node.name == *name);
+        if nodes.is_empty() {
+            let headline = format!("no broker `{name}` is registered");
+            return Err(CommandError::not_found(headline).hint("rmq broker list"));
+        }
+        let patience = if waits { Duration::MAX } else { Duration::ZERO };
+        Ok(Self {
+            cli,
+            site: Site::connect(admin, None, patience).await?,
+            name: name.into(),
+            nodes,
+            log_end: None,
+            quiet_since: Instant::now(),
+            is_empty: false,
+            status: None,
+        })
+    }
+
+    /// The addresses of the nodes that accept messages. Slaves count, because one can become the master.
+    pub(super) async fn writable_nodes(&self) -> Vec<String> {
+        let mut rows = self.site.admin.configs_of(self.nodes.clone()).await;
+        rows.retain(|row| {
+            let permission = row.config.iter().find(|(key, _)| key == PERMISSION);
+            is_writable(permission.map(|(_, bits)| bits.as_str()))
+        });
+        rows.into_iter().map(|row| row.address).collect()
+    }
+
+    pub(super) async fn stop_writes(&self, writable: Vec<String>) -> CommandResult {
+        let admin = &self.site.admin;
+        let mut outcomes = Vec::new();
+        for target in writable.into_iter().map(Target::Broker) {
+            let read_only = PERM_READ.to_string();
+            outcomes.extend(admin.broker_config_set(&target, PERMISSION, &read_only).await?);
+        }
+        conclude_outcomes(&outcomes)?;
+        if !outcomes.is_empty() {
+            self.cli.out.note("The broker accepts no new messages");
+        }
+        // A broker outside a failover group has no members.
+        if let Ok((_, Some(all))) = members(admin, &self.name).await
+            && all.split(',').count() > self.nodes.len()
+        {
+            self.cli.out.warn("a member is down and not drained; drain again when it is back");
+        }
+        Ok(())
+    }
+
+    /// Returns what the broker holds. Returns `None` once it holds nothing, and has stored no message for
+    /// the time `idle`.
+    pub(super) async fn look(&mut self, idle: Duration) -> CommandResult<Option<Vec<Holding>>> {
+        self.note_log_end().await?;
+        let is_quiet = |leaving: &Self| leaving.quiet_since.elapsed() >= idle;
+        // Counting is expensive, so an empty broker is counted again only at the end.
+        let held = match self.is_empty && !is_quiet(self) {
+            true => Vec::new(),
+            false => self.site.holdings(&self.name).await?,
+        };
+        self.is_empty = held.is_empty();
+        self.note_log_end().await?;
+        if held.is_empty() && is_quiet(self) {
+            self.status = None;
+            return Ok(None);
+        }
+        let text = match held.is_empty() {
+            true => format!("Waiting for {idle:?} without a new message"),
+            false => format!("Waiting for {}", totals(&held)),
+        };
+        self.status.get_or_insert_with(|| Status::new(&self.cli.out)).set(text);
+        Ok(Some(held))
+    }
+
+    pub(super) async fn pause(&self) {
+        tokio::time::sleep(POLL).await;
+    }
+
+    async fn note_log_end(&mut self) -> CommandResult {
+        let end = log_end(&self.site.figures(&self.name).await?);
+        if std::mem::replace(&mut self.log_end, end) != end {
+            self.quiet_since = Instant::now();
+            self.is_empty = false;
+        }
+        Ok(())
+    }
+
+    /// Fails if the broker may hold messages that no request shows.
+    pub(super) async fn check_visible(&self) -> CommandResult {
+        let hidden = self.site.hidden_state(&self.name).await?;
+        if hidden.is_empty() {
+            return Ok(());
+        }
+        let headline = format!("broker {} may hold {}", self.name, hidden.join(" and "));
+        Err(CommandError::new(Kind::Partial, headline)
+            .because("it keeps them in RocksDB, where no request shows them")
+            .hint("keep the broker until its longest delay and invisible time have passed"))
+    }
+
+    /// For a broker that holds nothing: checks that the cluster works without it, and tells the name
+    /// servers not to miss it.
+    pub(super) async fn declare_removable(&self) -> CommandResult {
+        let Self { site, name, .. } = self;
+        // A broker that was down at the start can be the master by now.
+        let settings = site.admin.settings_at(&site.address(name)?).await?;
+        if is_writable(properties::value(&settings, PERMISSION)) {
+            let headline = format!("broker {name} accepts messages again");
+            return Err(CommandError::failed(headline).hint("run the command again"));
+        }
+        self.check_visible().await?;
+        let masters = Masters::around(&site.admin, name, Detail::Settings).await?;
+        let mut refusals = masters.refusals();
+        refusals.retain(|refusal| refusal.master != name);
+        if !refusals.is_empty() {
+            let lines = refusals.iter().map(|own| format!("{} refuses {}", own.master, own.group));
+            let headline = format!("without broker {name}, consumer groups would get no messages");
+            return Err(CommandError::new(Kind::Partial, headline)
+                .because(abridged(lines.collect()))
+                .hint("run `rmq cluster align`, and then this command again"));
+        }
+        conclude_outcomes(&site.admin.mark_retired(name).await?)?;
+        self.cli.out.note(&format!("Broker {name} holds nothing and can be removed"));
+        Ok(())
+    }
+}
+
+/// `12 unconsumed messages, 3 dead letters`.
+fn totals(held: &[Holding]) -> String {
+    let mut reasons: BTreeSet<Reason> = BTreeSet::new();
+    reasons.extend(held.iter().map(|holding| holding.reason));
+    let totals = reasons.into_iter().map(|reason| {
+        let of_reason = held.iter().filter(|holding| holding.reason == reason);
+        format!("{} {}", of_reason.map(|holding| holding.messages).sum::<i64>(), reason.words())
+    });
+    Vec::from_iter(totals).join(", ")
+}
+
+fn is_writable(permission: Option<&str>) -> bool {
+    permission.and_then(|bits| bits.parse::<i32>().ok()).is_none_or(|bits| bits & PERM_WRITE != 0)
+}

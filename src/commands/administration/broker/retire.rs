@@ -1,0 +1,304 @@
+//! `rmq broker retire`: move what waits on a broker to the other masters, so that it can be removed.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::leaving::Leaving;
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::{duration, or_dash};
+use crate::commands::output::changes::conclude_outcomes;
+use crate::commands::output::report::abridged;
+use crate::commands::output::view::{Column, View};
+use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
+use crate::engine::admin::toolkit::apply::plan::{Action, Difference};
+use crate::engine::admin::toolkit::masters::join::order_without;
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
+use crate::engine::admin::toolkit::masters::plan::{Plan, listed};
+use crate::engine::admin::toolkit::masters::{Master, Masters};
+use crate::engine::admin::toolkit::retire::obstacle::Obstacle;
+use crate::engine::admin::toolkit::retire::{Retirement, Terms};
+use crate::engine::admin::toolkit::transfer::holdings::{Holding, Reason};
+use crate::engine::admin::toolkit::transfer::site::is_temporary;
+use crate::engine::admin::{Admin, Answers};
+use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::util::text::escaping::quoted;
+
+/// Empty a broker by moving its waiting messages to the other masters
+///
+/// Makes the broker read-only, as `rmq broker drain` does. Unread messages then move into the retry topics
+/// of exactly the groups that have not read them. Delayed messages keep their times, and dead letters stay
+/// dead letters. Ordered groups and open transactions are waited for. Consumed messages are not moved, so
+/// they cannot be replayed afterwards. After an interruption, run the command again.
+#[derive(Debug, clap::Args)]
+pub(crate) struct BrokerRetire {
+    /// Name of the broker
+    broker: String,
+    /// Also move the messages of this group, which the preview waits for in doubt; can be repeated
+    #[arg(long = "move", value_name = "GROUP")]
+    forced: Vec<String>,
+    /// Time without a new message before the broker can go; clients ask for routes every 30 s
+    #[arg(long, value_name = "TIME", default_value = "35s", value_parser = duration)]
+    idle: Duration,
+    /// Longest time for the command [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    patience: Option<Duration>,
+    /// Show what would be moved, waited for and lost, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Command for BrokerRetire {
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq broker retire broker-a --dry-run", "rmq broker retire broker-a --patience 1h --yes"];
+    const EXITS: &'static [Kind] = &[
+        Kind::Failed,
+        Kind::NotFound,
+        Kind::Partial,
+        Kind::Unreachable,
+        Kind::Refused,
+        Kind::Interrupted,
+    ];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<RetireRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let again = format!("to continue: `rmq broker retire {}`", quoted(&self.broker));
+        let retired = cli.with_admin(async |admin| {
+            let mut leaving = Leaving::find(cli, admin, &self.broker, !self.dry_run).await?;
+            let forced = self.forced.iter().map(|group| GroupName::from(&**group)).collect();
+            let terms = Terms { grace: self.idle, forced };
+            let mut retirement =
+                Retirement::new(leaving.site.clone(), leaving.name.clone(), terms).await?;
+            let handover = self.preview(cli, &leaving, &retirement).await?;
+            if self.dry_run {
+                return Ok(());
+            }
+            cli.confirm(&format!("Retire broker {}?", leaving.name))?;
+            let limit = self.patience.unwrap_or(Duration::MAX);
+            let work = Box::pin(self.retire(cli, &mut leaving, &mut retirement, &handover));
+            tokio::time::timeout(limit, work).await.map_err(|_| {
+                let headline = format!("broker {} is not empty after {limit:?}", self.broker);
+                CommandError::new(Kind::Partial, headline).hint(&again)
+            })?
+        });
+        retired.map_err(|error| match error.kind {
+            Kind::Interrupted if !self.dry_run => error.hint(again),
+            _ => error,
+        })
+    }
+}
+
+impl BrokerRetire {
+    /// Prints what will happen. Returns the changes that the other masters need first.
+    async fn preview(
+        &self,
+        cli: &Cli,
+        leaving: &Leaving<'_>,
+        retirement: &Retirement,
+    ) -> CommandResult<Plan> {
+        let masters = &retirement.masters;
+        let master = masters.named(&leaving.name)?;
+        self.check(&leaving.site.admin, masters, master).await?;
+        let mut rows = Vec::new();
+        for holding in leaving.site.holdings(&leaving.name).await? {
+            rows.push(RetireRow::of(&holding, retirement.obstacle(&holding).await?));
+        }
+        for (topic, messages) in &master.stored {
+            if *messages > 0 && master.topic(topic).is_some() {
+                rows.push(RetireRow::of_history(topic, *messages));
+            }
+        }
+        cli.out.list(&rows)?;
+        let handover = masters.plan_handover(master);
+        let mut given = handover.differences();
+        given.retain(|own| own.action == Action::Create);
+        if !given.is_empty() {
+            cli.out.note(&format!("The other masters get: {}", listed(given.iter().map(named))));
+        }
+        let topics = master.objects.keys().filter(|subject| subject.kind == ObjectKind::Topic);
+        let ordered =
+            Vec::from_iter(topics.map(|own| &own.name).filter(|own| masters.is_ordered(own)));
+        if !ordered.is_empty() && master.is_writable() {
+            cli.out.warn(&format!(
+                "these ordered topics get other queues: {}. To keep their order, stop their producers until their consumers have finished and this command has ended",
+                listed(ordered)
+            ));
+        }
+        cli.out.note(&format!(
+            "Afterwards, the consumed messages of {} cannot be replayed or found, and its delayed messages cannot be recalled by their handles",
+            leaving.name
+        ));
+        Ok(handover)
+    }
+
+    /// Fails if the messages have nowhere to go, or include some that an operator has removed.
+    async fn check(&self, admin: &Admin, masters: &Masters, master: &Master) -> CommandResult {
+        let name = master.name();
+        if masters.heirs_of(name).is_empty() {
+            return Err(CommandError::failed(format!("{name} is the last writable master"))
+                .hint("start another broker, and run `rmq broker join BROKER`"));
+        }
+        let is_unknown = |group: &&String| masters.all.iter().all(|own| own.group(group).is_none());
+        if let Some(group) = self.forced.iter().find(is_unknown) {
+            let headline = format!("consumer group `{group}` does not exist");
+            return Err(CommandError::not_found(headline).hint("rmq group list"));
+        }
+        let mut overdue = masters.overdue(admin).await?;
+        overdue.retain(|own| own.broker == *name && !matches!(own.change, Missed::Setting(_)));
+        let mut causes = Vec::from_iter(overdue.iter().map(ToString::to_string));
+        for drift in masters.drifts() {
+            if drift.is_deleted && drift.was_missed_by(master) && !drift.subject.kind.is_of_rights()
+            {
+                causes.push(format!("{} was deleted, and is still on {name}", drift.subject));
+            }
+        }
+        if causes.is_empty() {
+            return Ok(());
+        }
+        Err(CommandError::failed(format!(
+            "{name} has missed changes that decide what is to be moved"
+        ))
+        .because(abridged(causes))
+        .hint("`rmq doctor --rule change-missed` shows the commands for them"))
+    }
+
+    async fn retire(
+        &self,
+        cli: &Cli,
+        leaving: &mut Leaving<'_>,
+        retirement: &mut Retirement,
+        handover: &Plan,
+    ) -> CommandResult {
+        let admin = &leaving.site.admin.clone();
+        let mut answers = Answers::default();
+        for (change, failure) in handover.differences().iter().zip(handover.carry_out(admin).await)
+        {
+            answers.add(&named(change), failure.as_ref());
+        }
+        answers.conclude("changes of the other masters failed")?;
+        leaving.stop_writes(leaving.writable_nodes().await).await?;
+        let mut reported = BTreeSet::new();
+        while let Some(held) = leaving.look(self.idle).await? {
+            if move_out(cli, retirement, &held, &mut reported).await? == 0 {
+                leaving.pause().await;
+            }
+        }
+        let moved = retirement.moved.iter().filter(|(_, count)| **count > 0);
+        let moved = Vec::from_iter(moved.map(|(why, count)| format!("{count} {}", why.words())));
+        if !moved.is_empty() {
+            cli.out.note(&format!("Moved {}", moved.join(", ")));
+        }
+        for (topic, order) in admin.kv_list(ORDER_TOPIC_CONFIG).await? {
+            if let Some(rest) = order_without(&order, &leaving.name).filter(|own| !own.is_empty()) {
+                conclude_outcomes(&admin.kv_put(ORDER_TOPIC_CONFIG, &topic, &rest).await)?;
+            }
+        }
+        leaving.declare_removable().await
+    }
+}
+
+/// Moves what can be moved of `held`, and returns the number of messages. Says once what is waited for.
+async fn move_out(
+    cli: &Cli,
+    retirement: &mut Retirement,
+    held: &[Holding],
+    reported: &mut BTreeSet<String>,
+) -> CommandResult<u64> {
+    if held.is_empty() {
+        return Ok(0);
+    }
+    match retirement.refresh().await {
+        Err(error) if is_temporary(&error) => return Ok(0),
+        refreshed => refreshed?,
+    }
+    let mut count = 0;
+    for holding in held {
+        let Some(obstacle) = retirement.obstacle(holding).await? else {
+            count += retirement.move_out(holding).await?;
+            continue;
+        };
+        let owner = holding.group.as_ref().zip(holding.topic.as_ref());
+        let owner = owner.map(|(group, topic)| format!(" of {group} in {topic}"));
+        let line = format!(
+            "Waiting for the {}{}: {}",
+            holding.reason.words(),
+            owner.unwrap_or_default(),
+            explained(obstacle)
+        );
+        if reported.insert(line.clone()) {
+            cli.out.note(&line);
+        }
+    }
+    Ok(count)
+}
+
+fn explained(obstacle: Obstacle) -> String {
+    let advice = if obstacle.is_doubt() { " (see --move)" } else { "" };
+    format!("{}{advice}", obstacle.words())
+}
+
+/// `topic Orders on broker-b`.
+fn named(Difference { kind, name, broker_name, .. }: &Difference) -> String {
+    let place = broker_name.as_ref().map(|broker| format!(" on {broker}"));
+    format!("{kind} {name}{}", place.unwrap_or_default())
+}
+
+/// Messages on the broker, and what happens to them.
+#[derive(Serialize, schemars::JsonSchema)]
+struct RetireRow {
+    /// Why they are needed; null for the row with all stored messages of a topic.
+    reason: Option<Reason>,
+    /// Number of messages.
+    messages: i64,
+    /// The consumer group that needs them, if they are for one group.
+    group: Option<GroupName>,
+    /// Their topic; null for delayed messages and transactions.
+    topic: Option<TopicName>,
+    /// `move`, `wait`, or `no replay` for the messages that go with the broker.
+    action: &'static str,
+    /// Why they are waited for.
+    cause: Option<String>,
+}
+
+impl RetireRow {
+    fn of(holding: &Holding, obstacle: Option<Obstacle>) -> Self {
+        let Holding { reason, messages, group, topic } = holding.clone();
+        let action = if obstacle.is_some() { "wait" } else { "move" };
+        Self {
+            reason: Some(reason),
+            messages,
+            group,
+            topic,
+            action,
+            cause: obstacle.map(explained),
+        }
+    }
+
+    fn of_history(topic: &TopicName, messages: i64) -> Self {
+        let topic = Some(topic.clone());
+        Self { reason: None, messages, group: None, topic, action: "no replay", cause: None }
+    }
+}
+
+impl View for RetireRow {
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::text("HOLDS", Self::name),
+            Column::number("MESSAGES", |r| r.messages.to_string()),
+            Column::text("GROUP", |r| or_dash(r.group.as_ref())),
+            Column::text("TOPIC", |r| or_dash(r.topic.as_ref())),
+            Column::text("ACTION", |r| match &r.cause {
+                Some(cause) => format!("{}: {cause}", r.action),
+                None => r.action.to_owned(),
+            }),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.reason.map_or("stored messages", Reason::words).to_owned()
+    }
+}

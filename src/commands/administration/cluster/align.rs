@@ -1,0 +1,137 @@
+//! `rmq cluster align`: mend the differences between the masters of a cluster.
+
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::cli::values::counted;
+use crate::commands::output::changes::conclude_outcomes;
+use crate::commands::output::report::abridged;
+use crate::commands::toolkit::apply::{ApplyRow, carry_out_plan};
+use crate::engine::admin::Admin;
+use crate::engine::admin::toolkit::apply::plan::Action;
+use crate::engine::admin::toolkit::masters::align::Judge;
+use crate::engine::admin::toolkit::masters::drift::{Drift, Overdue};
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::{Detail, Masters};
+use crate::engine::protocol::names::BrokerName;
+
+/// Give all masters the same topic settings, consumer groups and rights
+///
+/// A master that has missed a change gets it from the others. Otherwise the version with more queues or
+/// more protection wins. Where neither decides, the command asks which broker is right. It never removes a
+/// queue, a mark or a message, and never shortens a retention: it names such differences, and ends with
+/// exit code 4. A topic that only some masters have stays there.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ClusterAlign {
+    /// The cluster; only needed when there are several
+    #[arg(short, long, value_name = "NAME")]
+    cluster: Option<String>,
+    /// Take the settings of this broker wherever masters differ
+    #[arg(long, value_name = "BROKER")]
+    like: Option<String>,
+    /// Show the planned changes without applying them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Command for ClusterAlign {
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq cluster align --dry-run", "rmq cluster align --like broker-a --yes"];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ApplyRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        cli.with_admin(async |admin| self.align(cli, &admin).await)
+    }
+}
+
+impl ClusterAlign {
+    async fn align(&self, cli: &Cli, admin: &Admin) -> CommandResult {
+        let target =
+            TargetArgs::of_cluster(self.cluster.clone()).one(&admin.cluster_info().await?)?;
+        let nodes = admin.brokers_of(&target).await?;
+        let absent = admin.absent_masters(&nodes, nodes.first().map(|node| &node.cluster)).await?;
+        let masters = Masters::read(admin, nodes.clone(), Detail::WithRights).await?;
+        let ask = |drift: &Drift<'_>| if self.dry_run { None } else { ask(cli, drift) };
+        let like = self.like.as_deref().map(BrokerName::from);
+        let plan = match &like {
+            Some(name) => masters.plan_alignment(Judge::Like(masters.named(name)?.name())),
+            None => masters.plan_alignment(Judge::Operator(&ask)),
+        };
+        let overdue = masters.overdue(admin).await?;
+        let mut left = plan.warnings.clone();
+        left.extend(overdue.iter().map(Overdue::to_string));
+        left.extend(absent.iter().map(ToString::to_string));
+        let differences = plan.differences();
+        if differences.is_empty() && left.is_empty() {
+            cli.out.note("The masters agree");
+        }
+        if !self.dry_run && differences.iter().any(|own| own.action != Action::Create) {
+            let mut lines = Vec::new();
+            for own in &differences {
+                let broker = own.broker_name.as_deref().unwrap_or_default();
+                let action = format!("{:?}", own.action).to_lowercase();
+                let line = format!("{action} {} {} on {broker}", own.kind, own.name);
+                lines.push([vec![line], own.settings.clone()].concat().join(", "));
+            }
+            let changes = counted(differences.len(), "change");
+            cli.confirm(&format!("{}\nMake {changes}?", abridged(lines)))?;
+        }
+        carry_out_plan(cli, admin, &plan, self.dry_run).await?;
+        if self.dry_run {
+            left.iter().for_each(|line| cli.out.warn(line));
+            return Ok(());
+        }
+        // An absent master can be the only one that shows what the others have missed.
+        if absent.is_empty() && !masters.notes.is_empty() {
+            let masters = Masters::read(admin, nodes, Detail::WithRights).await?;
+            forget_settled(admin, &masters, &overdue).await?;
+        }
+        if left.is_empty() {
+            return Ok(());
+        }
+        let headline = format!("{} could not be mended", counted(left.len(), "difference"));
+        Err(CommandError::new(Kind::Partial, headline)
+            .because(abridged(left))
+            .hint("--like BROKER decides what is undecided; `rmq doctor` shows the commands for missed changes"))
+    }
+}
+
+/// Asks on the terminal which version is right.
+fn ask(cli: &Cli, drift: &Drift<'_>) -> Option<BrokerName> {
+    let names = Vec::from_iter(drift.holders.iter().map(|own| own.master.name().clone()));
+    let question = format!(
+        "{} ({}). Which of {} is right? Nothing skips it",
+        drift.subject,
+        drift.describe(),
+        names.join(", ")
+    );
+    loop {
+        let answer = cli.out.ask_for_text(&question).filter(|text| !text.trim().is_empty())?;
+        if let Some(name) = names.iter().find(|name| ***name == *answer.trim()) {
+            return Some(name.clone());
+        }
+    }
+}
+
+/// Removes the notes about changes that the masters no longer lack. No reading shows whether offsets were
+/// moved, so such a note ends when it has been reported here.
+async fn forget_settled(admin: &Admin, masters: &Masters, overdue: &[Overdue]) -> CommandResult {
+    let drifts = masters.drifts();
+    let is_deleted =
+        |topic: &str| drifts.iter().any(|own| own.is_deleted && own.subject.name == topic);
+    let is_settled = |broker: &BrokerName, change: &Missed| {
+        let mut noted = masters.notes.iter().filter(|note| note.broker == *broker);
+        let is_open = match change {
+            Missed::Object { subject, .. } => drifts.iter().any(|drift| drift.subject == subject),
+            // The purge is needed if the topic is created again.
+            Missed::Purge(purge) if is_deleted(&purge.topic) => true,
+            Missed::Offsets { .. } => false,
+            _ => overdue.iter().any(|own| own.broker == *broker && own.change == *change),
+        };
+        noted.any(|note| note.changes.contains(change)) && !is_open
+    };
+    conclude_outcomes(&admin.forget_missed(&is_settled).await?)
+}

@@ -1,0 +1,250 @@
+//! Plans what a master gets when it joins its cluster, and what the others get when it is retired.
+
+use std::collections::BTreeMap;
+
+use super::drift::{Drift, Holder, holders_of};
+use super::missed::Event;
+use super::object::{Kind, Object, Subject};
+use super::plan::{Draft, Part, Plan, Starting, listed};
+use super::{Master, Masters};
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::names::{BrokerName, TopicName};
+
+/// Why a joining master does not get an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Withheld {
+    Placed,
+    Ordered,
+    Static,
+    Disputed,
+    NoSecret,
+    Unsupported,
+    /// The joining master has another version.
+    Differs,
+}
+
+impl Withheld {
+    fn warning(self, broker: &BrokerName, subjects: &[&Subject]) -> String {
+        let topics = || listed(subjects.iter().map(|subject| &subject.name));
+        let all = || listed(subjects);
+        let request = format!("`rmq broker join {broker} --topic TOPIC` spreads one");
+        match self {
+            Self::Placed => {
+                format!(
+                    "these topics are on some masters only, and stay there: {}; {request}",
+                    topics()
+                )
+            }
+            Self::Ordered => {
+                format!("these topics are ordered, and keep their queues: {}; {request}", topics())
+            }
+            Self::Static => format!("these topics are static, and keep their queues: {}", topics()),
+            Self::Disputed => {
+                format!("the other masters differ in {}; see `rmq cluster align`", all())
+            }
+            Self::NoSecret => format!("the other masters do not show the secret of {}", all()),
+            Self::Unsupported => format!("{broker} cannot have {}", all()),
+            Self::Differs => {
+                format!("{broker} keeps its own settings of {}; see `rmq cluster align`", all())
+            }
+        }
+    }
+}
+
+/// The masters whose objects are copied.
+struct Sources<'m> {
+    masters: &'m Masters,
+    /// All that do not join.
+    others: Vec<&'m Master>,
+    /// Those that decide what the cluster has. An empty master lacks topics by accident, and a drained
+    /// one is about to leave.
+    deciding: Vec<&'m Master>,
+    drifts: BTreeMap<&'m Subject, Drift<'m>>,
+}
+
+impl<'m> Sources<'m> {
+    fn new(masters: &'m Masters, joiners: &[BrokerName]) -> Self {
+        let mut others = Vec::from_iter(&masters.all);
+        others.retain(|master| !master.is_joining && !joiners.contains(master.name()));
+        let mut deciding = others.clone();
+        for preferred in [Master::has_topics, Master::is_writable] {
+            if deciding.iter().any(|master| preferred(master)) {
+                deciding.retain(|master| preferred(master));
+            }
+        }
+        let mut drifts = BTreeMap::new();
+        for drift in masters.drifts_among(&deciding) {
+            drifts.insert(drift.subject, drift);
+        }
+        Self { masters, others, deciding, drifts }
+    }
+
+    /// The version that `joiner` is to have; `None` if it needs no change.
+    fn version_for(
+        &self,
+        joiner: &Master,
+        subject: &Subject,
+        is_requested: bool,
+    ) -> std::result::Result<Option<Holder<'m>>, Withheld> {
+        let drift = self.drifts.get(subject);
+        let is_ordered = subject.kind == Kind::Topic && self.masters.is_ordered(&subject.name);
+        let right = drift.and_then(|drift| drift.source(is_ordered));
+        let mut holders = holders_of(&self.deciding, subject);
+        if subject.kind >= Kind::Group {
+            holders.extend(holders_of(&self.others, subject));
+        }
+        holders.retain(|own| self.masters.missed_by(own.master, subject) != Some(Event::Deleted));
+        let Some(source) = right.or(holders.first().copied()) else { return Ok(None) };
+        let old = joiner.get(subject);
+        if old.is_some_and(|old| old.is_like(source.object)) {
+            return Ok(None);
+        }
+        match subject.kind {
+            _ if !joiner.kinds.contains(&subject.kind) => Err(Withheld::Unsupported),
+            Kind::Topic if old.is_some() => Err(Withheld::Differs),
+            Kind::Topic if source.master.mapped.contains(&*subject.name) => Err(Withheld::Static),
+            Kind::Topic if is_requested => Ok(Some(source)),
+            Kind::Topic if !self.is_everywhere(subject) => Err(Withheld::Placed),
+            Kind::Topic if is_ordered => Err(Withheld::Ordered),
+            Kind::Group if old.is_some_and(|old| !old.is_default_group()) => Err(Withheld::Differs),
+            // Clients need them, even if the other masters differ in a setting.
+            Kind::Topic | Kind::Group => Ok(Some(source)),
+            _ if drift.is_some() && right.is_none() => Err(Withheld::Disputed),
+            _ if source.object.lacks_secret() => Err(Withheld::NoSecret),
+            Kind::AccountLimits if joiner.objects.contains_key(subject) => Err(Withheld::Differs),
+            _ => Ok(Some(source)),
+        }
+    }
+
+    fn is_everywhere(&self, subject: &Subject) -> bool {
+        self.deciding.iter().all(|master| {
+            master.get(subject).is_some()
+                || self.masters.missed_by(master, subject) == Some(Event::Created)
+        })
+    }
+
+    /// Fails if the messages of the cluster would be open to everybody on `joiner`.
+    fn check_protection(&self, joiner: &Master) -> Result<()> {
+        let is_protected = |master: &Master| master.kinds.iter().any(|kind| kind.is_of_rights());
+        let are_protected = self.deciding.iter().all(|master| is_protected(master));
+        if self.deciding.is_empty() || !are_protected || is_protected(joiner) {
+            return Ok(());
+        }
+        Err(ClientError::Illegal {
+            what: "broker",
+            value: joiner.name().to_string(),
+            problem: "has no access control, and the other masters have it".to_owned(),
+        })
+    }
+}
+
+impl Masters {
+    /// Whether a master other than `name` has the settings of the cluster.
+    pub(crate) fn has_source_for(&self, name: &BrokerName) -> bool {
+        self.all.iter().any(|master| master.name() != name && !master.is_joining)
+    }
+
+    /// Gives `joiners` what the other masters have. Placed and ordered topics spread only if they are
+    /// among the `requested` ones.
+    pub(crate) fn plan_join(
+        &self,
+        joiners: &[BrokerName],
+        requested: &[TopicName],
+    ) -> Result<Plan> {
+        let sources = Sources::new(self, joiners);
+        let mut plan = Plan::default();
+        for joiner in self.all.iter().filter(|master| joiners.contains(master.name())) {
+            sources.check_protection(joiner)?;
+            let mut draft = Draft::of(joiner);
+            let mut withheld = BTreeMap::<Withheld, Vec<&Subject>>::new();
+            for subject in self.subjects() {
+                let is_requested = requested.iter().any(|topic| **topic == *subject.name);
+                match sources.version_for(joiner, subject, is_requested) {
+                    Ok(Some(source)) => draft.put(subject, source.object),
+                    Ok(None) => {}
+                    Err(reason) => withheld.entry(reason).or_default().push(subject),
+                }
+            }
+            let warnings = withheld.iter().map(|(reason, all)| reason.warning(joiner.name(), all));
+            plan.warnings.extend(warnings);
+            let part = draft.finish(self, Starting::AllGroups);
+            self.extend_orders(&mut plan, &part);
+            plan.parts.push(Part { ends_join: joiner.is_joining, ..part });
+        }
+        Ok(plan)
+    }
+
+    /// Adds the new queues of `part` to the order configurations of their topics.
+    fn extend_orders(&self, plan: &mut Plan, part: &Part) {
+        for change in part.changes.iter().filter(|change| change.old.is_none()) {
+            let name = &change.subject.name;
+            if let Some(Object::Topic(topic)) = &change.new
+                && let Some(order) = plan.orders.get(name).or(self.orders.get(name))
+                && order_without(order, &part.master.name).is_none()
+            {
+                let order = format!("{order};{}:{}", part.master.name, topic.write_queue_nums);
+                plan.orders.insert(name.clone(), order);
+            }
+        }
+    }
+
+    /// The masters that take over from `leaving`.
+    pub(crate) fn heirs_of(&self, leaving: &BrokerName) -> Vec<&Master> {
+        let mut heirs = Vec::from_iter(&self.all);
+        heirs.retain(|own| own.name() != leaving && own.is_writable() && !own.is_joining);
+        heirs
+    }
+
+    /// Gives the heirs of `leaving` what clients would miss without it: its groups, and the topics and
+    /// rights that none of them has. Such a topic goes to the heir with the fewest objects.
+    pub(crate) fn plan_handover(&self, leaving: &Master) -> Plan {
+        let heirs = self.heirs_of(leaving.name());
+        let mut drafts = Vec::from_iter(heirs.iter().map(|heir| Draft::of(heir)));
+        let mut loads = Vec::from_iter(heirs.iter().map(|heir| heir.objects.len()));
+        for (subject, object) in &leaving.objects {
+            let is_orphan = holders_of(&heirs, subject).is_empty();
+            match subject.kind {
+                _ if self.missed_by(leaving, subject) == Some(Event::Deleted) => {}
+                Kind::Topic if is_orphan => {
+                    let Some(least) = (0..loads.len()).min_by_key(|at| loads[*at]) else {
+                        continue;
+                    };
+                    loads[least] += 1;
+                    drafts[least].put(subject, object);
+                }
+                Kind::Group => {
+                    let is_outdated = self.missed_by(leaving, subject).is_some();
+                    let newer = holders_of(&heirs, subject).first().map(|own| own.object);
+                    let object = newer.filter(|_| is_outdated).unwrap_or(object);
+                    for draft in &mut drafts {
+                        if draft.master.get(subject).is_none_or(|old| old.is_default_group()) {
+                            draft.put(subject, object);
+                        }
+                    }
+                }
+                Kind::Account | Kind::User if is_orphan && !object.lacks_secret() => {
+                    for draft in &mut drafts {
+                        if draft.master.kinds.contains(&subject.kind) {
+                            draft.put(subject, object);
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        let mut plan = Plan::default();
+        for draft in drafts {
+            let part = draft.finish(self, Starting::AllGroups);
+            self.extend_orders(&mut plan, &part);
+            plan.parts.push(part);
+        }
+        plan
+    }
+}
+
+/// An order configuration, such as `broker-a:4;broker-b:4`, without `broker`. `None` if it lacks that name.
+pub(crate) fn order_without(order: &str, broker: &str) -> Option<String> {
+    let is_other = |part: &&str| part.split(':').next() != Some(broker);
+    let others = Vec::from_iter(order.split(';').filter(is_other));
+    (others.len() < order.split(';').count()).then(|| others.join(";"))
+}

@@ -1,0 +1,270 @@
+//! Finds the masters that are away, and keeps notes about the changes that they miss.
+//!
+//! The notes are in the key-value configuration of the name servers (`format.md`). They name a change
+//! and never contain a setting or a secret: what a master lacks follows from comparing it with the others.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::object::Subject;
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::servers::outcome::Outcome;
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::bodies::survey::AbsentBroker;
+use crate::engine::protocol::headers::own::PurgeHeader;
+use crate::engine::protocol::names::{
+    BrokerName, ClusterName, GroupName, QueueId, QueueOffset, TopicName,
+};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
+
+/// A key is `BROKER@TIME`, and a value is a list of [`Missed`] as JSON.
+const NAMESPACE: &str = "RMQ_MISSED_CHANGES";
+
+/// A broker name that has no master at the moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct AbsentMaster {
+    pub(crate) name: BrokerName,
+    why: Absence,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Absence {
+    Stopped { address: String },
+    Vanished { address: String },
+    OnlyCopies,
+}
+
+impl fmt::Display for AbsentMaster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = &self.name;
+        match &self.why {
+            Absence::Stopped { address } => write!(f, "{name} at {address} is stopped"),
+            Absence::Vanished { address } => write!(f, "{name} at {address} has vanished"),
+            Absence::OnlyCopies => write!(f, "{name} has no master"),
+        }
+    }
+}
+
+/// What has happened to an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Event {
+    /// It was put on all masters.
+    Created,
+    /// It was changed on the masters that had it.
+    Changed,
+    Deleted,
+}
+
+impl Event {
+    /// The sum of two events.
+    pub(super) fn followed_by(self, later: Self) -> Self {
+        match (self, later) {
+            (Self::Created, Self::Changed) => Self::Created,
+            _ => later,
+        }
+    }
+}
+
+/// A change that has not reached a master.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Missed {
+    Object {
+        subject: Subject,
+        event: Event,
+    },
+    Purge(Purge),
+    /// The offsets of a group were moved.
+    Offsets {
+        group: GroupName,
+        topic: TopicName,
+    },
+    /// A key of the broker configuration was set.
+    Setting(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Purge {
+    pub(crate) topic: TopicName,
+    pub(crate) queue: Option<QueueId>,
+    pub(crate) before: PurgeEnd,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum PurgeEnd {
+    Time(TimestampMs),
+    Offset(QueueOffset),
+}
+
+impl Purge {
+    /// The purge that `header` asks for at this moment.
+    pub(crate) fn of(header: &PurgeHeader) -> Self {
+        let now = TimestampMs::now();
+        let time = PurgeEnd::Time(header.timestamp.map_or(now, |time| time.min(now)));
+        let before = header.offset.map_or(time, PurgeEnd::Offset);
+        Self { topic: header.topic.clone(), queue: header.queue_id, before }
+    }
+
+    pub(super) fn header(&self) -> PurgeHeader {
+        let (offset, timestamp) = match self.before {
+            PurgeEnd::Time(time) => (None, Some(time)),
+            PurgeEnd::Offset(offset) => (Some(offset), None),
+        };
+        PurgeHeader { topic: self.topic.clone(), queue_id: self.queue, offset, timestamp }
+    }
+}
+
+impl Missed {
+    pub(crate) fn created(subject: Subject) -> Self {
+        Self::Object { subject, event: Event::Created }
+    }
+
+    pub(crate) fn changed(subject: Subject) -> Self {
+        Self::Object { subject, event: Event::Changed }
+    }
+
+    pub(crate) fn deleted(subject: Subject) -> Self {
+        Self::Object { subject, event: Event::Deleted }
+    }
+
+    /// The deletion of a topic. If the topic is created again, its old messages are still to go.
+    pub(crate) fn topic_deleted(topic: &TopicName) -> [Self; 2] {
+        let before = PurgeEnd::Time(TimestampMs::now());
+        let purge = Purge { topic: topic.clone(), queue: None, before };
+        [Self::deleted(super::Kind::Topic.named(topic)), Self::Purge(purge)]
+    }
+
+    /// Whether a master that has made this change no longer needs the `earlier` one.
+    fn replaces(&self, earlier: &Self) -> bool {
+        match (self, earlier) {
+            // The object can still differ, but the note no longer says which master is right.
+            (Self::Object { subject, .. }, Self::Object { subject: old, .. }) => subject == old,
+            _ => self == earlier,
+        }
+    }
+}
+
+/// The changes of one command that one master has missed.
+#[derive(Clone, Debug)]
+pub(crate) struct Note {
+    pub(crate) broker: BrokerName,
+    pub(crate) time: TimestampMs,
+    pub(crate) changes: Vec<Missed>,
+}
+
+impl Note {
+    fn key(&self) -> String {
+        format!("{}@{}", self.broker, self.time)
+    }
+
+    fn parse(key: &str, value: &str) -> Result<Self> {
+        let unreadable = || ClientError::Illegal {
+            what: "note",
+            value: key.to_owned(),
+            problem: format!("in {NAMESPACE} cannot be read; remove it with `rmq kv delete`"),
+        };
+        let (broker, time) = key.rsplit_once('@').ok_or_else(unreadable)?;
+        let time = TimestampMs(time.parse().map_err(|_| unreadable())?);
+        let changes = serde_json::from_str(value).map_err(|_| unreadable())?;
+        Ok(Self { broker: broker.into(), time, changes })
+    }
+}
+
+impl Admin {
+    /// The broker names that have no master among the `registered` nodes, sorted. Name servers of Apache
+    /// remember no broker, so with them only a name that still has a slave is found.
+    pub(crate) async fn absent_masters(
+        &self,
+        registered: &[BrokerAt],
+        cluster: Option<&ClusterName>,
+    ) -> Result<Vec<AbsentMaster>> {
+        let survey = self.survey_name_server().await?.unwrap_or_default();
+        let is_meant = |own: &ClusterName| cluster.is_none_or(|cluster| cluster == own);
+        let mut absent = Vec::new();
+        for AbsentBroker { cluster, name, address, .. } in survey.stopped_masters {
+            let why = Absence::Stopped { address };
+            absent.extend(is_meant(&cluster).then_some(AbsentMaster { name, why }));
+        }
+        for AbsentBroker { cluster, name, address, .. } in survey.vanished {
+            let why = Absence::Vanished { address };
+            absent.extend(is_meant(&cluster).then_some(AbsentMaster { name, why }));
+        }
+        for node in registered.iter().filter(|node| is_meant(&node.cluster)) {
+            absent.push(AbsentMaster { name: node.name.clone(), why: Absence::OnlyCopies });
+        }
+        let mut seen = BTreeSet::new();
+        seen.extend(
+            registered.iter().filter(|node| node.is_master()).map(|node| node.name.clone()),
+        );
+        absent.retain(|master| seen.insert(master.name.clone()));
+        absent.order_by_key(|master| master.name.clone());
+        Ok(absent)
+    }
+
+    /// All notes, the oldest first.
+    pub(crate) async fn missed_changes(&self) -> Result<Vec<Note>> {
+        let values = self.kv_list(NAMESPACE).await?;
+        let notes = values.iter().map(|(key, value)| Note::parse(key, value));
+        let mut notes = notes.collect::<Result<Vec<_>>>()?;
+        notes.order_by_key(|note| note.time);
+        Ok(notes)
+    }
+
+    /// Notes on all name servers that `broker` has missed `changes`.
+    pub(crate) async fn note_missed(
+        &self,
+        broker: &BrokerName,
+        changes: &[Missed],
+    ) -> Result<Vec<Outcome>> {
+        let newest = self.missed_changes().await?.into_iter().rfind(|note| note.broker == *broker);
+        if changes.is_empty() || newest.as_ref().is_some_and(|note| note.changes == changes) {
+            return Ok(Vec::new());
+        }
+        // The order of the notes must not depend on the clocks of the machines that run commands.
+        let earliest = newest.map(|note| TimestampMs(note.time.0.saturating_add(1)));
+        let time = TimestampMs::now().max(earliest.unwrap_or_default());
+        Ok(self.store_note(&Note { broker: broker.clone(), time, changes: changes.to_vec() }).await)
+    }
+
+    /// Removes what `brokers` have caught up with by making the changes `made`.
+    pub(crate) async fn note_made(
+        &self,
+        brokers: &[BrokerName],
+        made: &[Missed],
+    ) -> Result<Vec<Outcome>> {
+        let is_made = |broker: &BrokerName, missed: &Missed| {
+            brokers.contains(broker) && made.iter().any(|change| change.replaces(missed))
+        };
+        self.forget_missed(&is_made).await
+    }
+
+    /// Removes the noted changes that `is_settled` selects.
+    pub(crate) async fn forget_missed(
+        &self,
+        is_settled: &(dyn Fn(&BrokerName, &Missed) -> bool + Sync),
+    ) -> Result<Vec<Outcome>> {
+        let mut outcomes = Vec::new();
+        for mut note in self.missed_changes().await? {
+            let before = note.changes.len();
+            note.changes.retain(|change| !is_settled(&note.broker, change));
+            if note.changes.len() < before {
+                outcomes.extend(self.store_note(&note).await);
+            }
+        }
+        Ok(outcomes)
+    }
+
+    async fn store_note(&self, note: &Note) -> Vec<Outcome> {
+        if note.changes.is_empty() {
+            return self.kv_delete(NAMESPACE, &note.key()).await;
+        }
+        let value = serde_json::json!(note.changes).to_string();
+        self.kv_put(NAMESPACE, &note.key(), &value).await
+    }
+}

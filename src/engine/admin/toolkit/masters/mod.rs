@@ -1,0 +1,214 @@
+//! Compares the masters of a cluster, and gives each what it lacks (`docs/growing.md`).
+//!
+//! Each master has its own topics, consumer groups and rights. [`Masters`] is one reading of them.
+//! `drift.rs` finds the differences, and `source.rs` decides which master is right. `join.rs` and
+//! `align.rs` turn that into a [`plan::Plan`]. The only state is in the name servers: notes about the
+//! changes that a master has missed (`missed.rs`).
+
+pub(crate) mod align;
+pub(crate) mod drift;
+pub(crate) mod join;
+pub(crate) mod missed;
+pub(crate) mod object;
+pub(crate) mod plan;
+mod reading;
+pub(super) mod requests;
+mod source;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::missed::{Event, Missed, Note};
+use self::object::{Kind, NO_LIMITS, Object, Subject};
+use super::transfer::tables::Committed;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::growing::Readers;
+use crate::engine::protocol::bodies::policy::{is_set_by_broker, kept_by_name};
+use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicType};
+use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
+
+/// What [`Masters::read`] asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Detail {
+    /// Topics, consumer groups and limits.
+    Settings,
+    /// Also accounts and users, with their secrets.
+    WithRights,
+}
+
+/// The masters of one cluster, sorted by name.
+#[derive(Debug, Default)]
+pub(crate) struct Masters {
+    pub(crate) all: Vec<Master>,
+    /// The changes that these masters have missed, the oldest first.
+    pub(crate) notes: Vec<Note>,
+    /// The sum of the notes about each object, by master.
+    missed: BTreeMap<BrokerName, BTreeMap<Subject, Event>>,
+    /// The groups that have offsets in each topic, on any master.
+    readers: Readers,
+    /// The order configuration of the name servers, by topic.
+    orders: BTreeMap<String, String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Master {
+    pub(crate) at: BrokerAt,
+    /// Its slaves or followers. Each node has its own accounts.
+    pub(crate) copies: Vec<BrokerAt>,
+    /// The configuration of the broker.
+    pub(crate) config: BTreeMap<String, String>,
+    /// Without the topics of the system, and without retry and dead-letter topics.
+    pub(crate) objects: BTreeMap<Subject, Object>,
+    /// Its retry and dead-letter topics.
+    pub(crate) group_topics: BTreeMap<TopicName, TopicConfig>,
+    /// The kinds of object that the broker can have and that were read.
+    pub(crate) kinds: BTreeSet<Kind>,
+    pub(crate) committed: Committed,
+    /// Number of stored messages by topic. Empty for a broker of Apache.
+    pub(crate) stored: BTreeMap<TopicName, i64>,
+    /// Topics in which a consumer has locked a queue. Empty for a broker of Apache.
+    pub(crate) locked: BTreeSet<TopicName>,
+    /// Static topics of Apache 5, whose queues are assigned to brokers by a table of their own.
+    pub(crate) mapped: BTreeSet<TopicName>,
+    /// Whether the broker is new, and is fetching the settings of the others (`autoJoinCluster`).
+    pub(crate) is_joining: bool,
+}
+
+impl Master {
+    pub(crate) fn name(&self) -> &BrokerName {
+        &self.at.name
+    }
+
+    /// Every account has limits, which may be empty.
+    pub(crate) fn get(&self, subject: &Subject) -> Option<&Object> {
+        let has_limits = subject.kind == Kind::AccountLimits && self.kinds.contains(&subject.kind);
+        self.objects.get(subject).or(has_limits.then_some(&NO_LIMITS))
+    }
+
+    pub(crate) fn topic(&self, name: &str) -> Option<&TopicConfig> {
+        match self.objects.get(&Kind::Topic.named(name)) {
+            Some(Object::Topic(topic)) => Some(topic),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn group(&self, name: &str) -> Option<&SubscriptionGroupConfig> {
+        match self.objects.get(&Kind::Group.named(name)) {
+            Some(Object::Group(group)) => Some(group),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_set(&self, key: &str, value: &str) -> bool {
+        self.config.get(key).is_some_and(|own| own == value)
+    }
+
+    /// Whether producers are meant to use the broker. A drained one is read-only.
+    pub(crate) fn is_writable(&self) -> bool {
+        let bits = self.config.get("brokerPermission").and_then(|bits| bits.parse::<i32>().ok());
+        bits.is_none_or(|bits| bits & PERM_WRITE != 0)
+    }
+
+    fn has_topics(&self) -> bool {
+        self.objects.last_key_value().is_some_and(|(subject, _)| subject.kind == Kind::Topic)
+    }
+}
+
+impl Masters {
+    pub(crate) fn new(
+        all: Vec<Master>,
+        notes: Vec<Note>,
+        orders: BTreeMap<String, String>,
+    ) -> Self {
+        let mut readers = Readers::new();
+        for master in &all {
+            for (topic, group) in master.committed.keys() {
+                // A deleted group can have left its offsets behind.
+                if master.group(group).is_some() {
+                    readers.entry(topic.clone()).or_default().insert(group.clone());
+                }
+            }
+        }
+        let mut missed = BTreeMap::<_, BTreeMap<_, Event>>::new();
+        for Note { broker, changes, .. } in &notes {
+            for change in changes {
+                if let Missed::Object { subject, event } = change {
+                    let of_master = missed.entry(broker.clone()).or_default();
+                    let sum = of_master.entry(subject.clone()).or_insert(*event);
+                    *sum = sum.followed_by(*event);
+                }
+            }
+        }
+        Self { all, notes, missed, readers, orders }
+    }
+
+    pub(crate) fn named(&self, name: &BrokerName) -> Result<&Master> {
+        let found = self.all.iter().find(|master| master.name() == name);
+        found.ok_or_else(|| ClientError::NoBroker { broker: name.clone() })
+    }
+
+    /// All that any master has.
+    fn subjects(&self) -> BTreeSet<&Subject> {
+        let mut subjects = BTreeSet::new();
+        subjects.extend(self.all.iter().flat_map(|master| master.objects.keys()));
+        subjects
+    }
+
+    pub(crate) fn readers_of(&self, topic: &str) -> impl Iterator<Item = &GroupName> + use<'_> {
+        self.readers.get(topic).into_iter().flatten()
+    }
+
+    /// The topics in which each group has offsets, or which its mark names.
+    fn topics_by_group(&self) -> BTreeMap<&str, BTreeSet<&str>> {
+        let mut topics = BTreeMap::<&str, BTreeSet<&str>>::new();
+        for (topic, groups) in &self.readers {
+            for group in groups {
+                topics.entry(group).or_default().insert(topic);
+            }
+        }
+        for object in self.all.iter().flat_map(|master| master.objects.values()) {
+            if let Object::Group(group) = object {
+                let kept = kept_by_name(&group.attributes);
+                topics.entry(&group.group_name).or_default().extend(kept);
+            }
+        }
+        topics
+    }
+
+    /// Whether anything shows that the order of the messages in `topic` matters.
+    pub(crate) fn is_ordered(&self, topic: &str) -> bool {
+        let is_ordered_on = |master: &Master| {
+            let reads_in_order = |group: &GroupName| {
+                master.group(group).is_some_and(|group| group.consume_message_orderly)
+            };
+            master.locked.contains(topic) || self.readers_of(topic).any(reads_in_order)
+        };
+        self.has_ordered_messages(topic) || self.all.iter().any(is_ordered_on)
+    }
+
+    /// Whether the settings of `topic` show that its producers send in order. Brokers set attributes of
+    /// their own in a topic that has got messages with a message group.
+    pub(crate) fn has_ordered_messages(&self, topic: &str) -> bool {
+        let shows_order = |settings: &TopicConfig| {
+            settings.order
+                || settings.message_type() == Some(TopicType::Fifo)
+                || settings.attributes.keys().any(|name| is_set_by_broker(name))
+        };
+        self.orders.contains_key(topic)
+            || self.all.iter().filter_map(|master| master.topic(topic)).any(shows_order)
+    }
+
+    /// The order configuration of each topic that has one.
+    pub(crate) fn orders(&self) -> &BTreeMap<String, String> {
+        &self.orders
+    }
+
+    /// How `subject` has changed while `master` was away.
+    fn missed_by(&self, master: &Master, subject: &Subject) -> Option<Event> {
+        self.missed.get(master.name())?.get(subject).copied()
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,238 @@
+//! The things that masters are meant to have alike, and how two versions of one are compared.
+//!
+//! Settings have the names that they have in a cluster file.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use crate::engine::admin::toolkit::apply::catalog::{Group, Topic};
+use crate::engine::admin::toolkit::apply::export::keys;
+use crate::engine::admin::toolkit::apply::limits::Limits;
+use crate::engine::admin::toolkit::apply::plan::short;
+use crate::engine::admin::toolkit::apply::rights::{Account, User};
+use crate::engine::protocol::bodies::acl::PlainAccessConfig;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::policy::{Attributes, KEEP_UNREAD, RETENTION, keeps_less};
+use crate::engine::protocol::bodies::topic_config::{PERM_READ, TopicConfig};
+use crate::engine::protocol::bodies::users::{AclInfo, UserRecord};
+use crate::engine::util::generics::SortIndirect;
+
+/// The setting whose value is never shown.
+pub(crate) const SECRET: &str = "secret";
+/// The name of the only white list.
+const WHITE_LIST: &str = "-";
+
+pub(super) static NO_LIMITS: Object = Object::Limits(Limits::NONE);
+
+/// In the order in which a broker gets them. Topics come last, because they attract producers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Kind {
+    Account,
+    WhiteList,
+    User,
+    AccountLimits,
+    Group,
+    Topic,
+}
+
+impl Kind {
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Account, Self::WhiteList, Self::User, Self::AccountLimits, Self::Group, Self::Topic];
+
+    /// The name in the output of `rmq apply`.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Account => "account",
+            Self::WhiteList => "whiteList",
+            Self::User => "user",
+            Self::AccountLimits => "accountLimits",
+            Self::Group => "group",
+            Self::Topic => "topic",
+        }
+    }
+
+    pub(crate) fn named(self, name: &str) -> Subject {
+        Subject { kind: self, name: name.to_owned() }
+    }
+
+    pub(crate) fn is_of_rights(self) -> bool {
+        matches!(self, Self::Account | Self::WhiteList | Self::User)
+    }
+}
+
+/// Names an object.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Subject {
+    pub(crate) kind: Kind,
+    pub(crate) name: String,
+}
+
+impl Subject {
+    pub(crate) fn white_list() -> Self {
+        Kind::WhiteList.named(WHITE_LIST)
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            Kind::WhiteList => f.write_str("the white list"),
+            Kind::AccountLimits => write!(f, "the limits of {}", self.name),
+            kind => write!(f, "{} {}", kind.name(), self.name),
+        }
+    }
+}
+
+/// The version that one master has.
+#[derive(Clone)]
+pub(crate) enum Object {
+    Account(PlainAccessConfig),
+    WhiteList(Vec<String>),
+    User(UserRecord),
+    Limits(Limits),
+    Group(SubscriptionGroupConfig),
+    Topic(TopicConfig),
+}
+
+impl fmt::Debug for Object {
+    /// Leaves out the secret.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.settings().fmt(f)
+    }
+}
+
+impl Object {
+    /// All settings but the secret.
+    fn settings(&self) -> Map<String, Value> {
+        let mut settings = Map::new();
+        match self {
+            Self::Account(account) => settings = keys(&Account::of(account)),
+            Self::WhiteList(addresses) => {
+                let mut addresses = addresses.clone();
+                addresses.order();
+                settings.insert("addresses".to_owned(), json!(addresses));
+            }
+            Self::User(UserRecord { user, policies }) => {
+                let acl = AclInfo { policies: policies.clone(), subject: String::new() };
+                settings = keys(&User::of(user, Some(&acl)));
+            }
+            Self::Limits(limits) => _ = settings.insert("limits".to_owned(), json!(limits)),
+            Self::Group(group) => {
+                settings = keys(&Group::of(group));
+                settings.insert("forbiddenTopics".to_owned(), json!(group.forbidden_topics));
+                settings.insert("popTopics".to_owned(), json!(group.pop_topics));
+            }
+            Self::Topic(topic) => {
+                settings = keys(&Topic::of(topic));
+                settings.insert("unitFlags".to_owned(), json!(topic.topic_sys_flag));
+                settings.insert("filterType".to_owned(), json!(topic.topic_filter_type.name()));
+            }
+        }
+        settings
+    }
+
+    fn secret(&self) -> Option<&str> {
+        match self {
+            Self::Account(account) => account.secret_key.as_deref(),
+            Self::User(record) => record.user.password.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// Whether the broker has withheld the secret, without which no copy can be made.
+    pub(super) fn lacks_secret(&self) -> bool {
+        matches!(self, Self::Account(_) | Self::User(_)) && self.secret().is_none()
+    }
+
+    /// The names of the settings in which `other` differs.
+    pub(super) fn differences(&self, other: &Self) -> Vec<String> {
+        let theirs = other.settings();
+        let mut own = self.settings();
+        own.retain(|key, value| theirs.get(key) != Some(value));
+        let mut names = Vec::from_iter(own.into_iter().map(|(key, _)| key));
+        names.extend((self.secret() != other.secret()).then(|| SECRET.to_owned()));
+        names
+    }
+
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        match (self, other) {
+            // Faster, and true for most of a large cluster.
+            (Self::Topic(own), Self::Topic(theirs)) if own == theirs => true,
+            (Self::Group(own), Self::Group(theirs)) if own == theirs => true,
+            _ => self.differences(other).is_empty(),
+        }
+    }
+
+    /// The value of a setting, as users write it.
+    pub(crate) fn value(&self, key: &str) -> String {
+        short(self.settings().get(key).unwrap_or(&Value::Null))
+    }
+
+    /// Whether this is a group as a broker creates it by itself.
+    pub(super) fn is_default_group(&self) -> bool {
+        self.default_version()
+            .is_some_and(|default| matches!(self, Self::Group(_)) && self.is_like(&default))
+    }
+
+    fn default_version(&self) -> Option<Self> {
+        match self {
+            Self::Group(group) => {
+                Some(Self::Group(SubscriptionGroupConfig::new(group.group_name.clone())))
+            }
+            Self::Topic(topic) => Some(Self::Topic(TopicConfig::new(topic.topic_name.clone(), 8))),
+            _ => None,
+        }
+    }
+
+    /// Describes the step from `old` to this version, such as `queues: 4 -> 8`. For a new topic or
+    /// group, names the settings that differ from the defaults.
+    pub(super) fn describe_from(&self, old: Option<&Self>) -> Vec<String> {
+        let Some(old) = old else {
+            let keys = self.default_version().map(|default| self.differences(&default));
+            let described = |key: String| format!("{key}: {}", self.value(&key));
+            return keys.into_iter().flatten().map(described).collect();
+        };
+        let described = |key: String| match key.as_str() {
+            SECRET => "another secret".to_owned(),
+            _ => format!("{key}: {} -> {}", old.value(&key), self.value(&key)),
+        };
+        self.differences(old).into_iter().map(described).collect()
+    }
+
+    /// This version, changed so that a master which has `old` loses nothing by it: no queue, no reader
+    /// of its messages, no time for which it keeps them, and no order.
+    pub(super) fn without_loss_of(&self, old: &Self, is_ordered: bool) -> Self {
+        let mut new = self.clone();
+        match (&mut new, old) {
+            (Self::Topic(new), Self::Topic(old)) => {
+                new.read_queue_nums = new.read_queue_nums.max(old.read_queue_nums);
+                new.write_queue_nums = new.write_queue_nums.max(old.write_queue_nums);
+                if is_ordered {
+                    new.read_queue_nums = old.read_queue_nums;
+                    new.write_queue_nums = old.write_queue_nums;
+                }
+                new.perm |= old.perm & PERM_READ;
+                keep_policy(&mut new.attributes, &old.attributes, RETENTION);
+            }
+            (Self::Group(new), Self::Group(old)) => {
+                new.retry_queue_nums = new.retry_queue_nums.max(old.retry_queue_nums);
+                new.forbidden_topics.extend(old.forbidden_topics.iter().cloned());
+                new.consume_message_orderly |= old.consume_message_orderly;
+                keep_policy(&mut new.attributes, &old.attributes, KEEP_UNREAD);
+            }
+            _ => {}
+        }
+        new
+    }
+}
+
+/// Restores the old value of the attribute `name` if the new one lets messages expire earlier.
+fn keep_policy(new: &mut Attributes, old: &Attributes, name: &str) {
+    if keeps_less(old, new) {
+        new.remove(name);
+        new.extend(old.get(name).map(|value| (name.to_owned(), value.clone())));
+    }
+}

@@ -1,0 +1,196 @@
+//! The changes that give masters what they lack.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::object::{Kind, Object, Subject};
+use super::{Master, Masters};
+use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::toolkit::apply::plan::{Action, Difference};
+use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
+use crate::engine::protocol::names::{GroupName, QueueId};
+
+/// Most names in a sentence.
+const MOST_NAMES: usize = 10;
+
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    pub(super) parts: Vec<Part>,
+    /// New order configurations by topic. They are stored last.
+    pub(super) orders: BTreeMap<String, String>,
+    /// A sentence for each thing that stays as it is.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// The changes of one master, in the order of their kinds.
+#[derive(Debug)]
+pub(super) struct Part {
+    pub(super) master: BrokerAt,
+    pub(super) copies: Vec<BrokerAt>,
+    pub(super) changes: Vec<Change>,
+    /// Whether the master stops joining by itself after these changes.
+    pub(super) ends_join: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Change {
+    pub(super) subject: Subject,
+    pub(super) old: Option<Object>,
+    /// `None` for a deletion.
+    pub(super) new: Option<Object>,
+    /// For a topic: the queues in which groups begin at the first message.
+    pub(super) starts: BTreeMap<GroupName, Vec<QueueId>>,
+}
+
+/// Which groups get an offset in the queues of a master in which they have none.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Starting {
+    AllGroups,
+    /// The groups that the master gets now, and all groups in a topic that gets new queues.
+    WhatIsNew,
+}
+
+/// Collects the changes of one master.
+pub(super) struct Draft<'m> {
+    pub(super) master: &'m Master,
+    /// `None` deletes the object.
+    wanted: BTreeMap<Subject, Option<Object>>,
+}
+
+impl<'m> Draft<'m> {
+    pub(super) fn of(master: &'m Master) -> Self {
+        Self { master, wanted: BTreeMap::new() }
+    }
+
+    /// Does nothing if the master has this version.
+    pub(super) fn put(&mut self, subject: &Subject, new: &Object) {
+        if self.master.get(subject).is_none_or(|old| !old.is_like(new)) {
+            self.wanted.insert(subject.clone(), Some(new.clone()));
+        }
+    }
+
+    pub(super) fn delete(&mut self, subject: &Subject) {
+        self.wanted.insert(subject.clone(), None);
+    }
+
+    /// Adds the offsets with which no group skips a message on this master.
+    pub(super) fn finish(mut self, masters: &Masters, starting: Starting) -> Part {
+        let master = self.master;
+        let mut starts = BTreeMap::new();
+        for topic in masters.readers.keys() {
+            let subject = Kind::Topic.named(topic);
+            let own = self.starts_in(masters, &subject, starting);
+            if !own.is_empty() {
+                let unchanged = || master.get(&subject).cloned();
+                self.wanted.entry(subject.clone()).or_insert_with(unchanged);
+                starts.insert(subject, own);
+            }
+        }
+        let changes = self.wanted.into_iter().map(|(subject, new)| Change {
+            old: master.get(&subject).cloned(),
+            new,
+            starts: starts.remove(&subject).unwrap_or_default(),
+            subject,
+        });
+        Part {
+            master: master.at.clone(),
+            copies: master.copies.clone(),
+            changes: changes.collect(),
+            ends_join: false,
+        }
+    }
+
+    fn starts_in(
+        &self,
+        masters: &Masters,
+        topic: &Subject,
+        starting: Starting,
+    ) -> BTreeMap<GroupName, Vec<QueueId>> {
+        let queues_of = |object: Option<&Object>| match object {
+            Some(Object::Topic(topic)) => topic.read_queue_nums.min(MAX_QUEUES),
+            _ => 0,
+        };
+        let before = queues_of(self.master.get(topic));
+        let after = self.wanted.get(topic).map_or(before, |new| queues_of(new.as_ref()));
+        let mut starts = BTreeMap::new();
+        for group in masters.readers_of(&topic.name) {
+            let first = match (self.master.group(group), starting) {
+                (None, _) if !self.wanted.contains_key(&Kind::Group.named(group)) => continue,
+                (Some(_), Starting::WhatIsNew) => before,
+                _ => 0,
+            };
+            let known = self.master.committed.get(&(topic.name.as_str().into(), group.clone()));
+            let mut ids = Vec::from_iter((first..after).map(QueueId));
+            ids.retain(|id| known.is_none_or(|known| !known.contains_key(id)));
+            if !ids.is_empty() {
+                starts.insert(group.clone(), ids);
+            }
+        }
+        starts
+    }
+}
+
+impl Change {
+    pub(super) fn changes_settings(&self) -> bool {
+        match (&self.old, &self.new) {
+            (Some(old), Some(new)) => !old.is_like(new),
+            _ => true,
+        }
+    }
+
+    fn difference(&self, master: &BrokerAt) -> Difference {
+        let action = match (&self.old, &self.new) {
+            (_, None) => Action::Delete,
+            (None, _) => Action::Create,
+            _ => Action::Change,
+        };
+        let described = self.new.as_ref().map(|new| new.describe_from(self.old.as_ref()));
+        let mut settings = described.unwrap_or_default();
+        if !self.starts.is_empty() {
+            settings.push(format!("offsets for {}", listed(self.starts.keys())));
+        }
+        Difference {
+            action,
+            kind: self.subject.kind.name(),
+            name: self.subject.name.clone(),
+            broker_name: Some(master.name.to_string()),
+            settings,
+        }
+    }
+}
+
+impl Plan {
+    /// One for each change, in the order in which [`Plan::carry_out`] reports them.
+    pub(crate) fn differences(&self) -> Vec<Difference> {
+        let mut differences = Vec::new();
+        for Part { master, changes, .. } in &self.parts {
+            differences.extend(changes.iter().map(|change| change.difference(master)));
+        }
+        differences.extend(self.orders.iter().map(|(topic, order)| Difference {
+            action: Action::Change,
+            kind: "kv",
+            name: format!("{}/{topic}", ORDER_TOPIC_CONFIG),
+            broker_name: None,
+            settings: vec![order.clone()],
+        }));
+        differences
+    }
+
+    /// The topics that a master gets.
+    pub(crate) fn new_topics(&self) -> BTreeSet<&str> {
+        let changes = self.parts.iter().flat_map(|part| &part.changes);
+        let new = changes.filter(|own| own.subject.kind == Kind::Topic && own.old.is_none());
+        let mut topics = BTreeSet::new();
+        topics.extend(new.map(|own| own.subject.name.as_str()));
+        topics
+    }
+}
+
+/// Joins the first of many names.
+pub(crate) fn listed(names: impl IntoIterator<Item = impl ToString>) -> String {
+    let mut names = Vec::from_iter(names.into_iter().map(|name| name.to_string()));
+    let rest = names.len().saturating_sub(MOST_NAMES);
+    names.truncate(MOST_NAMES);
+    let shown = names.join(", ");
+    if rest == 0 { shown } else { format!("{shown} and {rest} more") }
+}

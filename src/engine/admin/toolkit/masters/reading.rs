@@ -1,0 +1,166 @@
+//! Reads what the masters of a cluster have. The number of requests does not depend on the number of
+//! topics or groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::object::{Kind, Object, Subject};
+use super::{Detail, Master, Masters};
+use crate::engine::admin::Admin;
+use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::toolkit::apply::export::accounts_at;
+use crate::engine::admin::toolkit::apply::limits::Limits;
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::admin::topics::kind::TopicKind;
+use crate::engine::admin::topics::tables::PATIENCE;
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::growing::JOINING;
+use crate::engine::protocol::bodies::policy::OwnerKind;
+use crate::engine::protocol::bodies::survey::TopicOnBroker;
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::name_rules::SELF_TEST_TOPIC;
+use crate::engine::protocol::names::{BrokerName, TopicName};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::{SortIndirect, join_all};
+
+/// The answer to GET_ALL_TOPIC_CONFIG (21), with the static topics of Apache 5.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct AllTopics {
+    topic_config_table: BTreeMap<TopicName, TopicConfig>,
+    topic_queue_mapping_detail_map: Option<BTreeMap<TopicName, Mapping>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Mapping {}
+
+impl Body for AllTopics {}
+
+impl Masters {
+    /// Reads the cluster of the master `name`.
+    pub(crate) async fn around(admin: &Admin, name: &BrokerName, detail: Detail) -> Result<Self> {
+        let mut nodes = admin.all_brokers().await?;
+        let own = nodes.iter().find(|node| node.name == *name && node.is_master());
+        let cluster =
+            own.ok_or_else(|| ClientError::NoBroker { broker: name.clone() })?.cluster.clone();
+        nodes.retain(|node| node.cluster == cluster);
+        Self::read(admin, nodes, detail).await
+    }
+
+    /// Reads the masters among `nodes`, which are of one cluster. Fails if one of them does not answer.
+    pub(crate) async fn read(admin: &Admin, nodes: Vec<BrokerAt>, detail: Detail) -> Result<Self> {
+        let masters = nodes.iter().filter(|node| node.is_master());
+        let readings = masters.map(|at| {
+            let is_copy = |node: &&BrokerAt| node.name == at.name && node.address != at.address;
+            let copies = nodes.iter().filter(is_copy).cloned().collect();
+            Master::read(admin, at.clone(), copies, detail)
+        });
+        let mut all = join_all(readings).await.into_iter().collect::<Result<Vec<_>>>()?;
+        all.order_by_key(|master| master.name().clone());
+        let mut notes = admin.missed_changes().await?;
+        notes.retain(|note| all.iter().any(|master| *master.name() == note.broker));
+        Ok(Self::new(all, notes, admin.kv_list(ORDER_TOPIC_CONFIG).await?))
+    }
+}
+
+impl Master {
+    pub(crate) fn empty(at: BrokerAt) -> Self {
+        Self {
+            at,
+            copies: Vec::new(),
+            config: BTreeMap::new(),
+            objects: BTreeMap::new(),
+            group_topics: BTreeMap::new(),
+            kinds: BTreeSet::from([Kind::Group, Kind::Topic]),
+            committed: BTreeMap::new(),
+            stored: BTreeMap::new(),
+            locked: BTreeSet::new(),
+            mapped: BTreeSet::new(),
+            is_joining: false,
+        }
+    }
+
+    async fn read(
+        admin: &Admin,
+        at: BrokerAt,
+        copies: Vec<BrokerAt>,
+        detail: Detail,
+    ) -> Result<Self> {
+        let mut master = Self { copies, ..Self::empty(at) };
+        for setting in admin.settings_at(&master.at.address).await? {
+            master.config.insert(setting.key, setting.value);
+        }
+        master.read_catalog(admin).await?;
+        master.read_limits(admin).await?;
+        if detail == Detail::WithRights {
+            master.read_rights(admin).await?;
+        }
+        let site = Site::of_broker(admin.clone(), &master.at);
+        master.committed = site.committed(master.name()).await?;
+        let survey = admin.survey_of(&master.at, Request::bare(RequestCode::SurveyTopics)).await?;
+        for TopicOnBroker { topic, messages, is_locked, .. } in survey.into_iter().flatten() {
+            master.locked.extend(is_locked.then(|| topic.clone()));
+            master.stored.insert(topic, messages);
+        }
+        Ok(master)
+    }
+
+    /// Reads the topics first. A master that joins gets them last, so no group of theirs is missing.
+    pub(super) async fn read_catalog(&mut self, admin: &Admin) -> Result<()> {
+        let address = &self.at.address;
+        let request = Request::bare(RequestCode::GetAllTopicConfig);
+        let topics: AllTopics = admin.body_of(address, None, &request, PATIENCE).await?;
+        let reserved = admin.system_topics(address).await?;
+        self.mapped.extend(topics.topic_queue_mapping_detail_map.unwrap_or_default().into_keys());
+        for (name, topic) in topics.topic_config_table {
+            self.is_joining |= *name == *SELF_TEST_TOPIC && topic.attributes.contains_key(JOINING);
+            match TopicKind::given(&name, reserved.contains(&name)) {
+                TopicKind::User => {
+                    self.objects.insert(Kind::Topic.named(&name), Object::Topic(topic));
+                }
+                TopicKind::Retry | TopicKind::DeadLetter => {
+                    self.group_topics.insert(name, topic);
+                }
+                TopicKind::System => {}
+            }
+        }
+        for (name, group) in admin.user_groups(address).await?.subscription_group_table {
+            self.objects.insert(Kind::Group.named(&name), Object::Group(group));
+        }
+        Ok(())
+    }
+
+    async fn read_limits(&mut self, admin: &Admin) -> Result<()> {
+        let Some(all) = admin.policies_on(&self.at).await? else { return Ok(()) };
+        self.kinds.insert(Kind::AccountLimits);
+        for mut own in all.into_iter().filter(|own| own.owner.kind == OwnerKind::Account) {
+            let limits = Object::Limits(Limits::take_from(&mut own.policies));
+            self.objects.insert(Kind::AccountLimits.named(&own.owner.name), limits);
+        }
+        Ok(())
+    }
+
+    async fn read_rights(&mut self, admin: &Admin) -> Result<()> {
+        if self.is_set("aclEnable", "true") {
+            let (accounts, white_list) = accounts_at(admin, &self.at.address).await?;
+            self.kinds.extend([Kind::Account, Kind::WhiteList]);
+            self.objects.insert(Subject::white_list(), Object::WhiteList(white_list));
+            for (name, account) in accounts {
+                self.objects.insert(Kind::Account.named(&name), Object::Account(account));
+            }
+        }
+        if self.is_set("authenticationEnabled", "true")
+            || self.is_set("authorizationEnabled", "true")
+        {
+            self.kinds.insert(Kind::User);
+            for user in admin.user_table_at(&self.at.address).await?.users {
+                self.objects.insert(Kind::User.named(&user.user.username), Object::User(user));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,318 @@
+//! Carries out a [`Plan`].
+//!
+//! A topic brings producers to a master. So it is created only after the rights, and after the groups that
+//! read it. A plan that is interrupted at any point leaves no message that a group cannot read.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::Master;
+use super::object::{Kind, Object};
+use super::plan::{Change, Part, Plan};
+use crate::engine::admin::Admin;
+use crate::engine::admin::access::users::UserChange;
+use crate::engine::admin::access::{account_change, account_deletion, white_list_change};
+use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::servers::policies::policy_change;
+use crate::engine::admin::toolkit::apply::catalog::{Group, Topic};
+use crate::engine::admin::topics::change::TopicSpec;
+use crate::engine::client::error::Result;
+use crate::engine::client::session::queue_offsets::offset_update;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModeBody};
+use crate::engine::protocol::bodies::groups::subscription_group::{
+    GroupConfigList, SubscriptionGroupConfig,
+};
+use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics};
+use crate::engine::protocol::bodies::policy::OwnerKind;
+use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
+use crate::engine::protocol::headers::groups::GroupTopicHeader;
+use crate::engine::protocol::names::{MessageQueue, QueueOffset, TopicName};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+/// Most topics or groups in a request.
+const LIST_LEN: usize = 1000;
+/// A broker saves and replicates its whole table before it answers.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Plan {
+    /// Returns an entry for each of [`Plan::differences`]: why it is not mended, or `None`.
+    pub(crate) async fn carry_out(&self, admin: &Admin) -> Vec<Option<Failure>> {
+        let mut failures = Vec::new();
+        for part in &self.parts {
+            let mut run = Run { admin, part, failures: vec![None; part.changes.len()] };
+            run.all().await;
+            failures.extend(run.failures);
+        }
+        let has_failed = failures.iter().any(Option::is_some);
+        for (topic, order) in &self.orders {
+            failures.push(match has_failed {
+                true => Some(Failure::because("withheld, because another change has failed")),
+                false => {
+                    let outcomes = admin.kv_put(ORDER_TOPIC_CONFIG, topic, order).await;
+                    outcomes.into_iter().find_map(|outcome| outcome.error)
+                }
+            });
+        }
+        failures
+    }
+}
+
+/// Makes the changes of one master. They are named by their positions in the part.
+struct Run<'r> {
+    admin: &'r Admin,
+    part: &'r Part,
+    failures: Vec<Option<Failure>>,
+}
+
+impl Run<'_> {
+    async fn all(&mut self) {
+        for at in self.positions(|kind| kind < Kind::Group) {
+            let result = self.put_rights(&self.part.changes[at]).await;
+            self.note(&[at], result);
+        }
+        for groups in self.positions(|kind| kind == Kind::Group).chunks(LIST_LEN) {
+            self.put_groups(groups).await;
+        }
+        self.withhold_topics();
+        for topics in self.positions(|kind| kind == Kind::Topic).chunks(LIST_LEN) {
+            self.put_topics(topics).await;
+        }
+        let made = self.positions(|_| true);
+        if self.part.ends_join && made.len() == self.failures.len() {
+            let ending = AddedTopics { ends_join: true, ..AddedTopics::default() };
+            let result = self.ask(&self.part.master, [add_topics(&ending)]).await;
+            self.note(&made, result);
+        }
+        let result = self.check(&made).await;
+        self.note(&made, result);
+    }
+
+    /// The changes of the selected kinds that have not failed.
+    fn positions(&self, is_selected: fn(Kind) -> bool) -> Vec<usize> {
+        let is_due = |at: &usize| {
+            is_selected(self.part.changes[*at].subject.kind) && self.failures[*at].is_none()
+        };
+        (0..self.failures.len()).filter(is_due).collect()
+    }
+
+    fn note(&mut self, positions: &[usize], result: Result<()>) {
+        if let Err(error) = result {
+            positions.iter().for_each(|at| self.failures[*at] = Some(Failure::from(&error)));
+        }
+    }
+
+    async fn ask(
+        &self,
+        node: &BrokerAt,
+        requests: impl IntoIterator<Item = Request>,
+    ) -> Result<()> {
+        let timeout = TIMEOUT.max(self.admin.timeout());
+        for request in requests {
+            self.admin.session().ask_within(&node.address, node.named(), &request, timeout).await?;
+        }
+        Ok(())
+    }
+
+    async fn put_rights(&self, change: &Change) -> Result<()> {
+        let requests = rights_requests(change);
+        self.ask(&self.part.master, requests.clone()).await?;
+        // Only users and limits are replicated.
+        if matches!(change.subject.kind, Kind::Account | Kind::WhiteList) {
+            for copy in &self.part.copies {
+                self.ask(copy, requests.clone()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn put_groups(&mut self, positions: &[usize]) {
+        let Part { master, changes, .. } = self.part;
+        let groups = positions.iter().filter_map(|at| group_update(&changes[*at]));
+        let list = GroupConfigList { group_config_list: groups.collect() };
+        let request = Request::bare(RequestCode::UpdateAndCreateGroupList).with_body(list.encode());
+        let are_stored = match self.ask(master, [request]).await {
+            Err(error) if error.response_code().is_none() => {
+                return self.note(positions, Err(error));
+            }
+            // The broker has no such request, or refuses one of the groups.
+            result => result.is_ok(),
+        };
+        for (at, group) in positions.iter().zip(&list.group_config_list) {
+            let code = RequestCode::UpdateAndCreateSubscriptionGroup;
+            let single = (!are_stored).then(|| Request::bare(code).with_body(group.encode()));
+            let requests = single.into_iter().chain(topic_rules(&changes[*at]));
+            let result = self.ask(master, Vec::from_iter(requests)).await;
+            self.note(&[*at], result);
+        }
+    }
+
+    /// Fails the topics whose clients would be refused.
+    fn withhold_topics(&mut self) {
+        let mut failed = BTreeSet::new();
+        for (change, failure) in self.part.changes.iter().zip(&self.failures) {
+            failed.extend(failure.is_some().then_some(&change.subject));
+        }
+        let failed_right = failed.first().filter(|subject| subject.kind.is_of_rights());
+        for at in self.positions(|kind| kind == Kind::Topic) {
+            let mut groups = self.part.changes[at].starts.keys();
+            let failed_group = groups.find_map(|group| failed.get(&Kind::Group.named(group)));
+            if let Some(cause) = failed_right.or(failed_group) {
+                let text = format!("withheld, because {cause} has failed");
+                self.failures[at] = Some(Failure::because(text));
+            }
+        }
+    }
+
+    async fn put_topics(&mut self, positions: &[usize]) {
+        let Part { master, changes, .. } = self.part;
+        let of = |positions: &[usize]| topic_list(positions.iter().map(|at| &changes[*at]));
+        let code = match self.ask(master, [of(positions)]).await {
+            Err(error) if error.response_code().is_some() => error.response_code(),
+            result => return self.note(positions, result),
+        };
+        // The broker has no such request, or refuses one of the topics.
+        for at in positions {
+            let requests = match code {
+                Some(ResponseCode::RequestCodeNotSupported) => topic_steps(master, &changes[*at]),
+                _ => vec![of(&[*at])],
+            };
+            let result = self.ask(master, requests).await;
+            self.note(&[*at], result);
+        }
+    }
+
+    /// Fails the changes that the master has accepted and not kept, as Apache 4 does with attributes.
+    async fn check(&mut self, positions: &[usize]) -> Result<()> {
+        let mut positions = positions.to_vec();
+        positions.retain(|at| self.part.changes[*at].subject.kind >= Kind::Group);
+        if positions.is_empty() {
+            return Ok(());
+        }
+        let mut now = Master::empty(self.part.master.clone());
+        now.read_catalog(self.admin).await?;
+        for at in positions {
+            let Change { subject, new: Some(new), .. } = &self.part.changes[at] else { continue };
+            let lost = match now.get(subject) {
+                Some(stored) if stored.is_like(new) => continue,
+                Some(stored) => stored.differences(new).join(", "),
+                None => "it".to_owned(),
+            };
+            self.failures[at] = Some(Failure::because(format!("the broker has not kept {lost}")));
+        }
+        Ok(())
+    }
+}
+
+fn rights_requests(Change { subject, old, new, .. }: &Change) -> Vec<Request> {
+    let name = &subject.name;
+    match (new, old) {
+        (Some(Object::Account(account)), _) => {
+            // A broker keeps the lists that a request leaves out.
+            let mut account = account.clone();
+            account.topic_perms.get_or_insert_default();
+            account.group_perms.get_or_insert_default();
+            account.white_remote_address.get_or_insert_default();
+            vec![account_change(&account)]
+        }
+        (Some(Object::WhiteList(addresses)), _) => {
+            vec![white_list_change(&addresses.join(","), None)]
+        }
+        (Some(Object::User(new)), old) => {
+            let old = if let Some(Object::User(old)) = old { Some(old) } else { None };
+            UserChange::between(old, new).iter().map(UserChange::request).collect()
+        }
+        (Some(Object::Limits(limits)), _) => {
+            vec![policy_change(&OwnerKind::Account.named(name), &limits.changes())]
+        }
+        (None, Some(Object::Account(_))) => vec![account_deletion(name)],
+        (None, Some(Object::User(_))) => vec![UserChange::Delete(name.clone()).request()],
+        _ => Vec::new(),
+    }
+}
+
+fn group_of(object: Option<&Object>) -> Option<&SubscriptionGroupConfig> {
+    if let Some(Object::Group(group)) = object { Some(group) } else { None }
+}
+
+fn topic_of(object: Option<&Object>) -> Option<&TopicConfig> {
+    if let Some(Object::Topic(topic)) = object { Some(topic) } else { None }
+}
+
+/// The group as a request has it: with changes of attributes.
+fn group_update(change: &Change) -> Option<SubscriptionGroupConfig> {
+    let new = group_of(change.new.as_ref())?;
+    let SubscriptionGroupConfig { attributes, group_retry_policy, .. } =
+        Group::of(new).config(&change.subject.name, group_of(change.old.as_ref()));
+    Some(SubscriptionGroupConfig { attributes, group_retry_policy, ..new.clone() })
+}
+
+/// The requests for the topics that a group must not read, and for those that its members share.
+fn topic_rules(change: &Change) -> Vec<Request> {
+    let Some(new) = group_of(change.new.as_ref()) else { return Vec::new() };
+    let old = group_of(change.old.as_ref()).cloned().unwrap_or_default();
+    let group = &new.group_name;
+    let mut requests = Vec::new();
+    for topic in new.forbidden_topics.difference(&old.forbidden_topics) {
+        let readable = Some(false);
+        let header = GroupTopicHeader { group: group.clone(), topic: topic.clone(), readable };
+        requests.push(Request::new(RequestCode::UpdateGroupForbidden, &header));
+    }
+    for topic in new.pop_topics.symmetric_difference(&old.pop_topics) {
+        let mode =
+            if new.pop_topics.contains(topic) { ReceiveMode::Pop } else { ReceiveMode::Pull };
+        let body = ReceiveModeBody { consumer_group: group.clone(), mode, topic: topic.clone() };
+        requests.push(Request::bare(RequestCode::SetReceiveMode).with_body(body.encode()));
+    }
+    requests
+}
+
+/// The topic as a request has it. `None` if only offsets are added.
+fn topic_update(change: &Change) -> Option<AddedTopic> {
+    let new = topic_of(change.new.as_ref()).filter(|_| change.changes_settings())?;
+    let spec = Topic::of(new).spec(&change.subject.name, topic_of(change.old.as_ref()));
+    let settings = TopicConfig { attributes: Default::default(), order: spec.order, ..new.clone() };
+    Some(AddedTopic { settings, changes: spec.attributes.unwrap_or_default() })
+}
+
+pub(in crate::engine::admin::toolkit) fn add_topics(body: &AddedTopics) -> Request {
+    Request::bare(RequestCode::AddTopics).with_body(body.encode())
+}
+
+fn topic_list<'c>(changes: impl Iterator<Item = &'c Change>) -> Request {
+    let mut body = AddedTopics::default();
+    for change in changes {
+        body.topics.extend(topic_update(change));
+        let readers = body.readers.entry(change.subject.name.as_str().into()).or_default();
+        readers.extend(change.starts.keys().cloned());
+    }
+    add_topics(&body)
+}
+
+/// For a broker without ADD_TOPICS. It accepts offsets only in a topic that exists, so a new topic is
+/// read-only until its groups have theirs. A consumer moves from offset 0 to the first message.
+fn topic_steps(master: &BrokerAt, change: &Change) -> Vec<Request> {
+    let mut offsets = Vec::new();
+    for (group, ids) in &change.starts {
+        offsets.extend(ids.iter().map(|id| {
+            let topic = TopicName::from(change.subject.name.as_str());
+            let queue = MessageQueue { topic, broker_name: master.name.clone(), queue_id: *id };
+            offset_update(group, &queue, QueueOffset(0))
+        }));
+    }
+    let Some(AddedTopic { settings, changes }) = topic_update(change) else { return offsets };
+    let request = |perm: i32, attributes: Option<String>| {
+        let spec = TopicSpec { perm, attributes, ..TopicSpec::of(&settings) };
+        Request::new(RequestCode::UpdateAndCreateTopic, &spec.header(settings.topic_filter_type))
+    };
+    let attributes = Some(changes).filter(|changes| !changes.is_empty());
+    if offsets.is_empty() || change.old.is_some() {
+        return [request(settings.perm, attributes)].into_iter().chain(offsets).collect();
+    }
+    let closed = request(settings.perm & !PERM_WRITE, attributes);
+    [closed].into_iter().chain(offsets).chain([request(settings.perm, None)]).collect()
+}

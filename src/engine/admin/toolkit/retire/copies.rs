@@ -1,0 +1,244 @@
+//! Stores copies of messages on their new masters, and reads them back.
+//!
+//! A copy names its original in the property `RMQ_ORIGIN`. A message counts as copied only when a read
+//! of the new master returns this name with the same body. The answer to a send does not count.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use crate::engine::admin::toolkit::copy::names::Names;
+use crate::engine::admin::toolkit::copy::send::{
+    Content, batch_len, request, send, write_properties,
+};
+use crate::engine::admin::toolkit::masters::Master;
+use crate::engine::admin::toolkit::masters::requests::add_topics;
+use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
+use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::client::error::{ClientError, Result as ClientResult};
+use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics, MOVED, MOVED_UNREAD};
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::message::batch::BatchMessage;
+use crate::engine::protocol::message::properties::{property, property_value, with_properties};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::{TIMER_TOPIC, TOOLS_GROUP};
+use crate::engine::protocol::names::{
+    BrokerName, MessageQueue, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::clock::TimestampMs;
+
+/// How often a message is sent that the new master accepts and then lacks.
+const ATTEMPTS: usize = 3;
+/// Copies of timer messages that were due this long before the run began are not looked for.
+const OLD_TIMERS_MS: i64 = 3_600_000;
+/// In the timer queue, tag codes from here on belong to notes. Lower ones are due times.
+const NOTE_CODES: i64 = 1 << 48;
+
+/// A message on its way.
+pub(super) struct Parcel<'r> {
+    pub(super) record: Record<'r>,
+    pub(super) to: MessageQueue,
+    pub(super) form: Form<'r>,
+}
+
+pub(super) enum Form<'r> {
+    /// A message of this topic, which becomes a retry. The filter of the group has not seen it.
+    Unread(&'r str),
+    /// A retry of a message of this topic.
+    Retry(&'r str),
+    DeadLetter,
+    /// The property that delays the copy, and its value.
+    Delayed(&'static str, i64),
+}
+
+/// What the reads of one queue have found.
+struct Found {
+    next: QueueOffset,
+    /// Of the copies whose originals are not released yet.
+    fingerprints: HashSet<u64>,
+}
+
+pub(super) struct Copies {
+    site: Site,
+    leaving: BrokerName,
+    began: TimestampMs,
+    found: BTreeMap<MessageQueue, Found>,
+}
+
+impl Parcel<'_> {
+    /// The queue in which the new master stores the copy.
+    fn stored_in(&self) -> MessageQueue {
+        match self.form {
+            Form::Delayed(..) => first_queue(&self.to.broker_name, TIMER_TOPIC.into()),
+            _ => self.to.clone(),
+        }
+    }
+
+    fn origin(&self, leaving: &BrokerName) -> String {
+        let prefix = if matches!(self.form, Form::Unread(_)) { MOVED_UNREAD } else { MOVED };
+        let Record { physical_offset, store_timestamp, .. } = &self.record;
+        format!("{prefix}{leaving}:{physical_offset}:{store_timestamp}")
+    }
+
+    fn properties(&self, leaving: &BrokerName) -> String {
+        let mut text = String::new();
+        write_properties(&mut text, &self.record, &Names::default());
+        text.push_str(&self.origin(leaving));
+        match self.form {
+            Form::Unread(topic) | Form::Retry(topic) => {
+                with_properties(&text, &[(property::RETRY_TOPIC, Some(topic))])
+            }
+            Form::DeadLetter => text,
+            Form::Delayed(name, value) => {
+                with_properties(&text, &[(name, Some(&value.to_string()))])
+            }
+        }
+    }
+}
+
+pub(super) fn first_queue(broker: &BrokerName, topic: TopicName) -> MessageQueue {
+    MessageQueue { topic, broker_name: broker.clone(), queue_id: QueueId(0) }
+}
+
+fn fingerprint(origin: &str, body: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (origin, crc32fast::hash(body)).hash(&mut hasher);
+    hasher.finish()
+}
+
+impl Copies {
+    pub(super) fn new(site: Site, leaving: BrokerName) -> Self {
+        Self { site, leaving, began: TimestampMs::now(), found: BTreeMap::new() }
+    }
+
+    /// Returns the queue for copies in a retry or dead-letter topic of `heir`. Creates the topic with
+    /// the settings of `model` if it is missing.
+    pub(super) async fn open(&mut self, heir: &Master, model: TopicConfig) -> Result<MessageQueue> {
+        let topic = model.topic_name.clone();
+        let queue = first_queue(heir.name(), topic.clone());
+        let Entry::Vacant(vacant) = self.found.entry(queue.clone()) else { return Ok(queue) };
+        let owner = topic.strip_prefix(RETRY_TOPIC_PREFIX);
+        let mut added = AddedTopics::default();
+        if !heir.group_topics.contains_key(&topic) {
+            added.topics.push(AddedTopic { settings: model, changes: String::new() });
+        }
+        added.readers.extend(owner.map(|group| (topic.clone(), BTreeSet::from([group.into()]))));
+        self.site.ask(heir.name(), &add_topics(&added)).await?;
+        // A copy that is consumed does not count: the group may have been moved back since then.
+        let offsets = heir.committed.get(&(topic.clone(), owner.unwrap_or(TOOLS_GROUP).into()));
+        let next = offsets.and_then(|offsets| offsets.get(&queue.queue_id)).copied();
+        vacant.insert(Found { next: next.unwrap_or_default(), fingerprints: HashSet::new() });
+        Ok(queue)
+    }
+
+    /// Returns when the new masters have all `parcels`.
+    pub(super) async fn store(&mut self, parcels: &[Parcel<'_>]) -> Result<()> {
+        let mut by_queue = BTreeMap::<MessageQueue, Vec<&Parcel<'_>>>::new();
+        for parcel in parcels {
+            by_queue.entry(parcel.stored_in()).or_default().push(parcel);
+        }
+        for (queue, parcels) in by_queue {
+            self.store_in(&queue, parcels).await?;
+        }
+        Ok(())
+    }
+
+    async fn store_in(
+        &mut self,
+        queue: &MessageQueue,
+        mut missing: Vec<&Parcel<'_>>,
+    ) -> Result<()> {
+        let leaving = self.leaving.clone();
+        for attempt in 0..=ATTEMPTS {
+            let found = self.read_on(queue).await?;
+            missing
+                .retain(|own| !found.remove(&fingerprint(&own.origin(&leaving), own.record.body)));
+            if missing.is_empty() {
+                return Ok(());
+            }
+            if attempt < ATTEMPTS {
+                self.send_all(&missing).await?;
+            }
+        }
+        Err(CopyError::Lost(queue.clone()))
+    }
+
+    /// Reads the new messages of `queue`. Returns the fingerprints of all its copies.
+    async fn read_on(&mut self, queue: &MessageQueue) -> ClientResult<&mut HashSet<u64>> {
+        self.site.until_dispatched(&queue.broker_name).await?;
+        let (min, max) = self.site.ends(queue).await?;
+        let new = || Found { next: min, fingerprints: HashSet::new() };
+        let found = self.found.entry(queue.clone()).or_insert_with(new);
+        if found.next > max {
+            // The master has lost the end of its log.
+            *found = new();
+        }
+        let due_times = self.began.0.saturating_sub(OLD_TIMERS_MS)..NOTE_CODES;
+        let is_wanted = |code: i64| *queue.topic != *TIMER_TOPIC || due_times.contains(&code);
+        let mut walk = Walk::new(&self.site, queue, (found.next.max(min), max)).wanting(&is_wanted);
+        while let Some(chunk) = walk.next().await? {
+            for (copy, _) in records(&chunk) {
+                let origin = property_value(copy.properties, property::COPY_ORIGIN);
+                found.fingerprints.extend(origin.map(|origin| fingerprint(origin, copy.body)));
+            }
+        }
+        found.next = max;
+        Ok(&mut found.fingerprints)
+    }
+
+    /// Messages to one queue keep their order.
+    async fn send_all(&self, parcels: &[&Parcel<'_>]) -> ClientResult<()> {
+        let mut by_queue = BTreeMap::<&MessageQueue, Vec<&Parcel<'_>>>::new();
+        for parcel in parcels {
+            by_queue.entry(&parcel.to).or_default().push(parcel);
+        }
+        for (queue, parcels) in by_queue {
+            let mut rest = parcels.as_slice();
+            while !rest.is_empty() {
+                let (batch, later) = rest.split_at(batch_len(rest.iter().map(|own| &own.record)));
+                self.send_batch(queue, batch).await?;
+                rest = later;
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_batch(&self, queue: &MessageQueue, batch: &[&Parcel<'_>]) -> ClientResult<()> {
+        if let Some(request) = self.batch_request(queue, batch) {
+            match self.send(queue, &request).await {
+                // A batch is larger than its messages, and can exceed maxMessageSize.
+                Err(ClientError::Broker { code: ResponseCode::MessageIllegal, .. }) => {}
+                result => return result,
+            }
+        }
+        for parcel in batch {
+            let properties = parcel.properties(&self.leaving);
+            self.send(queue, &request(queue, &parcel.record, Content::Single(&properties))).await?;
+        }
+        Ok(())
+    }
+
+    /// `None` if a message does not fit into a batch.
+    fn batch_request(&self, queue: &MessageQueue, batch: &[&Parcel<'_>]) -> Option<Request> {
+        let mut body = Vec::new();
+        for parcel in batch {
+            let Record { flag, body: content, .. } = parcel.record;
+            let properties = &parcel.properties(&self.leaving);
+            BatchMessage { flag, body: content, properties }.encode(&mut body).ok()?;
+        }
+        let first = batch.first()?;
+        let content = match first.form {
+            Form::Delayed(..) => Content::DelayedBatch(body),
+            _ => Content::Batch(body),
+        };
+        Some(request(queue, &first.record, content))
+    }
+
+    async fn send(&self, queue: &MessageQueue, request: &Request) -> ClientResult<()> {
+        let attempt = |address: String| async move { send(&self.site, &address, request).await };
+        self.site.patiently(&queue.broker_name, attempt).await.map(drop)
+    }
+}

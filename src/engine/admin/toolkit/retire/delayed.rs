@@ -1,0 +1,131 @@
+//! Moves delayed messages. On their new masters they are timer messages with the same due times.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::copies::{Form, Parcel};
+use super::{Retirement, has_timers, heir_for, heir_for_retry, heirs};
+use crate::engine::admin::toolkit::copy::timers::timer_property;
+use crate::engine::admin::toolkit::masters::Master;
+use crate::engine::admin::toolkit::transfer::error::Result;
+use crate::engine::admin::toolkit::transfer::waiting::Waiting;
+use crate::engine::protocol::bodies::growing::{QueueEnd, Release, StoredAt};
+use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
+use crate::engine::protocol::names::{MessageQueue, QueueId, RETRY_TOPIC_PREFIX};
+use crate::engine::util::clock::TimestampMs;
+
+/// A portion ends after so many messages, or so many bytes. Each release flushes the log.
+const PORTION: usize = 4096;
+const PORTION_LEN: usize = 4 << 20;
+
+impl Retirement {
+    pub(super) async fn move_delayed(&mut self) -> Result<u64> {
+        let parts = self.site.delay_queues(&self.name).await?;
+        let mut backlog = self.site.backlog(&self.name).await?;
+        // A level is released up to an offset, so one message that stays keeps the later ones.
+        let mut stuck_levels = BTreeSet::new();
+        let mut count = 0;
+        loop {
+            let mut portion: Vec<Waiting> = Vec::new();
+            let mut len = 0;
+            while portion.len() < PORTION
+                && len < PORTION_LEN
+                && let Some(more) = backlog.next().await?
+            {
+                len += more.iter().map(|own| own.record.len()).sum::<usize>();
+                portion.extend(more);
+            }
+            if portion.is_empty() {
+                break;
+            }
+            count += self.move_portion(&portion, &mut stuck_levels).await?;
+        }
+        // The last messages of a level can be purged, or be for a topic that was deleted.
+        let levels = parts.iter().filter(|part| *part.queue.topic == *SCHEDULE_TOPIC);
+        let emptied = levels.filter(|part| !stuck_levels.contains(&part.queue.queue_id));
+        let ends = emptied.map(|part| QueueEnd { id: part.queue.queue_id, end: part.ends.1 });
+        self.release(&Release::Levels(ends.collect())).await?;
+        Ok(count)
+    }
+
+    async fn move_portion(
+        &mut self,
+        portion: &[Waiting],
+        stuck_levels: &mut BTreeSet<QueueId>,
+    ) -> Result<u64> {
+        let mut parcels = Vec::new();
+        let mut timers = Vec::new();
+        let mut level_ends = BTreeMap::new();
+        for waiting in portion {
+            let Ok(record) = Record::decode(&waiting.record) else { continue };
+            let is_of_level = waiting.level.is_some();
+            let stays = match is_of_level {
+                // A long level that is never empty always has a message that is due soon.
+                true => {
+                    stuck_levels.contains(&record.queue_id)
+                        || waiting.due.since(record.store_timestamp) < self.grace_ms()
+                }
+                // A timer message is released by its id.
+                false => {
+                    property_value(record.properties, property::UNIQUE_KEY).is_none()
+                        || waiting.due.since(TimestampMs::now()) < self.grace_ms()
+                }
+            };
+            let to = if stays { None } else { self.new_queue(waiting, &record).await? };
+            let Some(to) = to else {
+                stuck_levels.extend(is_of_level.then_some(record.queue_id));
+                continue;
+            };
+            if is_of_level {
+                level_ends.insert(record.queue_id, record.queue_offset.plus(1));
+            } else {
+                timers.push(StoredAt {
+                    offset: record.physical_offset,
+                    time: record.store_timestamp,
+                });
+            }
+            let (name, value) = timer_property(waiting.due, TimestampMs::now());
+            parcels.push(Parcel { record, to, form: Form::Delayed(name, value) });
+        }
+        self.copies.store(&parcels).await?;
+        if !timers.is_empty() {
+            self.release(&Release::Timers(timers)).await?;
+        }
+        if !level_ends.is_empty() {
+            let ends = level_ends.into_iter().map(|(id, end)| QueueEnd { id, end });
+            self.release(&Release::Levels(ends.collect())).await?;
+        }
+        Ok(parcels.len() as u64)
+    }
+
+    /// The queue to which another master will deliver the message; `None` if no master can.
+    async fn new_queue(
+        &mut self,
+        waiting: &Waiting,
+        record: &Record<'_>,
+    ) -> Result<Option<MessageQueue>> {
+        let MessageQueue { topic, queue_id, .. } = &waiting.queue;
+        let mut heirs = heirs(&self.masters, &self.name);
+        heirs.retain(|heir| has_timers(heir));
+        if let Some(group) = topic.strip_prefix(RETRY_TOPIC_PREFIX) {
+            let consumed = property_value(record.properties, property::RETRY_TOPIC);
+            return match heir_for_retry(&heirs, group, consumed.unwrap_or(topic), *queue_id) {
+                Some(heir) => Ok(Some(self.copies.open_retries(heir, group).await?)),
+                None => Ok(None),
+            };
+        }
+        let readable_queues = |heir: &Master| {
+            heir.topic(topic).map_or(0, |own| own.read_queue_nums.min(own.write_queue_nums))
+        };
+        heirs.retain(|heir| readable_queues(heir) > 0);
+        if heirs.iter().any(|heir| heir.serves(topic)) {
+            heirs.retain(|heir| heir.serves(topic));
+        }
+        Ok(heir_for(&heirs, *queue_id).map(|heir| MessageQueue {
+            topic: topic.clone(),
+            broker_name: heir.name().clone(),
+            queue_id: QueueId(queue_id.0.rem_euclid(readable_queues(heir))),
+        }))
+    }
+}

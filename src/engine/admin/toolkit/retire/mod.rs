@@ -1,0 +1,185 @@
+//! Moves the messages that wait on a broker to the other masters of its cluster (`docs/growing.md`).
+//!
+//! Each portion is copied, read back from its new master, and only then released on the old one
+//! (`copies.rs`). There is no state besides the messages and offsets themselves, so a run that is
+//! interrupted can be repeated. Whether the broker is empty is not decided here: `transfer/holdings.rs`
+//! counts what is left.
+
+mod copies;
+mod delayed;
+pub(crate) mod obstacle;
+mod unread;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use self::copies::Copies;
+use self::obstacle::{Obstacle, Reading};
+use super::masters::{Detail, Master, Masters};
+use super::transfer::error::Result;
+use super::transfer::holdings::{Holding, Reason};
+use super::transfer::site::Site;
+use crate::engine::client::error::Result as ClientResult;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::growing::{Reader, Release};
+use crate::engine::protocol::bodies::topic_config::PERM_READ;
+use crate::engine::protocol::headers::groups::GroupTopicHeader;
+use crate::engine::protocol::names::{BrokerName, GroupName, QueueId, TopicName, is_group_topic};
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+/// What an operator has chosen.
+pub(crate) struct Terms {
+    /// Online groups get this time to consume a message themselves. Delayed messages that are due within
+    /// this time stay too.
+    pub(crate) grace: Duration,
+    /// Groups whose messages are moved although that is not known to be safe.
+    pub(crate) forced: Vec<GroupName>,
+}
+
+pub(crate) struct Retirement {
+    site: Site,
+    name: BrokerName,
+    terms: Terms,
+    /// Read again before each round.
+    pub(crate) masters: Masters,
+    copies: Copies,
+    /// Numbers of the messages that this run has moved.
+    pub(crate) moved: BTreeMap<Reason, u64>,
+}
+
+impl Retirement {
+    /// Reads the cluster of the broker `name`. Changes nothing.
+    pub(crate) async fn new(site: Site, name: BrokerName, terms: Terms) -> ClientResult<Self> {
+        let masters = Masters::around(&site.admin, &name, Detail::WithRights).await?;
+        let copies = Copies::new(site.clone(), name.clone());
+        Ok(Self { site, name, terms, masters, copies, moved: BTreeMap::new() })
+    }
+
+    pub(crate) async fn refresh(&mut self) -> ClientResult<()> {
+        self.masters = Masters::around(&self.site.admin, &self.name, Detail::Settings).await?;
+        Ok(())
+    }
+
+    /// Why the messages of `holding` cannot be moved, if they cannot.
+    pub(crate) async fn obstacle(&self, holding: &Holding) -> ClientResult<Option<Obstacle>> {
+        let leaving = self.masters.named(&self.name)?;
+        let heirs = heirs(&self.masters, &self.name);
+        Ok(match holding {
+            Holding { reason: Reason::Transaction, .. } => Some(Obstacle::Transaction),
+            _ if !can_move(leaving) || heirs.is_empty() => Some(Obstacle::OtherBroker),
+            Holding { reason: Reason::Unacknowledged, .. } => Some(Obstacle::OtherBroker),
+            Holding { reason: Reason::Delay, .. } => {
+                heirs.iter().all(|heir| !has_timers(heir)).then_some(Obstacle::NoTimers)
+            }
+            Holding { reason: Reason::Lag, group: Some(group), topic: Some(topic), .. } => {
+                self.reading(leaving, group, topic).await?.obstacle()
+            }
+            Holding { reason: Reason::Lag | Reason::DeadLetter, .. } => None,
+        })
+    }
+
+    /// Moves the messages of a holding that has no obstacle.
+    pub(crate) async fn move_out(&mut self, holding: &Holding) -> Result<u64> {
+        let count = match holding {
+            Holding { reason: Reason::Delay, .. } => self.move_delayed().await?,
+            Holding { reason: Reason::DeadLetter, topic: Some(topic), .. } => {
+                self.move_dead_letters(topic).await?
+            }
+            Holding { reason: Reason::Lag, group: Some(group), topic: Some(topic), .. } => {
+                self.move_unread(group, topic).await?
+            }
+            _ => 0,
+        };
+        *self.moved.entry(holding.reason).or_default() += count;
+        Ok(count)
+    }
+
+    async fn reading(
+        &self,
+        leaving: &Master,
+        group: &GroupName,
+        topic: &TopicName,
+    ) -> ClientResult<Reading> {
+        let reader = self.reader(&self.name, group, topic).await?;
+        let heirs = heirs(&self.masters, &self.name);
+        let mut reads_retries = reader.reads_retries;
+        for heir in &heirs {
+            if reads_retries.is_none() {
+                reads_retries = self.reader(heir.name(), group, topic).await?.reads_retries;
+            }
+        }
+        let settings =
+            leaving.group(group).or_else(|| heirs.iter().find_map(|own| own.group(group)));
+        let is_closed = leaving.topic(topic).is_some_and(|topic| topic.perm & PERM_READ == 0);
+        Ok(Reading {
+            is_in_order: reader.has_lock || settings.is_some_and(|own| own.consume_message_orderly),
+            is_forbidden: is_closed
+                || settings.is_some_and(|own| own.forbidden_topics.contains(topic)),
+            reads_retries: match settings {
+                Some(settings) if settings.retry_queue_nums <= 0 => Some(false),
+                _ if is_group_topic(topic) && topic.ends_with(&**group) => Some(true),
+                _ => reads_retries,
+            },
+            has_left: reader.has_left,
+            is_topic_ordered: leaving.topic(topic).is_some()
+                && self.masters.has_ordered_messages(topic),
+            is_forced: self.terms.forced.contains(group),
+        })
+    }
+
+    async fn reader(
+        &self,
+        broker: &BrokerName,
+        group: &GroupName,
+        topic: &TopicName,
+    ) -> ClientResult<Reader> {
+        let header =
+            GroupTopicHeader { group: group.clone(), topic: topic.clone(), readable: None };
+        self.site.body(broker, &Request::new(RequestCode::SurveyReader, &header)).await
+    }
+
+    async fn release(&self, release: &Release) -> ClientResult<()> {
+        let request = Request::bare(RequestCode::ReleaseMessages).with_body(release.encode());
+        self.site.ask(&self.name, &request).await.map(drop)
+    }
+
+    fn grace_ms(&self) -> i64 {
+        i64::try_from(self.terms.grace.as_millis()).unwrap_or(i64::MAX)
+    }
+}
+
+/// Whether `master` has the requests for a move. They came with this key.
+fn can_move(master: &Master) -> bool {
+    master.config.contains_key("autoJoinCluster")
+}
+
+fn has_timers(master: &Master) -> bool {
+    master.is_set("timerWheelEnable", "true")
+}
+
+/// The masters that can get messages.
+fn heirs<'m>(masters: &'m Masters, leaving: &BrokerName) -> Vec<&'m Master> {
+    masters.heirs_of(leaving).into_iter().filter(|heir| can_move(heir)).collect()
+}
+
+/// Spreads the queues of the old master over `heirs`. A repeated run makes the same choice.
+fn heir_for<'m>(heirs: &[&'m Master], queue: QueueId) -> Option<&'m Master> {
+    heirs.get((queue.0.unsigned_abs() as usize).checked_rem(heirs.len())?).copied()
+}
+
+/// The heir for a retry of `group`. Consumers of RocketMQ 5 get their retries only from the brokers
+/// that have the `consumed` topic.
+fn heir_for_retry<'m>(
+    heirs: &[&'m Master],
+    group: &str,
+    consumed: &str,
+    queue: QueueId,
+) -> Option<&'m Master> {
+    let mut fitting = heirs.to_vec();
+    fitting.retain(|heir| heir.group(group).is_some_and(|own| own.retry_queue_nums > 0));
+    if fitting.iter().any(|heir| heir.serves(consumed)) {
+        fitting.retain(|heir| heir.serves(consumed));
+    }
+    heir_for(&fitting, queue)
+}

@@ -1,0 +1,152 @@
+//! Moves the unread messages of a group into its retry topic on other masters, and its dead letters into
+//! its dead-letter topic there. No other group gets them again.
+
+use super::copies::{Copies, Form, Parcel};
+use super::{Retirement, heir_for, heir_for_retry, heirs};
+use crate::engine::admin::toolkit::masters::Master;
+use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
+use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
+use crate::engine::admin::toolkit::transfer::tables::queues_of;
+use crate::engine::protocol::bodies::growing::{MOVED_UNREAD, QueueEnd, Release, UnreadQueue};
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::message::properties::{property, property_values};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{
+    GroupName, MessageQueue, RETRY_TOPIC_PREFIX, TopicName, retry_topic, topic_of_pop_retries,
+};
+use crate::engine::util::clock::TimestampMs;
+
+impl Retirement {
+    pub(super) async fn move_unread(
+        &mut self,
+        group: &GroupName,
+        topic: &TopicName,
+    ) -> Result<u64> {
+        let reader = self.reader(&self.name, group, topic).await?;
+        let mut count = 0;
+        for queue in self.queues(topic)? {
+            let unread = reader.queues.iter().find(|own| own.id == queue.queue_id);
+            if let Some(unread) = unread.filter(|unread| unread.first() < unread.end) {
+                count += self.move_queue(group, &queue, unread, reader.is_online).await?;
+            }
+        }
+        Ok(count)
+    }
+
+    async fn move_queue(
+        &mut self,
+        group: &GroupName,
+        queue: &MessageQueue,
+        unread: &UnreadQueue,
+        is_online: bool,
+    ) -> Result<u64> {
+        let release = |end| Release::Unread {
+            group: group.clone(),
+            topic: queue.topic.clone(),
+            ends: vec![QueueEnd { id: queue.queue_id, end }],
+        };
+        let site = self.site.clone();
+        let mut walk = Walk::new(&site, queue, (unread.first(), unread.end));
+        let mut count = 0;
+        while let Some(chunk) = walk.next().await? {
+            let mut parcels = Vec::new();
+            let mut end = unread.first();
+            for (record, _) in records(&chunk).filter(|(own, _)| unread.contains(own.queue_offset))
+            {
+                let is_recent = TimestampMs::now().since(record.store_timestamp) < self.grace_ms();
+                if is_online && is_recent && count == 0 && parcels.is_empty() {
+                    return Ok(0);
+                }
+                let form = form_of(&record, group);
+                let (Form::Unread(consumed) | Form::Retry(consumed)) = form else { continue };
+                let heirs = heirs(&self.masters, &self.name);
+                let Some(heir) = heir_for_retry(&heirs, group, consumed, queue.queue_id) else {
+                    return Ok(count);
+                };
+                end = record.queue_offset.plus(1);
+                parcels.push(Parcel {
+                    to: self.copies.open_retries(heir, group).await?,
+                    record,
+                    form,
+                });
+            }
+            if !parcels.is_empty() {
+                self.copies.store(&parcels).await?;
+                self.release(&release(end)).await?;
+                count += parcels.len() as u64;
+            }
+        }
+        // The last messages can be purged or acknowledged.
+        self.release(&release(unread.end)).await?;
+        Ok(count)
+    }
+
+    pub(super) async fn move_dead_letters(&mut self, topic: &TopicName) -> Result<u64> {
+        let site = self.site.clone();
+        let mut count = 0;
+        for queue in self.queues(topic)? {
+            let leaving = self.masters.named(&self.name)?;
+            let heir = heir_for(&heirs(&self.masters, &self.name), queue.queue_id);
+            let Some((heir, model)) = heir.zip(leaving.group_topics.get(topic)) else { continue };
+            let to = self.copies.open(heir, model.clone()).await?;
+            let ends = site.ends(&queue).await?;
+            let mut handled = site.admin.handled_letters(&queue, ends).await?;
+            let mut walk = Walk::new(&site, &queue, (handled.first_pending(), ends.1));
+            while let Some(chunk) = walk.next().await? {
+                let pending =
+                    records(&chunk).filter(|(own, _)| !handled.contains(own.queue_offset));
+                let parcel =
+                    |(record, _)| Parcel { record, to: to.clone(), form: Form::DeadLetter };
+                let parcels = Vec::from_iter(pending.map(parcel));
+                self.copies.store(&parcels).await?;
+                for Parcel { record, .. } in &parcels {
+                    handled.add(record.queue_offset, record.store_timestamp);
+                }
+                if let Some(failure) = site.admin.store_handled(&queue, &mut handled).await? {
+                    let what = format!("the note about the moved letters of {topic}");
+                    return Err(CopyError::NotCreated { what, failure });
+                }
+                count += parcels.len() as u64;
+            }
+        }
+        Ok(count)
+    }
+
+    /// The queues of `topic` on the retiring broker.
+    fn queues(&self, topic: &TopicName) -> Result<Vec<MessageQueue>> {
+        let leaving = self.masters.named(&self.name)?;
+        let settings = leaving.topic(topic).or(leaving.group_topics.get(topic));
+        Ok(settings.into_iter().flat_map(|settings| queues_of(&self.name, settings)).collect())
+    }
+}
+
+impl Copies {
+    /// Like [`Copies::open`], for the retry topic of a group that `heir` has.
+    pub(super) async fn open_retries(
+        &mut self,
+        heir: &Master,
+        group: &str,
+    ) -> Result<MessageQueue> {
+        let queues = heir.group(group).map_or(1, |group| group.retry_queue_nums);
+        self.open(heir, TopicConfig::new(retry_topic(group), queues)).await
+    }
+}
+
+/// How `record` gets to `group` through its retry topic.
+fn form_of<'r>(record: &Record<'r>, group: &str) -> Form<'r> {
+    if let Some(consumed) = topic_of_pop_retries(group, record.topic) {
+        return Form::Retry(consumed);
+    }
+    if record.topic.strip_prefix(RETRY_TOPIC_PREFIX) != Some(group) {
+        return Form::Unread(record.topic);
+    }
+    let names = [property::RETRY_TOPIC, property::COPY_ORIGIN];
+    let [consumed, origin] = property_values(record.properties, names);
+    let consumed = consumed.unwrap_or(record.topic);
+    // It has come from a broker that was retired earlier, and is still unread.
+    if record.reconsume_times == 0 && origin.is_some_and(|own| own.starts_with(MOVED_UNREAD)) {
+        Form::Unread(consumed)
+    } else {
+        Form::Retry(consumed)
+    }
+}

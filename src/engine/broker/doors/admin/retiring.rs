@@ -1,0 +1,48 @@
+//! Handles the requests of `rmq broker retire`, which moves waiting messages to other masters.
+
+use std::sync::Arc;
+
+use super::check_list_len;
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::pull::query::await_dispatch;
+use crate::engine::broker::operations::pop::receive::not_serving;
+use crate::engine::broker::operations::release;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::growing::Release;
+use crate::engine::protocol::headers::groups::GroupTopicHeader;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+
+/// Only a master that has loaded the cursors knows what is acknowledged.
+fn check_serving(broker: &Broker) -> Result<(), Reply> {
+    let is_serving = !broker.config().is_slave() && *broker.pops.is_ready.borrow();
+    if is_serving { Ok(()) } else { Err(not_serving()) }
+}
+
+/// SURVEY_READER (51135).
+pub fn reader(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let GroupTopicHeader { group, topic, .. } = request.header()?;
+    check_serving(broker)?;
+    await_dispatch(&broker.store);
+    Ok(Reply::with_body(release::reader(broker, &group, &topic).encode()))
+}
+
+/// RELEASE_MESSAGES (51136).
+pub fn release(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    check_serving(broker)?;
+    match Release::decode(request.body())? {
+        Release::Unread { group, topic, ends } => {
+            check_list_len(ends.len())?;
+            release::unread(broker, &group, &topic, &ends)?;
+        }
+        Release::Levels(ends) => {
+            check_list_len(ends.len())?;
+            release::levels(broker, &ends)?;
+        }
+        Release::Timers(records) => {
+            check_list_len(records.len())?;
+            release::timers(broker, &records)?;
+        }
+    }
+    Ok(Reply::success())
+}

@@ -1,0 +1,42 @@
+//! Applies the filters of a group to the messages that were moved into its retry topic.
+//!
+//! `rmq broker retire` moves all unread messages of a group, which may be offline, without knowing its
+//! filters. Members that pull subscribe to everything in their retry topic, and would get them all.
+
+use crate::engine::broker::Broker;
+use crate::engine::protocol::bodies::growing::MOVED_UNREAD;
+use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
+use crate::engine::protocol::message::properties::{property, property_values};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
+use crate::engine::store::{ReadResult, ReadStatus};
+
+/// Removes the moved messages from `read` that no member would have got from their own topic.
+pub fn remove_unwanted(broker: &Broker, header: &PullMessageHeader<'_>, read: &mut ReadResult) {
+    let group = &*header.consumer_group;
+    if header.topic.strip_prefix(RETRY_TOPIC_PREFIX) != Some(group) || read.records.is_empty() {
+        return;
+    }
+    for bytes in read.records.extract_if(.., |bytes| is_unwanted(broker, group, bytes)) {
+        read.total_bytes -= bytes.len();
+    }
+    if read.records.is_empty() {
+        read.status = ReadStatus::NoMatchedMessage;
+    }
+}
+
+fn is_unwanted(broker: &Broker, group: &str, bytes: &[u8]) -> bool {
+    let Ok(record) = Record::decode(bytes) else { return false };
+    let names = [property::COPY_ORIGIN, property::RETRY_TOPIC];
+    let [Some(origin), Some(topic)] = property_values(record.properties, names) else {
+        return false;
+    };
+    // A message that has failed once was wanted.
+    if !origin.starts_with(MOVED_UNREAD) || record.reconsume_times > 0 {
+        return false;
+    }
+    let members = broker.consumers.filters(group, topic);
+    let mut filters = members.iter().filter_map(|member| member.filter.as_ref()).peekable();
+    // Without a known filter, the message is delivered.
+    filters.peek().is_some() && !filters.any(|filter| filter.selects(bytes))
+}

@@ -1,0 +1,158 @@
+//! Stops delivering messages of which other masters have copies, so that this broker can be retired.
+//!
+//! Unlike a reset, a release only moves forward, keeps what a cursor knows about later messages, and
+//! counts no loss. If a crash undoes it, messages are repeated. The functions block on disk I/O.
+
+use std::time::Instant;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::operations::progress::waiting_offsets;
+use crate::engine::broker::operations::timers::recall::add_recall_note;
+use crate::engine::broker::parts::appends::NotPut;
+use crate::engine::broker::parts::appends::hidden_messages::INDEXING;
+use crate::engine::broker::parts::pop::cursor::Cursor;
+use crate::engine::broker::parts::timers::records::entry_of_record;
+use crate::engine::protocol::bodies::growing::{QueueEnd, Reader, StoredAt, UnreadQueue};
+use crate::engine::protocol::bodies::survey::MemberProfile;
+use crate::engine::protocol::message::properties::{property, property_values};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::name_rules::{SCHEDULE_TOPIC, TIMER_TOPIC};
+use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, TopicName, retry_topic};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+use crate::engine::store::AppendStatus;
+
+/// How `group` reads `topic`, and what it has not finished.
+pub fn reader(broker: &Broker, group: &GroupName, topic: &TopicName) -> Reader {
+    let ids = broker.store.queue_ids(topic);
+    let is_locked = |id: &QueueId| {
+        let broker_name = broker.config().broker_name.as_str().into();
+        let queue = MessageQueue { topic: topic.clone(), broker_name, queue_id: *id };
+        broker.order_locks.owner(group, &queue, Instant::now()).is_some()
+    };
+    Reader {
+        is_online: broker.consumers.is_online(group),
+        reads_retries: reads_retries(broker, group),
+        has_lock: ids.iter().any(is_locked),
+        has_left: broker.consumers.has_left(group, topic),
+        queues: ids.iter().map(|id| unread_queue(broker, group, topic, *id)).collect(),
+    }
+}
+
+/// Applications that pull on demand, such as lite pull consumers, do not read the retry topic.
+fn reads_retries(broker: &Broker, group: &GroupName) -> Option<bool> {
+    let retries = retry_topic(group);
+    let acknowledges_each = broker.pops.all().iter().any(|progress| progress.group == *group);
+    let members = broker.consumers.profiles(group);
+    if members.is_empty() {
+        let has_pulled_retries = !broker.offsets.of_group(group, &retries).is_empty();
+        return (acknowledges_each || has_pulled_retries).then_some(true);
+    }
+    let reads = |member: &MemberProfile| {
+        member.is_grpc || member.subscriptions.iter().any(|own| own.topic == retries)
+    };
+    Some(members.iter().all(reads))
+}
+
+fn unread_queue(broker: &Broker, group: &str, topic: &str, id: QueueId) -> UnreadQueue {
+    let waiting = waiting_offsets(&broker.offsets, &broker.store, (group, topic, id));
+    let of_cursor = |cursor: &Cursor| {
+        let open = cursor.open().keys().filter(|offset| waiting.contains(offset));
+        let next = cursor.next().max(waiting.start);
+        UnreadQueue { id, open: open.copied().collect(), next, end: waiting.end }
+    };
+    let cursors = broker.pops.get(topic, group);
+    let known = cursors.and_then(|cursors| cursors.inspect(&broker.offsets, id, of_cursor));
+    known.unwrap_or(UnreadQueue { id, open: Vec::new(), next: waiting.start, end: waiting.end })
+}
+
+/// Moves `group` past the messages of `topic` before `ends`.
+pub fn unread(
+    broker: &Broker,
+    group: &GroupName,
+    topic: &TopicName,
+    ends: &[QueueEnd],
+) -> Result<(), Reply> {
+    check_ends(broker, topic, ends)?;
+    let has_members = broker.consumers.subscription(group, topic).is_some();
+    for &QueueEnd { id, end } in ends {
+        let place = (&**group, &**topic, id);
+        if broker.offsets.get(group, topic, id) >= Some(end) {
+            continue;
+        }
+        if has_members {
+            // A member that pulls would go on at its own offset, and commit that.
+            broker.offsets.resets.note(place, end);
+        }
+        broker.offsets.advance(group, topic, id, end);
+        broker.paces.moved(place);
+    }
+    lifecycle::confirm_moves(broker, group, std::slice::from_ref(topic))
+}
+
+/// Lets the delivery of delay levels go on at `ends`.
+pub fn levels(broker: &Broker, ends: &[QueueEnd]) -> Result<(), Reply> {
+    check_ends(broker, SCHEDULE_TOPIC, ends)?;
+    // No round of deliveries is under way while this is locked.
+    let deliveries = broker.timers.state.lock();
+    for QueueEnd { id, end } in ends {
+        let level = id.0.saturating_add(1);
+        let next = broker.delay.next_of(level, &broker.store);
+        broker.delay.delivered_to(level, next.max(*end));
+    }
+    if broker.store.flush_log() {
+        broker.delay.save_all();
+    }
+    drop(deliveries);
+    broker.tables().check_saved()
+}
+
+/// Recalls the timer messages in these records. A record that does not exist is left out.
+pub fn timers(broker: &Broker, records: &[StoredAt]) -> Result<(), Reply> {
+    let mut puts = broker.appender.reserved();
+    for StoredAt { offset, time } in records {
+        let Some(bytes) = broker.store.record_at(*offset, None)? else { continue };
+        let Ok(record) = Record::decode(&bytes) else { continue };
+        let names = [property::REAL_TOPIC, property::UNIQUE_KEY];
+        if record.topic == TIMER_TOPIC
+            && record.store_timestamp == *time
+            && let [Some(topic), Some(id)] = property_values(record.properties, names)
+        {
+            let due = entry_of_record(&record).due;
+            add_recall_note(&broker.appender, &mut puts, topic, id, due).map_err(not_released)?;
+        }
+    }
+    if puts.is_empty() {
+        return Ok(());
+    }
+    let results = puts.submit().and_then(|notes| notes.all_blocking()).map_err(not_released)?;
+    if let Some(failed) = results.iter().find(|result| result.status != AppendStatus::Stored) {
+        return Err(not_released(NotPut::Failed(failed.status)));
+    }
+    if broker.store.flush_log() && broker.store.wait_for_dispatch(INDEXING) {
+        Ok(())
+    } else {
+        Err(not_released(NotPut::Unknown))
+    }
+}
+
+/// Refuses an offset that would release messages which have not arrived yet.
+fn check_ends(broker: &Broker, topic: &str, ends: &[QueueEnd]) -> Result<(), Reply> {
+    let stored = broker.store.queue_ids(topic);
+    let is_wrong = |QueueEnd { id, end }: &&QueueEnd| {
+        !stored.contains(id) || end.0 < 0 || *end > broker.store.max_offset(topic, *id)
+    };
+    match ends.iter().find(is_wrong) {
+        None => Ok(()),
+        Some(QueueEnd { id, end }) => {
+            let remark = format!("queue {id} of topic {topic} has no offset {end}");
+            Err(Reply::refuse(ResponseCode::SystemError, remark))
+        }
+    }
+}
+
+fn not_released(error: NotPut) -> Reply {
+    let remark = format!("the timer messages may still be delivered here: {error}");
+    Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+}

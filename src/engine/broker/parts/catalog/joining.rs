@@ -1,0 +1,45 @@
+//! Remembers that a new broker has yet to get the settings of its cluster (`autoJoinCluster`).
+//!
+//! The state is an attribute of a built-in topic, so it is saved and replicated with the topics. A broker
+//! that is killed goes on at its next start, and a new member of a failover group takes over the state
+//! of its group. `node/joining.rs` does the work.
+
+use std::sync::atomic::Ordering;
+
+use super::Topics;
+use crate::engine::protocol::bodies::growing::JOINING;
+use crate::engine::protocol::name_rules::SELF_TEST_TOPIC;
+
+impl Topics {
+    pub(crate) fn is_joining(&self) -> bool {
+        self.get(SELF_TEST_TOPIC).is_some_and(|topic| topic.attributes.contains_key(JOINING))
+    }
+
+    /// Begins or ends the join. Blocks.
+    pub(in crate::engine::broker) fn set_joining(&self, is_joining: bool) {
+        let Some(topic) = self.get(SELF_TEST_TOPIC).filter(|_| self.is_joining() != is_joining)
+        else {
+            return;
+        };
+        let mut topic = (*topic).clone();
+        if is_joining {
+            topic.attributes.insert(JOINING.to_owned(), true.to_string());
+        } else {
+            topic.attributes.remove(JOINING);
+        }
+        self.put(topic);
+        self.registration.wake();
+    }
+
+    /// Whether the broker is read-only in all routes, and creates no topic for a send.
+    pub(in crate::engine::broker) fn keeps_producers_away(&self) -> bool {
+        !self.is_open_while_joining.load(Ordering::Relaxed) && self.is_joining()
+    }
+
+    /// Lets producers in although the join has not ended. Blocks.
+    pub(in crate::engine::broker) fn open_while_joining(&self) {
+        self.is_open_while_joining.store(true, Ordering::Relaxed);
+        // Name servers ignore topics whose version they know.
+        self.touch();
+    }
+}

@@ -1,0 +1,156 @@
+//! Finds the settings in which masters differ, and the changes that a master has missed.
+
+use std::collections::BTreeSet;
+
+use super::listed;
+use crate::engine::admin::toolkit::masters::drift::{Drift, Overdue};
+use crate::engine::admin::toolkit::masters::missed::{Missed, Purge, PurgeEnd};
+use crate::engine::admin::toolkit::masters::object::{Kind, SECRET};
+use crate::engine::admin::toolkit::masters::{Master, Masters};
+use crate::engine::doctor::facts::{AddedFacts, Facts};
+use crate::engine::doctor::rule::{Hit, Severity};
+
+/// Settings in which masters often differ on purpose, because their machines do.
+const BY_CAPACITY: [&str; 4] = ["queues", "readQueues", "perm", "limits"];
+
+/// The keys of the broker configuration whose differences clients notice.
+const SHARED_KEYS: [(&str, Severity); 9] = [
+    ("aclEnable", Severity::Warning),
+    ("authenticationEnabled", Severity::Warning),
+    ("authorizationEnabled", Severity::Warning),
+    ("messageDelayLevel", Severity::Warning),
+    ("autoCreateSubscriptionGroup", Severity::Note),
+    ("autoCreateTopicEnable", Severity::Note),
+    ("fileReservedTime", Severity::Note),
+    ("maxMessageSize", Severity::Note),
+    ("timerWheelEnable", Severity::Note),
+];
+
+const SET_KEY: &str = "`rmq broker config set <SETTING>` sets one value on all masters";
+
+pub(in crate::engine::doctor) fn differences(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for masters in &added.clusters {
+        for drift in masters.drifts().iter().filter(|drift| drift.missed_by.is_empty()) {
+            hits.extend(of_drift(masters, drift));
+        }
+        for (key, severity) in SHARED_KEYS {
+            let is_missed = |own: &Overdue| own.change == Missed::Setting(key.to_owned());
+            if !added.overdue.iter().any(is_missed) {
+                hits.extend(of_key(masters, key, severity));
+            }
+        }
+    }
+    hits
+}
+
+pub(in crate::engine::doctor) fn missed_changes(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for masters in &added.clusters {
+        for drift in masters.drifts().iter().filter(|drift| !drift.missed_by.is_empty()) {
+            if drift.is_deleted {
+                hits.extend(drift.missed_by.iter().map(|master| of_deletion(drift, master)));
+            } else {
+                let warning = |hit| Hit { severity: Severity::Warning, ..hit };
+                hits.extend(of_drift(masters, drift).into_iter().map(warning));
+            }
+        }
+    }
+    hits.extend(added.overdue.iter().filter_map(of_overdue));
+    hits
+}
+
+fn of_drift(masters: &Masters, drift: &Drift<'_>) -> Vec<Hit> {
+    let subject = drift.subject;
+    let mut hits = Vec::new();
+    for key in &drift.keys {
+        let is_usual = BY_CAPACITY.contains(&key.as_str());
+        let severity = if is_usual { Severity::Note } else { Severity::Warning };
+        let found = match key.as_str() {
+            SECRET => "the secrets differ".to_owned(),
+            key => format!("{key} differs: {}", drift.values(key)),
+        };
+        hits.push(Hit::new(severity, subject, found));
+    }
+    let mut lacking = Vec::from_iter(drift.lacking.iter().map(|master| master.name().to_string()));
+    if subject.kind == Kind::Group && !lacking.is_empty() {
+        // These have the rule `group-missing`.
+        for refusal in masters.refusals().iter().filter(|own| **own.group == *subject.name) {
+            lacking.retain(|name| **name != **refusal.master);
+        }
+    }
+    if !lacking.is_empty() {
+        hits.push(Hit::new(Severity::Warning, subject, format!("missing on {}", listed(&lacking))));
+    }
+    hits
+}
+
+/// Compares the masters that have `key`.
+fn of_key(masters: &Masters, key: &str, severity: Severity) -> Option<Hit> {
+    let mut distinct = BTreeSet::new();
+    let mut values = Vec::new();
+    for master in &masters.all {
+        if let Some(value) = master.config.get(key) {
+            distinct.insert(value);
+            values.push(format!("{}={value}", master.name()));
+        }
+    }
+    let found = format!("{key} differs: {}", listed(&values));
+    let hit = Hit::new(severity, "cluster", found).with("SETTING", format!("{key}=VALUE"));
+    (distinct.len() > 1).then(|| hit.with_fix(SET_KEY))
+}
+
+fn of_deletion(drift: &Drift<'_>, master: &Master) -> Hit {
+    let subject = drift.subject;
+    let hit = |severity| {
+        let found = format!("deleted, but still on {}", master.name());
+        Hit::new(severity, subject, found).with("BROKER", master.name())
+    };
+    match subject.kind {
+        Kind::Topic => hit(Severity::Error)
+            .with("TOPIC", &subject.name)
+            .with_fix("Run `rmq topic delete <TOPIC>` again"),
+        Kind::Group => hit(Severity::Warning)
+            .with("GROUP", &subject.name)
+            .with_fix("Run `rmq group delete <GROUP>` again"),
+        _ => hit(Severity::Error),
+    }
+}
+
+fn of_overdue(Overdue { broker, change }: &Overdue) -> Option<Hit> {
+    let hit = match change {
+        Missed::Object { .. } => return None,
+        Missed::Purge(Purge { topic, queue, before }) => {
+            let found = format!("{broker} still has purged messages");
+            let before = match before {
+                PurgeEnd::Time(time) => time.to_string(),
+                PurgeEnd::Offset(offset) => format!("@{offset}"),
+            };
+            let hit = Hit::new(Severity::Error, Kind::Topic.named(topic), found)
+                .with("TOPIC", topic)
+                .with("PLACE", before);
+            match queue {
+                Some(id) => hit.with("QUEUE", id).with_fix(
+                    "Run `rmq topic purge <TOPIC> --before <PLACE> --queue <QUEUE> --broker <BROKER>`",
+                ),
+                None => {
+                    hit.with_fix("Run `rmq topic purge <TOPIC> --before <PLACE> --broker <BROKER>`")
+                }
+            }
+        }
+        Missed::Offsets { group, topic } => {
+            let found = format!("{broker} still has the old offsets in {topic}");
+            Hit::new(Severity::Warning, Kind::Group.named(group), found)
+                .with("GROUP", group)
+                .with("TOPIC", topic)
+                .with_fix("Run `rmq offset reset <GROUP> <TOPIC> --broker <BROKER> --to <PLACE>` with the earlier place")
+        }
+        Missed::Setting(key) => {
+            let found = format!("{broker} still has the old value of {key}");
+            Hit::new(Severity::Warning, "cluster", found)
+                .with("SETTING", format!("{key}=VALUE"))
+                .with_fix(SET_KEY)
+        }
+    };
+    Some(hit.with("BROKER", broker))
+}

@@ -1,0 +1,110 @@
+//! The requests with which a master joins its cluster or is retired (`format.md`, "Joining and retiring").
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::Body;
+use super::topic_config::TopicConfig;
+use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
+use crate::engine::util::clock::TimestampMs;
+
+/// Attribute of `SELF_TEST_TOPIC` on a new broker that has yet to get the settings of its cluster.
+pub const JOINING: &str = "rmq.joining";
+
+/// Begins the property `RMQ_ORIGIN` of a moved message that the filter of its group has not seen yet.
+pub const MOVED_UNREAD: &str = "unread:";
+/// Begins that property of any other moved message.
+pub const MOVED: &str = "moved:";
+
+/// The consumer groups of each topic.
+pub type Readers = BTreeMap<TopicName, BTreeSet<GroupName>>;
+
+/// Body of ADD_TOPICS (51134).
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct AddedTopics {
+    pub topics: Vec<AddedTopic>,
+    /// These groups begin at the first message of each queue in which they have no offset.
+    pub readers: Readers,
+    /// Whether the broker has all settings of its cluster after this request.
+    pub ends_join: bool,
+}
+
+/// A topic to create or change.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AddedTopic {
+    /// Its attributes are ignored.
+    pub settings: TopicConfig,
+    /// Changes of attributes, as in UPDATE_AND_CREATE_TOPIC (17).
+    pub changes: String,
+}
+
+/// Answer to SURVEY_READER (51135): how one consumer group reads one topic on one broker.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Reader {
+    pub is_online: bool,
+    /// Whether the members get the messages in the retry topic of the group; `None` if that is unknown.
+    pub reads_retries: Option<bool>,
+    /// Whether a member has locked a queue, to consume it in order.
+    pub has_lock: bool,
+    /// Whether the members broadcast, or subscribe to other topics only.
+    pub has_left: bool,
+    pub queues: Vec<UnreadQueue>,
+}
+
+/// The messages of a queue that a group has not finished: those in `open`, and all from `next` up to `end`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UnreadQueue {
+    pub id: QueueId,
+    /// Sorted, and before `next`.
+    pub open: Vec<QueueOffset>,
+    pub next: QueueOffset,
+    pub end: QueueOffset,
+}
+
+impl UnreadQueue {
+    /// The oldest unfinished message, or the end of the queue.
+    pub fn first(&self) -> QueueOffset {
+        self.open.first().copied().unwrap_or(self.next)
+    }
+
+    pub fn contains(&self, offset: QueueOffset) -> bool {
+        (self.next..self.end).contains(&offset) || self.open.binary_search(&offset).is_ok()
+    }
+}
+
+/// Body of RELEASE_MESSAGES (51136): the broker no longer delivers these messages, because other
+/// brokers have copies. No loss is counted.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Release {
+    /// The messages before these offsets, for one group.
+    Unread {
+        group: GroupName,
+        topic: TopicName,
+        ends: Vec<QueueEnd>,
+    },
+    /// The messages before these offsets in the queues of delay levels.
+    Levels(Vec<QueueEnd>),
+    Timers(Vec<StoredAt>),
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct QueueEnd {
+    pub id: QueueId,
+    pub end: QueueOffset,
+}
+
+/// Identifies a record of one broker. After a crash, another record can have the same offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct StoredAt {
+    pub offset: PhysicalOffset,
+    pub time: TimestampMs,
+}
+
+impl Body for AddedTopics {}
+impl Body for Reader {}
+impl Body for Release {}
