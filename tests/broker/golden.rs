@@ -215,6 +215,7 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
     assert_eq!(ours.remove("deleteUnreadWhenDiskFull").as_deref(), Some("false"));
     assert_eq!(ours.remove("diskSpaceEnoughBytes").as_deref(), Some("0"));
     assert_eq!(ours.remove("optionalGrpcPort").as_deref(), Some("0"));
+    assert_eq!(ours.remove("autoJoinCluster").as_deref(), Some("false"));
     assert_eq!(ours.remove("fetchNameSrvAddrByDnsLookup").as_deref(), Some("false"));
     assert_eq!(ours.remove("drainSeconds").as_deref(), Some("0"));
     assert_eq!(ours.remove("groupDrainSeconds").as_deref(), Some("35"));

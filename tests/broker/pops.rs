@@ -412,6 +412,8 @@ async fn a_member_receives_the_retries_of_its_topic_only() {
     let received = receive(&Peer::new(&broker.address), pop(32, FOREVER)).await;
     assert_eq!(bodies(&received), ["resent"]);
     assert_eq!(broker.broker.offsets.get("G", "%RETRY%G", QueueId(0)), Some(QueueOffset(0)));
+    let start = broker.broker.offsets.get("G", "T", QueueId(0));
+    assert_eq!(start, Some(QueueOffset(0)), "the group has begun in its topic too");
     broker.broker.stop().await;
 }
 

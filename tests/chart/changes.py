@@ -73,16 +73,16 @@ class Changes(unittest.TestCase):
 
     def test_each_removed_broker_needs_consent(self) -> None:
         old = release("brokers.replicas=4")
-        self.refused("drain broker-2 --wait.*drain broker-3 --wait", over=old)
+        self.refused("retire broker-2 --yes.*retire broker-3 --yes", over=old)
         allow_removal(old, "rmq-broker-3")
         self.refused("pod rmq-broker-2 rmq/removable", over=old)
         allow_removal(old, "rmq-broker-2")
         release(over=old)
-        self.refused("drain broker-1 ", GROUPS, "brokers.replicas=1", over=release(GROUPS))
+        self.refused("retire broker-1 ", GROUPS, "brokers.replicas=1", over=release(GROUPS))
 
     def test_pods_without_a_stateful_set_count_until_they_are_deleted(self) -> None:
         old = release("brokers.replicas=3") | {"StatefulSet": {}}
-        self.refused("drain broker-2", over=old)
+        self.refused("retire broker-2", over=old)
         old["Pod"]["rmq-broker-2"]["metadata"]["deletionTimestamp"] = "2000-01-01T00:00:00Z"
         release(over=old)
 

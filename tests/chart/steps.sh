@@ -53,7 +53,7 @@ released() {
   k scale statefulset -l $brokers --replicas=3
   refused "set brokers.replicas=3"
   change --set brokers.replicas=3
-  refused "broker drain broker-2" --set brokers.replicas=2
+  refused "broker retire broker-2" --set brokers.replicas=2
   follow_steps
   # With Helm 4, `kubectl scale` has become an owner of the number.
   local force=--force-conflicts
@@ -161,4 +161,34 @@ certificates() {
   local scrape=(curl -sk --noproxy '*' -o /dev/null -w '%{http_code}' "https://$(k get pod $pod -o 'jsonpath={.status.podIP}'):10911/metrics")
   expect "metrics need a certificate" 000 "$("${scrape[@]}")"
   expect "the certificate of the monitor is accepted" 200 "$("${scrape[@]}" --cert "$work/tls.crt" --key "$work/tls.key")"
+}
+
+# A third broker joins by itself and is retired again, under the load of tests/outages/growing.sh.
+growing() {
+  local setting values=()
+  pod=rmq-broker-0
+  remove
+  kubectl create namespace "$space" >/dev/null
+  k create secret generic accounts \
+    --from-literal=tools.yml=$'accessKey: administrator\nsecretKey: made-up-secret' \
+    --from-literal=plain_acl.yml='accounts:
+  - {accessKey: administrator, secretKey: made-up-secret, admin: true}
+  - {accessKey: shop-account, secretKey: shop-secret, defaultTopicPerm: PUB|SUB, defaultGroupPerm: SUB}' >/dev/null
+  for setting in "${GROWING_SETTINGS[@]}"; do values+=(--set-string "brokers.config.$setting"); done
+  change --set accounts.existingSecret=accounts,external.enabled=false "${values[@]}"
+  healthy 2
+  write_hosts
+  [ -d "$built/sdk" ] || copy_libraries "$root/tests/interop/sdk-java/pom.xml" "$built/sdk"
+  grow_and_retire broker-2 "$built/sdk" "rmq-namesrv.$space.svc:9876" "rmq-broker-0.$space.svc:10911" \
+    shop-account shop-secret "-Djdk.net.hosts.file=$work/hosts"
+  loads=()
+}
+add_broker() {
+  change --set brokers.replicas=3,external.enabled=false
+  write_hosts
+}
+remove_broker() {
+  k annotate pod rmq-broker-2 rmq/removable=true >/dev/null
+  change --set brokers.replicas=2,external.enabled=false
+  k wait --for=delete pod/rmq-broker-2 --timeout 2m >/dev/null
 }

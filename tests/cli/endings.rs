@@ -60,6 +60,7 @@ const WITHOUT: &[(&str, Ending, &str)] = &[
     ("mirror", Refused, "every run has other addresses: toolkit/mirror.rs"),
     ("broker skip-damaged", Success, "it needs a damaged store: store.rs"),
     ("broker forget", Success, "a broker has to vanish: verdicts.rs"),
+    ("broker retire", Success, "it needs a second master: tests/processes/growing/"),
     ("group unblock", Success, "a message has to wait: verdicts.rs"),
     ("store verify", Success, "it needs a store: store.rs"),
     ("store dump", Success, "it needs a store: store.rs"),

@@ -9,6 +9,7 @@ mod extreme_requests;
 mod failover;
 mod full_disk;
 mod group_members;
+mod growing;
 mod killed;
 mod killed_store;
 mod memory;

@@ -148,6 +148,27 @@ fn expired_files_leave_and_queues_and_index_follow() {
 }
 
 #[test]
+fn a_replica_continues_after_its_newest_record_is_deleted() {
+    let (master_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let master = open(config(master_dir.path()));
+    fill(&master, &config(master_dir.path()), 2);
+    let slave = open(StoreConfig { is_replica: true, ..config(dir.path()) });
+    let mut replica = slave.replica().unwrap();
+    let second = PhysicalOffset(FILE);
+    let start = replica.begin().unwrap();
+    replica.append(start, &master.log_bytes(start, FILE as usize).unwrap()).unwrap();
+    // The connection ends within the first record of the second file.
+    replica.append(second, &master.log_bytes(second, 10).unwrap()).unwrap();
+    wait_dispatched(&slave);
+    age(dir.path(), 0..1, HOUR * 2);
+    assert_eq!(slave.clean(at_four()).unwrap().log_files, 1);
+
+    assert_eq!(replica.begin().unwrap(), second);
+    replica.append(second, &master.log_bytes(second, FILE as usize).unwrap()).unwrap();
+    assert!(replica.log_end() > second);
+}
+
+#[test]
 fn stops_at_the_first_file_that_is_not_expired() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path());

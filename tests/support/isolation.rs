@@ -22,6 +22,7 @@ const KEPT: &[&str] = &[
     "RMQ_FAIL",
     "RMQ_FAULTS_",
     "RMQ_FLIPS",
+    "RMQ_GROWING_SECONDS",
     "RMQ_GENERATE",
     "RMQ_HISTOR",
     "RMQ_HOSTILE",

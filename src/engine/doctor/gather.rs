@@ -163,7 +163,12 @@ async fn add_clusters(
         if masters.len() == 1 && !notes.iter().any(|note| masters.contains_key(&note.broker)) {
             continue;
         }
-        let reading = Masters::read(admin, masters.into_values().collect(), detail).await;
+        let nodes = Vec::from_iter(masters.into_values());
+        let reading = match Masters::read(admin, nodes.clone(), detail).await {
+            // Only administrators see accounts and users.
+            Err(error) if error.is_refused() => Masters::read(admin, nodes, Detail::Settings).await,
+            reading => reading,
+        };
         if let Some(masters) = admin.or_gap(reading) {
             added.overdue.extend(admin.or_gap(masters.overdue(admin).await).into_iter().flatten());
             added.clusters.push(masters);

@@ -48,7 +48,7 @@ spec:
 {{- end }}
 {{- end }}
 {{- range $set := $sets }}
-{{- $address := dict "brokerIP1" "$(POD_NAME).$(POD_NAMESPACE).svc" "brokerIP2" "$(POD_NAME).$(POD_NAMESPACE).svc" "drainSeconds" $.Values.brokers.drainSeconds }}
+{{- $address := dict "brokerIP1" "$(POD_NAME).$(POD_NAMESPACE).svc" "brokerIP2" "$(POD_NAME).$(POD_NAMESPACE).svc" "drainSeconds" $.Values.brokers.drainSeconds "autoJoinCluster" true }}
 {{- if $hasGroups }}{{ $_ := set $address "groupDrainSeconds" $.Values.brokers.drainSeconds }}{{ end }}
 {{- if $external.enabled }}
 {{- $_ := set $address "advertise" (printf ":9877=%s:%d$(POD_INDEX)" $external.host (int $set.port)) }}

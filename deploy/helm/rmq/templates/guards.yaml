@@ -30,7 +30,7 @@ value, this consent cannot outlast the pod, whose replacement also undoes `rmq b
       {{- $changesMode = true -}}
     {{- else if ge $broker (int $brokers.replicas) -}}
       {{- $replicas = max $replicas (add1 $broker) -}}
-      {{- $steps = append $steps (printf "%s broker drain broker-%d --wait --yes" $rmq $broker) -}}
+      {{- $steps = append $steps (printf "%s broker retire broker-%d --yes" $rmq $broker) -}}
     {{- else -}}
       {{- $leavesGroup = true -}}
       {{- $steps = append $steps (printf "%s cluster node remove broker-%d n%s" $rmq $broker (last $numbers)) -}}

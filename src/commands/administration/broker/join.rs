@@ -51,6 +51,13 @@ impl BrokerJoin {
     async fn join(&self, cli: &Cli, admin: &Admin) -> CommandResult {
         let names = Vec::from_iter(self.brokers.iter().map(|name| BrokerName::from(&**name)));
         let requested = Vec::from_iter(self.topics.iter().map(|name| TopicName::from(&**name)));
+        let registered = admin.all_brokers().await?;
+        if let Some(name) =
+            names.iter().find(|name| registered.iter().all(|own| own.name != **name))
+        {
+            let headline = format!("no broker `{name}` is registered");
+            return Err(CommandError::not_found(headline).hint("rmq broker list"));
+        }
         let masters = Masters::around(admin, &names[0], Detail::WithRights).await?;
         for name in &names {
             if !masters.named(name)?.is_writable() {
@@ -66,7 +73,7 @@ impl BrokerJoin {
             return Err(CommandError::not_found(headline).hint("rmq topic list"));
         }
         let cluster = &masters.named(&names[0])?.at.cluster;
-        for master in admin.absent_masters(&admin.all_brokers().await?, Some(cluster)).await? {
+        for master in admin.absent_masters(&registered, Some(cluster)).await? {
             cli.out.warn(&format!("{master}, so its topics and groups are not copied"));
         }
         let plan = masters.plan_join(&names, &requested)?;

@@ -114,7 +114,7 @@ impl<'l> Leaving<'l> {
         }
         let text = match held.is_empty() {
             true => format!("Waiting for {idle:?} without a new message"),
-            false => format!("Waiting for {}", totals(&held)),
+            false => format!("Broker {} still holds {}", self.name, totals(&held)),
         };
         self.status.get_or_insert_with(|| Status::new(&self.cli.out)).set(text);
         Ok(Some(held))

@@ -1,8 +1,12 @@
 //! Tests of the rules about masters that do not fit together.
 
 use super::{details, healthy, surveyed};
+use crate::engine::admin::toolkit::masters::drift::Overdue;
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::tests::{account, group, masters, topic};
 use crate::engine::doctor::facts::AddedFacts;
-use crate::engine::protocol::bodies::survey::SharedName;
+use crate::engine::protocol::bodies::survey::{AbsentBroker, SharedName};
+use crate::engine::util::clock::TimestampMs;
 
 #[test]
 fn a_shared_name_is_reported_once_with_both_addresses() {
@@ -29,4 +33,56 @@ fn a_master_with_the_topic_of_a_group_needs_the_group() {
     assert!(missing(&[(0, "g"), (1, "g")]).is_empty());
     assert!(missing(&[(0, "g")]).is_empty(), "the second master creates the group itself");
     assert!(missing(&[(0, "other"), (1, "other")]).is_empty(), "the group is deleted");
+}
+
+#[test]
+fn each_setting_in_which_masters_differ_is_named() {
+    let mut cluster = masters(
+        &[&[topic(2, &[]), group(3), account("s")], &[topic(4, &[]), group(5), account("t")]],
+        &[],
+    );
+    for (master, value) in cluster.all.iter_mut().zip(["48", "72"]) {
+        master.config.insert("fileReservedTime".to_owned(), value.to_owned());
+    }
+    let added = AddedFacts { clusters: vec![cluster], ..AddedFacts::default() };
+    assert_eq!(
+        details(&healthy(), &added, "masters-differ"),
+        [
+            "warning account shop: the secrets differ",
+            "warning group g: retries differs: a=3, b=5",
+            "note cluster: fileReservedTime differs: a=48, b=72",
+            "note topic T: queues differs: a=2, b=4",
+        ]
+    );
+}
+
+#[test]
+fn a_missed_change_is_reported_once_and_only_while_it_is_missing() {
+    let missed = [Missed::changed(group(0).0), Missed::changed(topic(0, &[]).0)];
+    let cluster = masters(&[&[topic(2, &[]), group(3)], &[topic(2, &[]), group(5)]], &missed);
+    let change = Missed::Offsets { group: "h".into(), topic: "T".into() };
+    let overdue = vec![Overdue { broker: "b".into(), change }];
+    let added = AddedFacts { clusters: vec![cluster], overdue, ..AddedFacts::default() };
+    assert!(details(&healthy(), &added, "masters-differ").is_empty());
+    assert_eq!(
+        details(&healthy(), &added, "change-missed"),
+        [
+            "warning group g: retries differs: a=3, b=5",
+            "warning group h: b still has the old offsets in T"
+        ]
+    );
+}
+
+#[test]
+fn a_stopped_master_is_noted_when_a_restart_would_have_ended() {
+    let since = TimestampMs(TimestampMs::now().0 - 3 * 3_600_000);
+    let master =
+        AbsentBroker { cluster: "c".into(), name: "z".into(), id: 0, address: "h:1".into(), since };
+    let mut added = AddedFacts { stopped_masters: vec![master.clone()], ..AddedFacts::default() };
+    assert_eq!(
+        details(&healthy(), &added, "broker-stopped"),
+        ["note z: last seen at h:1, 3 h ago"]
+    );
+    added.stopped.push(master);
+    assert!(details(&healthy(), &added, "broker-stopped").is_empty());
 }

@@ -107,4 +107,9 @@ pub struct StoredAt {
 
 impl Body for AddedTopics {}
 impl Body for Reader {}
-impl Body for Release {}
+impl Body for Release {
+    /// The dialect of Apache has no form for an enum with data.
+    fn encode(&self) -> Vec<u8> {
+        serde_json::json!(self).to_string().into_bytes()
+    }
+}

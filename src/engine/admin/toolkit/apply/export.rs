@@ -178,6 +178,15 @@ pub(crate) fn keys(value: &dyn erased_serde::Serialize) -> Map<String, Value> {
     if let Ok(Value::Object(keys)) = serde_json::to_value(value) { keys } else { Map::new() }
 }
 
+/// A value as users write it.
+pub(crate) fn short(value: &Value) -> String {
+    match value {
+        Value::Null => "none".to_owned(),
+        Value::String(text) => text.clone(),
+        other => other.to_string().replace('"', "").replace(',', ", "),
+    }
+}
+
 /// The keys of `new` whose values differ from those in `old`.
 fn changed_keys(new: &impl Serialize, old: &impl Serialize) -> Map<String, Value> {
     let (mut new, old) = (keys(new), keys(old));

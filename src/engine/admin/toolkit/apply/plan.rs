@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use serde_json::Value;
 
-use super::export::{accounts_at, keys, users_at};
+use super::export::{accounts_at, keys, short, users_at};
 use super::files::Wanted;
 use super::limits::Limits;
 use super::rights::Account;
@@ -147,15 +146,6 @@ impl Comparison<'_> {
         for name in there.filter(|name| !wanted.contains_key(*name)) {
             self.push(Action::Delete, name, Vec::new(), step(name));
         }
-    }
-}
-
-/// A value as users write it.
-pub(crate) fn short(value: &Value) -> String {
-    match value {
-        Value::Null => "none".to_owned(),
-        Value::String(text) => text.clone(),
-        other => other.to_string().replace('"', "").replace(',', ", "),
     }
 }
 

@@ -86,7 +86,7 @@ impl<'m> Sources<'m> {
         subject: &Subject,
         is_requested: bool,
     ) -> std::result::Result<Option<Holder<'m>>, Withheld> {
-        let drift = self.drifts.get(subject);
+        let drift = self.drifts.get(subject).filter(|drift| !drift.is_deleted);
         let is_ordered = subject.kind == Kind::Topic && self.masters.is_ordered(&subject.name);
         let right = drift.and_then(|drift| drift.source(is_ordered));
         let mut holders = holders_of(&self.deciding, subject);

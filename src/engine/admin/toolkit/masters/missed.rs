@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::object::Subject;
+use super::object::{Kind, Subject};
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Outcome;
@@ -137,7 +137,7 @@ impl Missed {
     pub(crate) fn topic_deleted(topic: &TopicName) -> [Self; 2] {
         let before = PurgeEnd::Time(TimestampMs::now());
         let purge = Purge { topic: topic.clone(), queue: None, before };
-        [Self::deleted(super::Kind::Topic.named(topic)), Self::Purge(purge)]
+        [Self::deleted(Kind::Topic.named(topic)), Self::Purge(purge)]
     }
 
     /// Whether a master that has made this change no longer needs the `earlier` one.

@@ -199,11 +199,6 @@ impl Masters {
             || self.all.iter().filter_map(|master| master.topic(topic)).any(shows_order)
     }
 
-    /// The order configuration of each topic that has one.
-    pub(crate) fn orders(&self) -> &BTreeMap<String, String> {
-        &self.orders
-    }
-
     /// How `subject` has changed while `master` was away.
     fn missed_by(&self, master: &Master, subject: &Subject) -> Option<Event> {
         self.missed.get(master.name())?.get(subject).copied()

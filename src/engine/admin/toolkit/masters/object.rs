@@ -8,9 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::engine::admin::toolkit::apply::catalog::{Group, Topic};
-use crate::engine::admin::toolkit::apply::export::keys;
+use crate::engine::admin::toolkit::apply::export::{keys, short};
 use crate::engine::admin::toolkit::apply::limits::Limits;
-use crate::engine::admin::toolkit::apply::plan::short;
 use crate::engine::admin::toolkit::apply::rights::{Account, User};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;

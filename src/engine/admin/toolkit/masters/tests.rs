@@ -1,1 +1,145 @@
+//! Tests of the decisions about masters that differ, without brokers.
 
+use std::collections::BTreeMap;
+
+use super::align::Judge;
+use super::missed::{Missed, Note};
+use super::object::{Kind, Object, Subject};
+use super::plan::Plan;
+use super::{Master, Masters};
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::protocol::bodies::acl::PlainAccessConfig;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::util::clock::TimestampMs;
+
+pub(crate) fn topic(queues: i32, attributes: &[(&str, &str)]) -> (Subject, Object) {
+    let mut topic = TopicConfig::new("T", queues);
+    topic.attributes.extend(attributes.iter().map(|&(name, value)| (name.into(), value.into())));
+    (Kind::Topic.named("T"), Object::Topic(topic))
+}
+
+pub(crate) fn group(retries: i32) -> (Subject, Object) {
+    let group =
+        SubscriptionGroupConfig { retry_max_times: retries, ..SubscriptionGroupConfig::new("g") };
+    (Kind::Group.named("g"), Object::Group(group))
+}
+
+pub(crate) fn account(secret: &str) -> (Subject, Object) {
+    let account = PlainAccessConfig { secret_key: Some(secret.to_owned()), ..Default::default() };
+    (Kind::Account.named("shop"), Object::Account(account))
+}
+
+/// The masters `a`, `b` and so on, with these objects. `b` has missed the changes in `missed`.
+pub(crate) fn masters(objects: &[&[(Subject, Object)]], missed: &[Missed]) -> Masters {
+    let all = objects.iter().zip('a'..).map(|(objects, name)| {
+        let name = name.to_string();
+        let at = BrokerAt { cluster: "c".into(), name: name.as_str().into(), id: 0, address: name };
+        let mut master = Master::empty(at);
+        master.kinds.insert(Kind::Account);
+        master.objects.extend(objects.iter().cloned());
+        master.committed.insert(("T".into(), "g".into()), BTreeMap::new());
+        master
+    });
+    let note = Note { broker: "b".into(), time: TimestampMs(1), changes: missed.to_vec() };
+    Masters::new(all.collect(), vec![note], BTreeMap::new())
+}
+
+/// The changes, and then the warnings.
+fn lines(plan: &Plan) -> Vec<String> {
+    let changes = plan.differences().into_iter().map(|own| {
+        let broker = own.broker_name.unwrap_or_default();
+        format!("{:?} {} on {broker}: {}", own.action, own.kind, own.settings.join(", "))
+    });
+    changes.chain(plan.warnings.clone()).collect()
+}
+
+fn aligned(objects: &[&[(Subject, Object)]], missed: &[Missed]) -> Vec<String> {
+    lines(&masters(objects, missed).plan_alignment(Judge::Operator(&|_| None)))
+}
+
+const FIFO: &[(&str, &str)] = &[("message.type", "FIFO")];
+
+#[test]
+fn a_master_that_has_missed_a_change_is_wrong() {
+    let differing: &[&[_]] = &[&[group(3)], &[group(5)]];
+    assert_eq!(aligned(differing, &[]), ["group g is undecided: retries: a=3, b=5"]);
+    let missed = [Missed::changed(group(0).0)];
+    assert_eq!(aligned(differing, &missed), ["Change group on b: retries: 5 -> 3"]);
+    let answered = masters(differing, &[]).plan_alignment(Judge::Operator(&|_| Some("b".into())));
+    assert_eq!(lines(&answered), ["Change group on a: retries: 3 -> 5"]);
+}
+
+#[test]
+fn more_queues_win_unless_the_topic_is_ordered() {
+    assert_eq!(
+        aligned(&[&[topic(2, &[])], &[topic(4, &[])]], &[]),
+        ["Change topic on a: queues: 2 -> 4"]
+    );
+    assert_eq!(
+        aligned(&[&[topic(2, FIFO)], &[topic(4, FIFO)]], &[]),
+        ["topic T is undecided: queues: a=2, b=4"]
+    );
+}
+
+#[test]
+fn even_a_missed_change_shortens_no_retention() {
+    let missed = [Missed::changed(topic(0, &[]).0)];
+    assert_eq!(
+        aligned(&[&[topic(4, &[("rmq.retention", "1h")])], &[topic(2, &[])]], &missed),
+        [
+            "Change topic on b: queues: 2 -> 4",
+            "topic T on b needs a change by hand: retention: none -> 1h"
+        ]
+    );
+}
+
+#[test]
+fn a_topic_is_missing_only_where_its_creation_was_missed() {
+    let placed: &[&[_]] = &[&[topic(8, &[])], &[]];
+    assert_eq!(aligned(placed, &[]), [""; 0]);
+    assert_eq!(aligned(placed, &[Missed::changed(topic(0, &[]).0)]), [""; 0]);
+    assert_eq!(aligned(placed, &[Missed::created(topic(0, &[]).0)]), ["Create topic on b: "]);
+}
+
+#[test]
+fn a_group_is_missing_where_the_broker_would_create_another() {
+    assert_eq!(aligned(&[&[group(16), topic(1, &[])], &[topic(1, &[])]], &[]), [""; 0]);
+    assert_eq!(aligned(&[&[group(3), topic(1, &[])], &[]], &[]), [""; 0]);
+    assert_eq!(
+        aligned(&[&[group(3), topic(1, &[])], &[topic(1, &[])]], &[]),
+        ["Create group on b: retries: 3", "Change topic on b: offsets for g"]
+    );
+}
+
+#[test]
+fn an_account_on_one_master_was_either_created_or_deleted() {
+    let subject = account("").0;
+    assert_eq!(aligned(&[&[account("s")], &[]], &[]), ["account shop is undecided: missing on b"]);
+    let created = [Missed::created(subject.clone())];
+    assert_eq!(aligned(&[&[account("s")], &[]], &created), ["Create account on b: "]);
+    assert_eq!(
+        aligned(&[&[], &[account("s")]], &[Missed::deleted(subject)]),
+        ["Delete account on b: "]
+    );
+}
+
+#[test]
+fn a_joining_master_gets_nothing_that_is_deleted_or_disputed() {
+    let joined = |objects: &[&[_]], missed: &[Missed]| {
+        lines(&masters(objects, missed).plan_join(&["c".into()], &[]).expect("a plan"))
+    };
+    let deleted = [Missed::deleted(group(0).0), Missed::deleted(account("").0)];
+    assert_eq!(joined(&[&[], &[group(3), account("s")], &[]], &deleted), [""; 0]);
+    assert_eq!(
+        joined(&[&[account("s")], &[account("t")], &[]], &[]),
+        ["the other masters differ in account shop; see `rmq cluster align`"]
+    );
+    // An empty master does not make a topic a placed one.
+    assert_eq!(joined(&[&[topic(8, &[])], &[], &[]], &[]), ["Create topic on c: "]);
+    // A client was faster than the command.
+    assert_eq!(
+        joined(&[&[group(3)], &[], &[group(16)]], &[]),
+        ["Change group on c: retries: 16 -> 3"]
+    );
+}

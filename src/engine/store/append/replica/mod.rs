@@ -82,10 +82,11 @@ impl Replica {
 
     /// Starts a new connection. Discards partly received records, and returns the offset from which
     /// the master must send: the start of the newest record, which is compared before anything is
-    /// appended, or 0 if the log is empty. Blocks.
+    /// appended, or the end of an empty log. Blocks.
     pub fn begin(&mut self) -> Result<PhysicalOffset, ReplicaError> {
         self.forget_part();
-        if self.newest.is_none() {
+        // Cleaning can have deleted the newest record, if the file after it is still empty.
+        if self.newest.as_ref().is_none_or(|newest| newest.start < self.writer.log().min()) {
             let newest = overlap::newest_record(self.writer.log(), &self.queues);
             self.newest = newest.map_err(|error| ReplicaError::NotRead(error.to_string()))?;
         }

@@ -323,6 +323,12 @@ impl Request {
             if !self.has_retries(retries) {
                 continue;
             }
+            // A group that got only retries would begin in the topic after the messages of this time.
+            if self.lacks_offsets()
+                && let Ok(receipt) = self.look_in(&self.own).await
+            {
+                return Ok(receipt);
+            }
             match self.look_in(retries).await {
                 Ok(receipt) => {
                     // This request may have been woken for a message of the topic itself.
@@ -338,6 +344,10 @@ impl Request {
     fn queues(&self, progress: &Progress) -> impl Iterator<Item = QueueId> + use<> {
         let topic = self.broker.topics.get(&progress.topic);
         (0..topic.map_or(0, |topic| topic.read_queue_nums)).map(QueueId)
+    }
+
+    fn lacks_offsets(&self) -> bool {
+        self.queues(&self.own).any(|id| self.own.committed(&self.broker.offsets, id).is_none())
     }
 
     fn has_retries(&self, retries: &Progress) -> bool {

@@ -1,0 +1,299 @@
+//! A cluster whose masters come and go, and the requests of its clients.
+
+use std::collections::BTreeMap;
+use std::process::{Command, Stdio};
+
+use rmq::engine::protocol::headers::messages::pop::{
+    AckMessageHeader, PopMessageHeader, PopMessageReply,
+};
+use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
+use rmq::engine::protocol::names::QueueId;
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::{Frame, Request};
+use serde_json::Value;
+
+use crate::support::connection::Peer;
+use crate::support::node_process::{self, NodeProcess};
+use crate::support::ports::free_port;
+use crate::support::requests::{commit, committed, create_topic, field, pull, pulled, request};
+use crate::support::waiting::until;
+
+pub const CLOSED: &str = "autoCreateSubscriptionGroup=false";
+pub const AUTO_JOIN: &str = "autoJoinCluster=true";
+
+struct Broker {
+    port: u16,
+    settings: Vec<String>,
+    process: Option<NodeProcess>,
+}
+
+pub struct Cluster {
+    brokers: BTreeMap<String, Broker>,
+    _name_server: NodeProcess,
+    port: u16,
+    /// Options that every command gets.
+    pub options: String,
+    home: tempfile::TempDir,
+}
+
+/// How a command has ended.
+#[derive(Debug)]
+pub struct Ending {
+    pub code: i32,
+    pub out: String,
+    pub err: String,
+}
+
+impl Cluster {
+    /// Starts the masters `names` with these settings.
+    pub fn start(names: &[&str], settings: &str) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        let port = free_port();
+        let name_server = NodeProcess::spawn(&mut node_process::name_server(home.path(), port));
+        let mut cluster = Self {
+            brokers: BTreeMap::new(),
+            _name_server: name_server.listening(port),
+            port,
+            options: String::new(),
+            home,
+        };
+        names.iter().for_each(|name| cluster.add(name, settings));
+        cluster
+    }
+
+    pub fn add(&mut self, name: &str, settings: &str) {
+        let common = format!(
+            "brokerName={name} namesrvAddr=127.0.0.1:{} mappedFileSizeCommitLog=1048576 \
+             mappedFileSizeConsumeQueue=6000 autoCreateTopicEnable=false timerMaxDelaySec=2592000",
+            self.port
+        );
+        let settings = common.split(' ').chain(settings.split_whitespace()).map(str::to_owned);
+        let broker = Broker { port: free_port(), settings: settings.collect(), process: None };
+        self.brokers.insert(name.to_owned(), broker);
+        self.resume(name);
+    }
+
+    /// Starts a stopped broker, and waits until it is ready.
+    pub fn resume(&mut self, name: &str) {
+        let broker = self.brokers.get_mut(name).unwrap();
+        let store = self.home.path().join(name);
+        let mut start =
+            node_process::broker(self.home.path(), broker.port, &store, &broker.settings);
+        broker.process = Some(NodeProcess::spawn(&mut start).listening(broker.port));
+        let route = request(RequestCode::GetRouteInfoByTopic, &format!("topic={name}"));
+        until("the broker is writable in the routes", || {
+            let answer = Peer::local(self.port).ask(&route);
+            String::from_utf8_lossy(answer.body()).contains(r#""perm":7"#)
+        });
+    }
+
+    pub fn stop(&mut self, name: &str) {
+        assert!(self.brokers.get_mut(name).unwrap().process.take().unwrap().stop());
+    }
+
+    /// Stops a broker for good.
+    pub fn remove(&mut self, name: &str) {
+        self.stop(name);
+        self.brokers.remove(name);
+        std::fs::remove_dir_all(self.home.path().join(name)).unwrap();
+    }
+
+    pub fn running(&self) -> Vec<String> {
+        let running = self.brokers.iter().filter(|(_, broker)| broker.process.is_some());
+        running.map(|(name, _)| name.clone()).collect()
+    }
+
+    pub fn command(&self, line: &str) -> Command {
+        let mut command = node_process::command(self.home.path());
+        command.args(line.split_whitespace().chain(self.options.split_whitespace()));
+        command.args(["--yes", "-n", &format!("127.0.0.1:{}", self.port)]);
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+    }
+
+    pub fn rmq(&self, line: &str) -> Ending {
+        let output = self.command(line).output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        let code = output.status.code().unwrap();
+        println!("rmq {line}: {code}");
+        Ending { code, out: text(output.stdout), err: text(output.stderr) }
+    }
+
+    #[track_caller]
+    pub fn expect(&self, code: i32, line: &str) -> Ending {
+        let ending = self.rmq(line);
+        assert_eq!(ending.code, code, "rmq {line}\n{}{}", ending.out, ending.err);
+        ending
+    }
+
+    #[track_caller]
+    pub fn all_ok(&self, lines: &[&str]) {
+        for line in lines {
+            self.expect(0, line);
+        }
+    }
+
+    #[track_caller]
+    pub fn rows(&self, line: &str) -> Vec<Value> {
+        let ending = self.rmq(&format!("{line} -o json"));
+        serde_json::from_str(&ending.out).unwrap_or_else(|_| panic!("rmq {line}: {ending:?}"))
+    }
+
+    /// What the doctor finds with the rules about masters that do not fit together.
+    pub fn findings(&self) -> Vec<Value> {
+        let rules = ["masters-differ", "change-missed", "group-missing", "not-checked"];
+        self.rows(&format!("doctor --rule {}", rules.join(" --rule ")))
+    }
+
+    pub fn peer(&self, broker: &str) -> Peer {
+        Peer::local(self.brokers[broker].port)
+    }
+
+    #[track_caller]
+    pub fn ok(&self, broker: &str, request: &Request) -> Frame {
+        let answer = self.peer(broker).ask(request);
+        assert_eq!(answer.code, 0, "{broker}, {:?}: {:?}", request.code, answer.remark);
+        answer
+    }
+
+    fn table(&self, broker: &str, code: RequestCode) -> Value {
+        serde_json::from_slice(self.ok(broker, &Request::bare(code)).body()).unwrap()
+    }
+
+    pub fn topics(&self, broker: &str) -> Value {
+        self.table(broker, RequestCode::GetAllTopicConfig)["topicConfigTable"].take()
+    }
+
+    pub fn groups(&self, broker: &str) -> Value {
+        self.table(broker, RequestCode::GetAllSubscriptionGroupConfig)["subscriptionGroupTable"]
+            .take()
+    }
+
+    pub fn queues(&self, broker: &str, topic: &str) -> i32 {
+        self.topics(broker)[topic]["readQueueNums"].as_i64().unwrap_or(0) as i32
+    }
+
+    /// Sends a message whose id and body are `label`. `properties` are pairs such as `DELAY=3`.
+    pub fn send(&self, broker: &str, queue: (&str, i32), label: &str, properties: &str) {
+        let mut text = format!("UNIQ_KEY\u{1}{label}\u{2}");
+        for pair in properties.split_whitespace() {
+            text += &format!("{}\u{2}", pair.replace('=', "\u{1}"));
+        }
+        let (topic, id) = queue;
+        let fields = format!(
+            "producerGroup=P,topic={topic},queueId={id},defaultTopic=TBW102,sysFlag=0,flag=0,\
+             defaultTopicQueueNums=1,bornTimestamp=1,properties={text}"
+        );
+        self.ok(broker, &request(RequestCode::SendMessage, &fields).with_body(label.to_owned()));
+        until("the message is in its queue", || {
+            self.table(broker, RequestCode::GetBrokerRuntimeInfo)["table"]["dispatchBehindBytes"]
+                == "0"
+        });
+    }
+
+    /// Consumes up to `most` messages of each queue like a push consumer that begins at the end.
+    pub fn pull(&self, broker: &str, group: &str, topic: &str, most: usize) -> Vec<String> {
+        let retries = format!("%RETRY%{group}");
+        if self.queues(broker, &retries) == 0 {
+            self.ok(broker, &create_topic(&retries));
+        }
+        let mut labels = Vec::new();
+        for (topic, is_retry) in [(topic, false), (&retries, true)] {
+            for id in 0..self.queues(broker, topic) {
+                let mut ask = committed(group, (topic, id));
+                ask.fields.set("setZeroIfNotFound", "false");
+                let start = field(&self.peer(broker).ask(&ask), "offset").unwrap_or_else(|| {
+                    let end =
+                        request(RequestCode::GetMaxOffset, &format!("topic={topic},queueId={id}"));
+                    if is_retry { 0 } else { field(&self.ok(broker, &end), "offset").unwrap() }
+                });
+                labels.extend(self.pull_queue(broker, group, (topic, id), start, most));
+            }
+        }
+        labels
+    }
+
+    fn pull_queue(
+        &self,
+        broker: &str,
+        group: &str,
+        queue: (&str, i32),
+        mut next: i64,
+        most: usize,
+    ) -> Vec<String> {
+        let mut labels = Vec::new();
+        let mut peer = self.peer(broker);
+        while labels.len() < most {
+            let mut ask = pull(group, queue, next);
+            ask.fields.set("subscription", "*");
+            ask.fields.set("maxMsgNums", (most - labels.len()).min(32).to_string());
+            let answer = peer.ask(&ask);
+            let (after, messages) =
+                pulled(&answer).unwrap_or_else(|| panic!("{:?}", answer.remark));
+            labels.extend(messages.iter().map(label));
+            if std::mem::replace(&mut next, after) == after {
+                break;
+            }
+        }
+        let mut progress = commit(group, queue, next);
+        progress.fields.set("isProgress", "true");
+        self.ok(broker, &progress);
+        labels
+    }
+
+    /// Receives once, like a consumer of RocketMQ 5. Acknowledges the messages that `accepts` selects and
+    /// gives the others back. Returns the acknowledged ones; `None` if there was no message.
+    pub fn pop(
+        &self,
+        broker: &str,
+        group: &str,
+        (topic, filter): (&str, &str),
+        accepts: &mut dyn FnMut() -> bool,
+    ) -> Option<Vec<String>> {
+        let header = PopMessageHeader {
+            consumer_group: group.into(),
+            topic: topic.into(),
+            queue_id: QueueId(-1),
+            max_msg_nums: 8,
+            invisible_time: 600_000,
+            expression: Some(filter.into()),
+            ..PopMessageHeader::default()
+        };
+        let mut peer = self.peer(broker);
+        let answer = peer.ask(&Request::new(RequestCode::PopMessage, &header));
+        assert!([0, 210].contains(&answer.code), "{broker}: {:?}", answer.remark);
+        let reply: PopMessageReply = answer.header().unwrap();
+        let messages = decode_records(answer.body_bytes()).0;
+        let mut labels = Vec::new();
+        for message in &messages {
+            let header = AckMessageHeader {
+                consumer_group: group.into(),
+                topic: topic.into(),
+                queue_id: message.queue_id,
+                extra_info: reply.handle_of(message, broker).to_string(),
+                offset: message.queue_offset,
+            };
+            let mut ending = Request::new(RequestCode::AckMessage, &header);
+            if accepts() {
+                labels.push(label(message));
+            } else {
+                ending.code = RequestCode::ChangeInvisibleTime;
+                ending.fields.set("invisibleTime", "0");
+            }
+            let answer = peer.ask(&ending);
+            assert_eq!(answer.code, 0, "{:?}", answer.remark);
+        }
+        (!messages.is_empty()).then_some(labels)
+    }
+
+    /// Receives and acknowledges until no message is left.
+    pub fn pop_all(&self, broker: &str, group: &str, subscription: (&str, &str)) -> Vec<String> {
+        std::iter::from_fn(|| self.pop(broker, group, subscription, &mut || true))
+            .flatten()
+            .collect()
+    }
+}
+
+fn label(message: &ReceivedMessage) -> String {
+    message.property("UNIQ_KEY").unwrap().to_owned()
+}
