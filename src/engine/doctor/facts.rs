@@ -231,6 +231,8 @@ pub(super) struct AddedFacts {
     pub stopped: Vec<AbsentBroker>,
     /// Masters that have unregistered, however long ago.
     pub stopped_masters: Vec<AbsentBroker>,
+    /// Brokers that are empty and about to be removed.
+    pub retired: Vec<BrokerName>,
     /// Whether a name server knows about those kinds.
     pub is_remembered: bool,
     /// From all name servers, so a name can be repeated.

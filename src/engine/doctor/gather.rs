@@ -116,6 +116,7 @@ async fn added_facts(
         added.vanished.extend(own.vanished);
         added.stopped.extend(own.stopped);
         added.stopped_masters.extend(own.stopped_masters);
+        added.retired.extend(own.retired);
         added.shared_names.extend(own.shared_names);
         added.certificates.extend(own.certificate_expires.map(|time| (address, time)));
     }

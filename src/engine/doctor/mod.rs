@@ -93,6 +93,7 @@ fn findings(facts: &Facts, added: &AddedFacts, wanted: impl Fn(&Rule) -> bool) -
         );
         hits.retain(|hit| !checks::groups::is_false_alarm(rule.code, hit, added));
         hits.iter_mut().for_each(|hit| checks::absences::allow_for_restart(rule.code, hit, added));
+        checks::absences::allow_for_retirement(rule.code, &mut hits, added);
         hits.order_by(|a, b| (a.severity, &a.place).cmp(&(b.severity, &b.place)));
         found.extend(hits.into_iter().map(|hit| Finding::new(rule, hit)));
     }

@@ -174,6 +174,10 @@ impl Absences {
         self.current.lock().retired.contains(name)
     }
 
+    pub fn retired(&self) -> Vec<BrokerName> {
+        self.current.lock().retired.clone()
+    }
+
     pub fn stopped_masters(&self) -> Vec<AbsentBroker> {
         self.current.lock().stopped_masters.clone()
     }

@@ -169,6 +169,7 @@ pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Rep
             vanished,
             stopped,
             stopped_masters: server.absences.stopped_masters(),
+            retired: server.absences.retired(),
             registered,
             shared_names,
             certificate_expires,

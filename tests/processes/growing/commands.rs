@@ -193,6 +193,8 @@ fn moved_messages_pass_the_filter_of_their_group() {
     cluster.send("a", ("T", 0), "wanted", "TAGS=tag");
     cluster.send("a", ("T", 0), "unwanted", "TAGS=other");
     cluster.expect(0, "broker retire a --idle 1ms");
+    let findings = places_and_details(&cluster.rows("doctor --rule broker-not-writable"));
+    assert_eq!(findings, ["broker-not-writable a: it is retired"]);
     assert_eq!(cluster.pop_all("b", "pops", ("T", "tag")), ["wanted"]);
 
     let subscription = json!({ "topic": "T", "subString": "tag", "tagsSet": ["tag"], "codeSet": [114_586], "expressionType": "TAG" });

@@ -219,6 +219,7 @@ async fn move_out(
     for holding in held {
         let Some(obstacle) = retirement.obstacle(holding).await? else {
             count += retirement.move_out(holding).await?;
+            retirement.warnings.drain(..).for_each(|warning| cli.out.warn(&warning));
             continue;
         };
         let owner = holding.group.as_ref().zip(holding.topic.as_ref());

@@ -20,6 +20,7 @@ impl Broker {
         if is_new && may_lead && self.live_config.added().auto_join_cluster {
             self.topics.set_joining(true);
         }
+        self.topics.close_while_joining();
     }
 
     /// Whether the broker serves, and has yet to get the settings of its cluster.

@@ -34,6 +34,20 @@ pub(in crate::engine::doctor) fn allow_for_restart(code: &str, hit: &mut Hit, ad
     }
 }
 
+/// Replaces the errors about a broker that is read-only because it is retired by one note.
+pub(in crate::engine::doctor) fn allow_for_retirement(
+    code: &str,
+    hits: &mut Vec<Hit>,
+    added: &AddedFacts,
+) {
+    for name in added.retired.iter().filter(|_| code == "broker-not-writable") {
+        if hits.extract_if(.., |hit| hit.place == **name).count() > 0 {
+            let hit = Hit::new(Severity::Note, name, "it is retired").with("BROKER", name);
+            hits.push(hit.with_fix("Stop the broker. To keep it, run `rmq broker config set brokerPermission=6 --broker <BROKER>`"));
+        }
+    }
+}
+
 pub(in crate::engine::doctor) fn vanished(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
     // One that is still registered is reported as silent.
     let gone = added

@@ -71,6 +71,10 @@ impl UnreadQueue {
         self.open.first().copied().unwrap_or(self.next)
     }
 
+    pub fn len(&self) -> u64 {
+        self.open.len() as u64 + self.end.since(self.next).max(0).unsigned_abs()
+    }
+
     pub fn contains(&self, offset: QueueOffset) -> bool {
         (self.next..self.end).contains(&offset) || self.open.binary_search(&offset).is_ok()
     }

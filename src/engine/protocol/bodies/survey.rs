@@ -274,6 +274,8 @@ pub struct NamesrvSurvey {
     pub stopped: Vec<AbsentBroker>,
     /// Masters that have unregistered, and have neither returned nor been retired.
     pub stopped_masters: Vec<AbsentBroker>,
+    /// Names of the brokers that are empty and about to be removed.
+    pub retired: Vec<BrokerName>,
     /// The broker names of which any node is registered.
     pub registered: Vec<BrokerName>,
     pub shared_names: Vec<SharedName>,

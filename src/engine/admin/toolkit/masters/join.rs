@@ -6,7 +6,7 @@ use super::drift::{Drift, Holder, holders_of};
 use super::missed::Event;
 use super::object::{Kind, Object, Subject};
 use super::plan::{Draft, Part, Plan, Starting, listed};
-use super::{Master, Masters};
+use super::{Master, Masters, prefer};
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::names::{BrokerName, TopicName};
 
@@ -67,11 +67,8 @@ impl<'m> Sources<'m> {
         let mut others = Vec::from_iter(&masters.all);
         others.retain(|master| !master.is_joining && !joiners.contains(master.name()));
         let mut deciding = others.clone();
-        for preferred in [Master::has_topics, Master::is_writable] {
-            if deciding.iter().any(|master| preferred(master)) {
-                deciding.retain(|master| preferred(master));
-            }
-        }
+        prefer(&mut deciding, &Master::has_topics);
+        prefer(&mut deciding, &Master::is_writable);
         let mut drifts = BTreeMap::new();
         for drift in masters.drifts_among(&deciding) {
             drifts.insert(drift.subject, drift);
@@ -205,7 +202,7 @@ impl Masters {
             let is_orphan = holders_of(&heirs, subject).is_empty();
             match subject.kind {
                 _ if self.missed_by(leaving, subject) == Some(Event::Deleted) => {}
-                Kind::Topic if is_orphan => {
+                Kind::Topic if is_orphan && !leaving.mapped.contains(&*subject.name) => {
                     let Some(least) = (0..loads.len()).min_by_key(|at| loads[*at]) else {
                         continue;
                     };

@@ -205,5 +205,12 @@ impl Masters {
     }
 }
 
+/// Keeps the preferred `masters`, unless none of them is.
+pub(super) fn prefer(masters: &mut Vec<&Master>, is_preferred: &dyn Fn(&Master) -> bool) {
+    if masters.iter().any(|master| is_preferred(master)) {
+        masters.retain(|master| is_preferred(master));
+    }
+}
+
 #[cfg(test)]
 pub(crate) mod tests;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::copies::{Form, Parcel};
 use super::{Retirement, has_timers, heir_for, heir_for_retry, heirs};
 use crate::engine::admin::toolkit::copy::timers::timer_property;
-use crate::engine::admin::toolkit::masters::Master;
+use crate::engine::admin::toolkit::masters::{Master, prefer};
 use crate::engine::admin::toolkit::transfer::error::Result;
 use crate::engine::admin::toolkit::transfer::waiting::Waiting;
 use crate::engine::protocol::bodies::growing::{QueueEnd, Release, StoredAt};
@@ -119,9 +119,7 @@ impl Retirement {
             heir.topic(topic).map_or(0, |own| own.read_queue_nums.min(own.write_queue_nums))
         };
         heirs.retain(|heir| readable_queues(heir) > 0);
-        if heirs.iter().any(|heir| heir.serves(topic)) {
-            heirs.retain(|heir| heir.serves(topic));
-        }
+        prefer(&mut heirs, &|heir| heir.serves(topic));
         Ok(heir_for(&heirs, *queue_id).map(|heir| MessageQueue {
             topic: topic.clone(),
             broker_name: heir.name().clone(),

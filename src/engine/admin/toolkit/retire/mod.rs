@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use self::copies::Copies;
 use self::obstacle::{Obstacle, Reading};
-use super::masters::{Detail, Master, Masters};
+use super::masters::{Detail, Master, Masters, prefer};
 use super::transfer::error::Result;
 use super::transfer::holdings::{Holding, Reason};
 use super::transfer::site::Site;
@@ -46,6 +46,8 @@ pub(crate) struct Retirement {
     copies: Copies,
     /// Numbers of the messages that this run has moved.
     pub(crate) moved: BTreeMap<Reason, u64>,
+    /// A sentence for each queue with unread messages that the broker could not return.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Retirement {
@@ -53,7 +55,15 @@ impl Retirement {
     pub(crate) async fn new(site: Site, name: BrokerName, terms: Terms) -> ClientResult<Self> {
         let masters = Masters::around(&site.admin, &name, Detail::WithRights).await?;
         let copies = Copies::new(site.clone(), name.clone());
-        Ok(Self { site, name, terms, masters, copies, moved: BTreeMap::new() })
+        Ok(Self {
+            site,
+            name,
+            terms,
+            masters,
+            copies,
+            moved: BTreeMap::new(),
+            warnings: Vec::new(),
+        })
     }
 
     pub(crate) async fn refresh(&mut self) -> ClientResult<()> {
@@ -71,6 +81,11 @@ impl Retirement {
             Holding { reason: Reason::Unacknowledged, .. } => Some(Obstacle::OtherBroker),
             Holding { reason: Reason::Delay, .. } => {
                 heirs.iter().all(|heir| !has_timers(heir)).then_some(Obstacle::NoTimers)
+            }
+            Holding { reason: Reason::Lag, topic: Some(topic), .. }
+                if self.is_only_on_others(topic) =>
+            {
+                Some(Obstacle::OtherBroker)
             }
             Holding { reason: Reason::Lag, group: Some(group), topic: Some(topic), .. } => {
                 self.reading(leaving, group, topic).await?.obstacle()
@@ -93,6 +108,13 @@ impl Retirement {
         };
         *self.moved.entry(holding.reason).or_default() += count;
         Ok(count)
+    }
+
+    /// Whether `topic` remains only on masters that cannot get messages.
+    fn is_only_on_others(&self, topic: &str) -> bool {
+        let mut with_topic = self.masters.heirs_of(&self.name);
+        with_topic.retain(|heir| heir.topic(topic).is_some());
+        !with_topic.is_empty() && !with_topic.into_iter().any(can_move)
     }
 
     async fn reading(
@@ -178,8 +200,7 @@ fn heir_for_retry<'m>(
 ) -> Option<&'m Master> {
     let mut fitting = heirs.to_vec();
     fitting.retain(|heir| heir.group(group).is_some_and(|own| own.retry_queue_nums > 0));
-    if fitting.iter().any(|heir| heir.serves(consumed)) {
-        fitting.retain(|heir| heir.serves(consumed));
-    }
+    prefer(&mut fitting, &|heir| heir.topic(consumed).is_some());
+    prefer(&mut fitting, &|heir| heir.serves(consumed));
     heir_for(&fitting, queue)
 }

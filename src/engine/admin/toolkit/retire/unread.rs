@@ -76,8 +76,13 @@ impl Retirement {
                 count += parcels.len() as u64;
             }
         }
-        // The last messages can be purged or acknowledged.
         self.release(&release(unread.end)).await?;
+        if let missing @ 1.. = unread.len().saturating_sub(count) {
+            let MessageQueue { topic, queue_id, .. } = queue;
+            self.warnings.push(format!(
+                "{group} does not get {missing} of its messages in queue {queue_id} of {topic}: they are purged, expired or damaged"
+            ));
+        }
         Ok(count)
     }
 

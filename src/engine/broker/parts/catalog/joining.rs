@@ -33,12 +33,17 @@ impl Topics {
 
     /// Whether the broker is read-only in all routes, and creates no topic for a send.
     pub(in crate::engine::broker) fn keeps_producers_away(&self) -> bool {
-        !self.is_open_while_joining.load(Ordering::Relaxed) && self.is_joining()
+        self.waits_for_join.load(Ordering::Relaxed) && self.is_joining()
+    }
+
+    /// Call it at the start. A join that the broker learns of later, from its master, keeps nobody away.
+    pub(in crate::engine::broker) fn close_while_joining(&self) {
+        self.waits_for_join.store(self.is_joining(), Ordering::Relaxed);
     }
 
     /// Lets producers in although the join has not ended. Blocks.
     pub(in crate::engine::broker) fn open_while_joining(&self) {
-        self.is_open_while_joining.store(true, Ordering::Relaxed);
+        self.waits_for_join.store(false, Ordering::Relaxed);
         // Name servers ignore topics whose version they know.
         self.touch();
     }

@@ -50,7 +50,7 @@ pub struct Topics {
     registration: Wake,
     letter_case: LetterCase,
     /// See `joining.rs`.
-    is_open_while_joining: AtomicBool,
+    waits_for_join: AtomicBool,
 }
 
 impl Topics {
@@ -73,7 +73,7 @@ impl Topics {
             system: SystemTopics::new(config),
             registration,
             letter_case,
-            is_open_while_joining: AtomicBool::new(false),
+            waits_for_join: AtomicBool::new(false),
         })
     }
 
