@@ -368,6 +368,8 @@ spec:
           args:
             - broker
             - --set
+            - "autoJoinCluster=true"
+            - --set
             - "brokerIP1=$(POD_NAME).$(POD_NAMESPACE).svc"
             - --set
             - "brokerIP2=$(POD_NAME).$(POD_NAMESPACE).svc"

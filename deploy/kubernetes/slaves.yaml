@@ -468,6 +468,8 @@ spec:
           args:
             - broker
             - --set
+            - "autoJoinCluster=true"
+            - --set
             - "brokerIP1=$(POD_NAME).$(POD_NAMESPACE).svc"
             - --set
             - "brokerIP2=$(POD_NAME).$(POD_NAMESPACE).svc"
@@ -595,6 +597,8 @@ spec:
             capabilities: {drop: [ALL]}
           args:
             - broker
+            - --set
+            - "autoJoinCluster=true"
             - --set
             - "brokerIP1=$(POD_NAME).$(POD_NAMESPACE).svc"
             - --set
