@@ -1,6 +1,7 @@
 //! Groups of brokers keep one log: simulated groups, whose clock, network and disks fail.
 
 mod damage;
+mod dead_leader;
 mod flushes;
 mod format;
 mod group;

@@ -24,6 +24,8 @@ pub struct Net {
     pub cut: BTreeSet<(u64, u64)>,
     /// Connections that stay silent until the sender drops them.
     pub dead: BTreeSet<(u64, u64)>,
+    /// Links on which the sender takes a running member for dead, as behind a firewall that rejects.
+    pub refused: BTreeSet<(u64, u64)>,
     /// A member behind a slow link.
     pub slow: Option<u64>,
     /// The shares of the packets that are lost, and that are late.
@@ -36,8 +38,8 @@ pub struct Net {
 
 impl Net {
     pub fn new(random: StdRng) -> Self {
-        let (members, cut, dead, votes, problems) = Default::default();
-        Self { members, cut, dead, slow: None, noise: (0.0, 0.0), random, votes, problems }
+        let (members, cut, dead, refused, votes, problems) = Default::default();
+        Self { members, cut, dead, refused, slow: None, noise: (0.0, 0.0), random, votes, problems }
     }
 
     fn check(&mut self, member: &Member, request: &Request, answer: &Response) {
@@ -135,5 +137,24 @@ impl Peer for SimPeer {
 
     async fn disconnect(&mut self) {
         self.net.lock().dead.remove(&self.link);
+    }
+
+    async fn until_dead(&mut self) {
+        let mut was_open = false;
+        loop {
+            let is_running = self.member().is_some();
+            let has_ended = {
+                let Net { cut, refused, noise, random, .. } = &mut *self.net.lock();
+                // On a bad network, it also happens by mistake.
+                let is_mistake = noise.0 > 0.0 && random.random_bool(noise.0 / 10.0);
+                let is_seen = was_open && !is_running && !cut.contains(&self.link);
+                is_seen || is_mistake || refused.contains(&self.link)
+            };
+            if has_ended {
+                return;
+            }
+            was_open = is_running;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
     }
 }

@@ -105,4 +105,10 @@ pub trait Peer: Send + Sync + 'static {
     fn disconnect(&mut self) -> impl Future<Output = ()> + Send {
         async {}
     }
+
+    /// Returns when the process of the member seems to have ended: an open connection has closed, and a
+    /// new one is refused. A transport that cannot tell never returns.
+    fn until_dead(&mut self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
 }

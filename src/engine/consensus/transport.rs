@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes};
 use openraft::EntryPayload;
 
 use super::member::Member;
+use super::network::dead_leader::until_refused;
 use super::peers::{Dial, Peer, Request, Response};
 use super::types::{Change, MemberId, Piece};
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -74,6 +75,10 @@ impl Peer for RemotingPeer {
 
     async fn disconnect(&mut self) {
         self.client.disconnect(&self.address).await;
+    }
+
+    async fn until_dead(&mut self) {
+        until_refused(&self.address).await;
     }
 }
 

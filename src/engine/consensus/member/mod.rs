@@ -19,19 +19,21 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{BasicNode, Config, EntryPayload, Membership, Raft, ServerState, SnapshotPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 
 use super::doubt::{Doubt, Progress};
 use super::journal::Complete;
 use super::local::{Scope, Work};
 use super::machine::{LogStart, Machine};
 use super::network::addresses::{Addresses, Locating};
+use super::network::dead_leader::Watcher;
 use super::network::probes;
 use super::network::{Network, STORE_TIMEOUT};
 use super::peers::Dial;
 use super::storage::{LogStore, Storage};
 pub use super::types::timing::Timing;
 use super::types::{Change, Entry, LogId, MemberId, StoredMembership, Types, Vote};
-use crate::engine::util::generics::{CollectSorted, spawn};
+use crate::engine::util::generics::{CollectSorted, boxed, spawn};
 
 /// Longest time that the removal of old entries waits until the settings are committed.
 const CONFIRMATION: Duration = Duration::from_secs(3);
@@ -44,7 +46,7 @@ pub struct Member {
     pub raft: Raft<Types, Machine>,
     /// Journal and commit log.
     pub storage: Arc<Storage>,
-    doubt: Mutex<Doubt>,
+    doubt: Arc<Mutex<Doubt>>,
     /// Members that an operator has declared lost: this member does not wait for them (`catch_up.rs`).
     pub lost: Mutex<BTreeSet<MemberId>>,
     /// The latest planned change of the leader: the term that it ends, and when it began (`members.rs`).
@@ -57,6 +59,8 @@ pub struct Member {
     pub(super) has_orphans: AtomicBool,
     /// A leader that lacks entries that this member knows to be committed (`answers.rs`).
     refused_leader: Mutex<Option<Vote>>,
+    /// Watches the leader. It ends with the member, because it keeps the Raft library alive.
+    _watcher: JoinSet<()>,
 }
 
 impl Member {
@@ -95,11 +99,15 @@ impl Member {
         let network = Network { dial: dial.clone(), storage: storage.clone() };
         let raft = Raft::new(storage.member, config, network, log, machine).await;
         let raft = raft.map_err(io::Error::other)?;
-        spawn(probes::run(raft.server_metrics(), dial, timing.scaled(STORE_TIMEOUT)));
+        spawn(probes::run(raft.server_metrics(), dial.clone(), timing.scaled(STORE_TIMEOUT)));
+        let doubt = Arc::new(Mutex::new(doubt));
+        let mut watcher = JoinSet::new();
+        watcher
+            .spawn(boxed(Watcher { raft: raft.clone(), dial, doubt: doubt.clone(), timing }.run()));
         Ok(Self {
             raft,
             storage,
-            doubt: Mutex::new(doubt),
+            doubt,
             lost: Mutex::default(),
             transfer: Mutex::default(),
             timing,
@@ -107,6 +115,7 @@ impl Member {
             accepts_loss: false.into(),
             has_orphans,
             refused_leader: Mutex::default(),
+            _watcher: watcher,
         })
     }
 

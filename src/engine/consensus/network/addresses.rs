@@ -15,6 +15,9 @@ use crate::engine::consensus::doubt::{Doubt, Progress};
 use crate::engine::consensus::peers::{Dial, Peer, Request, Response};
 use crate::engine::consensus::types::MemberId;
 
+/// Longest time for finding a member that is to be watched.
+const SEARCH: Duration = Duration::from_secs(3);
+
 pub(crate) struct Addresses {
     own: MemberId,
     pub configured: OnceLock<BTreeMap<MemberId, String>>,
@@ -121,6 +124,14 @@ impl<P: Peer> Peer for Located<P> {
         self.recorded.disconnect().await;
         if let Some(configured) = &mut self.configured {
             configured.disconnect().await;
+        }
+    }
+
+    async fn until_dead(&mut self) {
+        // Without an answer, the timeouts of the group apply.
+        match self.locate(SEARCH).await {
+            Ok(peer) => peer.until_dead().await,
+            Err(_) => std::future::pending().await,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Connects the transport between the members ([`Dial`] and [`Peer`]) with the Raft library.
 
 pub(super) mod addresses;
+pub(crate) mod dead_leader;
 pub(crate) mod pace;
 pub(super) mod probes;
 

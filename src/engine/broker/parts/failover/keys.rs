@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::broker::acl::Acl;
+use crate::engine::consensus::network::dead_leader::until_refused;
 use crate::engine::consensus::network::pace::SMALL_REQUEST;
 use crate::engine::consensus::peers;
 use crate::engine::consensus::peers::{Dial, Peer, Response};
@@ -217,5 +218,9 @@ impl Peer for SigningPeer {
             }
         }
         keys.clients.disconnect(&self.address).await;
+    }
+
+    async fn until_dead(&mut self) {
+        until_refused(&self.address).await;
     }
 }

@@ -1,0 +1,117 @@
+//! Starts an election as soon as the process of the leader has ended.
+//!
+//! A follower whose connection to the leader closes, and whose next one is refused, stops honouring the
+//! lease of that leader and asks for pre-votes. Another member grants one only after it has seen the same,
+//! so a cut link deposes nobody. A leader that is frozen or busy keeps its connections, and is left to
+//! the election timeout. Terms, votes and logs are checked as in any election.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
+use openraft::raft::TransferLeaderRequest;
+use openraft::{Raft, ServerState};
+use parking_lot::Mutex;
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::engine::consensus::doubt::Doubt;
+use crate::engine::consensus::machine::Machine;
+use crate::engine::consensus::peers::{Dial, Peer};
+use crate::engine::consensus::types::Types;
+use crate::engine::consensus::types::timing::Timing;
+
+/// How often each follower asks. The first request can come before the others have noticed.
+const ROUNDS: u32 = 3;
+/// Timeout of a connection attempt, and the pause after one that has failed.
+const PAUSE: Duration = Duration::from_millis(500);
+/// A connection is renewed after this time, because a firewall can forget a silent one.
+const LIFETIME: Duration = Duration::from_secs(8);
+
+pub(crate) struct Watcher<D> {
+    pub(crate) raft: Raft<Types, Machine>,
+    pub(crate) dial: D,
+    pub(crate) doubt: Arc<Mutex<Doubt>>,
+    pub(crate) timing: Timing,
+}
+
+impl<D: Dial> Watcher<D> {
+    /// Watches each leader in turn, until the Raft library stops.
+    pub(crate) async fn run(self) {
+        let mut metrics = self.raft.server_metrics();
+        loop {
+            let now = metrics.borrow_watched().clone();
+            let watching = async {
+                self.watch(&now).await;
+                std::future::pending().await
+            };
+            let changed = tokio::select! {
+                biased;
+                changed = metrics.changed() => changed,
+                never = watching => never,
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Is cancelled when the vote of this member changes.
+    async fn watch(&self, now: &RaftServerMetrics<Types>) -> Option<()> {
+        let leader = now.current_leader.filter(|_| now.state == ServerState::Follower)?;
+        let members = now.membership_config.membership();
+        self.dial.dial(leader, &members.get_node(&leader)?.addr).until_dead().await;
+        tracing::warn!(leader, "the leader has closed its connection, and refuses a new one");
+        // The library ends a lease only for a change of leader. This one names no successor.
+        let ending = TransferLeaderRequest::new(now.vote, leader, None);
+        self.raft.handle_transfer_leader(ending).await.ok()?.ok()?;
+
+        // The followers take turns, so that they do not split the votes.
+        let followers = Vec::from_iter(members.voter_ids().filter(|id| *id != leader));
+        let earlier = followers.iter().position(|id| *id == now.id)? as u32;
+        let turn = self.timing.heartbeat / 3;
+        sleep(turn / 4 + turn * earlier).await;
+        for _ in 0..ROUNDS {
+            if *self.doubt.lock() == Doubt::None {
+                self.raft.trigger().elect(true).await.ok()?;
+            }
+            sleep(turn * followers.len() as u32).await;
+        }
+        Some(())
+    }
+}
+
+/// [`Peer::until_dead`] for a member at a TCP address. Nothing is sent on the connection.
+pub(crate) async fn until_refused(address: &str) {
+    let mut was_open = false;
+    let mut was_brief = false;
+    loop {
+        match timeout(PAUSE, TcpStream::connect(address)).await {
+            Ok(Ok(mut stream)) => {
+                let opened = Instant::now();
+                drop(timeout(LIFETIME, stream.read_u8()).await);
+                was_open = true;
+                // A process that ends can accept once more. A server that closes every connection cannot
+                // be watched.
+                let is_brief = opened.elapsed() < PAUSE;
+                if std::mem::replace(&mut was_brief, is_brief) && is_brief {
+                    sleep(PAUSE / 10).await;
+                }
+            }
+            Ok(Err(error)) if was_open && error.kind() == io::ErrorKind::ConnectionRefused => {
+                return;
+            }
+            // The connection can be reset before it counts as open.
+            Ok(Err(error)) if was_open && error.kind() == io::ErrorKind::ConnectionReset => {
+                sleep(PAUSE / 100).await;
+            }
+            _ => {
+                was_open = false;
+                sleep(PAUSE).await;
+            }
+        }
+    }
+}
