@@ -54,10 +54,10 @@ for messages in 100000 1000000; do
     rmq group create offline
     options=(--delay 7d)
     if [ $kind = unread ]; then
-      options=()
+      options=(--batch 100)
       rmq offset reset offline T --new --to first --yes
     fi
-    rmq produce T "$(printf '%0128d' 0)" --count "$messages" --batch 100 "${options[@]}"
+    rmq produce T "$(printf '%0128d' 0)" --count "$messages" "${options[@]}"
     broker broker-b 10921
     rmq broker join broker-b
     measure "retire with $messages $kind messages" broker retire broker-a --move offline --idle 1ms --yes
