@@ -212,6 +212,18 @@ fn moved_messages_pass_the_filter_of_their_group() {
 }
 
 #[test]
+fn a_group_that_has_only_read_from_a_retired_broker_is_still_known_to_read_its_retries() {
+    let mut cluster = Cluster::start(&["a", "b", "c"], "");
+    cluster.all_ok(&["topic create Orders --queues 1", "group create billing"]);
+    cluster.pull("a", "billing", "Orders", 1);
+    cluster.expect(0, "broker retire a --idle 1ms");
+    cluster.remove("a");
+    cluster.send("b", ("Orders", 0), "unread", "");
+    cluster.expect(0, "broker retire b --idle 1ms --patience 5s");
+    assert_eq!(cluster.pull("c", "billing", "Orders", 9), ["unread"]);
+}
+
+#[test]
 fn ordered_groups_transactions_and_doubts_are_waited_for() {
     let cluster = Cluster::start(&["a", "b"], "");
     cluster.all_ok(&[

@@ -187,6 +187,8 @@ impl BrokerRetire {
                 leaving.pause().await;
             }
         }
+        retirement.refresh().await?;
+        retirement.pass_on_readers().await?;
         let moved = retirement.moved.iter().filter(|(_, count)| **count > 0);
         let moved = Vec::from_iter(moved.map(|(why, count)| format!("{count} {}", why.words())));
         if !moved.is_empty() {

@@ -10,7 +10,7 @@ mod delayed;
 pub(crate) mod obstacle;
 mod unread;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use self::copies::Copies;
@@ -24,7 +24,9 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::growing::{Reader, Release};
 use crate::engine::protocol::bodies::topic_config::PERM_READ;
 use crate::engine::protocol::headers::groups::GroupTopicHeader;
-use crate::engine::protocol::names::{BrokerName, GroupName, QueueId, TopicName, is_group_topic};
+use crate::engine::protocol::names::{
+    BrokerName, GroupName, QueueId, TopicName, is_group_topic, retry_topic,
+};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
@@ -108,6 +110,25 @@ impl Retirement {
         };
         *self.moved.entry(holding.reason).or_default() += count;
         Ok(count)
+    }
+
+    /// Gives the groups that read their retry topics an offset there on another master. Without one, a later
+    /// retirement could not tell that they do while they are offline.
+    pub(crate) async fn pass_on_readers(&mut self) -> Result<()> {
+        let leaving = self.masters.named(&self.name)?;
+        let heirs = heirs(&self.masters, &self.name);
+        let mut seen = BTreeSet::new();
+        for (topic, group) in leaving.committed.keys().filter(|_| can_move(leaving)) {
+            let retries = (retry_topic(group), group.clone());
+            let is_known = heirs.iter().any(|heir| heir.committed.contains_key(&retries));
+            let heir = heir_for_retry(&heirs, group, topic, QueueId(0));
+            if let Some(heir) = heir.filter(|_| !is_known && seen.insert(group))
+                && self.reader(&self.name, group, topic).await?.reads_retries == Some(true)
+            {
+                self.copies.open_retries(heir, group).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Whether `topic` remains only on masters that cannot get messages.
