@@ -11,7 +11,7 @@ use crate::engine::broker::operations::pop::receive::Message;
 use crate::engine::broker::operations::retry::{bury, put_again};
 use crate::engine::broker::parts::appends::NotPut;
 use crate::engine::broker::parts::pop::Progress;
-use crate::engine::broker::parts::pop::cursor::Cursor;
+use crate::engine::broker::parts::pop::cursor::{Cursor, Open};
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{ClientId, QueueId, QueueOffset, retry_topic};
@@ -30,19 +30,32 @@ pub fn first_awaited(
     queue: QueueId,
     end: QueueOffset,
 ) -> QueueOffset {
-    let mut first = end;
-    for progress in broker.pops.of_topic(topic) {
-        if let Err(error) = move_abandoned(broker, &progress, queue, end) {
+    let groups = broker.pops.of_topic(topic);
+    let first_open = |counts: &dyn Fn(&Progress, &Open) -> bool, end| {
+        let stored = broker.store.min_offset(topic, queue)..end;
+        let first_of_group = groups.iter().filter_map(|progress| {
+            let first = |cursor: &Cursor| {
+                let mut in_flight = cursor.in_flight_in(stored.clone());
+                in_flight.find(|(_, open)| counts(progress, open)).map(|(offset, _)| offset)
+            };
+            progress.inspect(&broker.offsets, queue, first).flatten()
+        });
+        first_of_group.min().unwrap_or(end)
+    };
+    // A move breaks the order of a group, so it is made only for a message that then expires.
+    let expiring = first_open(&|progress, open| !is_abandoned(broker, progress, open), end);
+    for progress in &groups {
+        if let Err(error) = move_abandoned(broker, progress, queue, expiring) {
             tracing::warn!(%error, topic, group = %progress.group, "a failed message holds up a retention");
         }
-        let stored = broker.store.min_offset(topic, queue)..end;
-        let awaited =
-            |cursor: &Cursor| cursor.in_flight_in(stored).next().map(|(offset, _)| offset);
-        if let Some(offset) = progress.inspect(&broker.offsets, queue, awaited).flatten() {
-            first = first.min(offset);
-        }
     }
-    first
+    first_open(&|_, _| true, expiring)
+}
+
+fn is_abandoned(broker: &Broker, progress: &Progress, open: &Open) -> bool {
+    let is_online = |owner: &ClientId| broker.consumers.is_present(&progress.group, owner);
+    open.visible <= TimestampMs(broker.pops.now().0 - ABANDONED_MS)
+        && !open.recipient.owner.as_ref().is_some_and(is_online)
 }
 
 /// Moves the abandoned messages before `end` to the retry topic of their group.
@@ -54,13 +67,9 @@ fn move_abandoned(
 ) -> Result<(), NotPut> {
     let Progress { topic, group, .. } = &**progress;
     let Some(settings) = broker.groups.get(group) else { return Ok(()) };
-    let visible_since = TimestampMs(broker.pops.now().0 - ABANDONED_MS);
-    let is_online = |owner: &ClientId| broker.consumers.is_present(group, owner);
     let abandoned = |cursor: &Cursor| {
         let in_flight = cursor.in_flight_in(broker.store.min_offset(topic, queue)..end);
-        let abandoned = in_flight.filter(|(_, open)| {
-            open.visible <= visible_since && !open.recipient.owner.as_ref().is_some_and(is_online)
-        });
+        let abandoned = in_flight.filter(|(_, open)| is_abandoned(broker, progress, open));
         Vec::from_iter(abandoned.take(MOST_MOVED).map(|(offset, open)| (offset, open.clone())))
     };
     for (offset, open) in progress.inspect(&broker.offsets, queue, abandoned).unwrap_or_default() {
