@@ -62,8 +62,9 @@ use super::diagnosis::store::{
 };
 use super::local::outage::{Freeze, Restart, Stop, Thaw};
 use super::local::{
-    down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, proxy::Proxy, ps::Ps, ready::Ready,
-    run::Run, shutdown::Shutdown, standalone::Standalone, start::Start, up::Up,
+    controller::Controller, down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, proxy::Proxy,
+    ps::Ps, ready::Ready, run::Run, shutdown::Shutdown, standalone::Standalone, start::Start,
+    up::Up,
 };
 use super::messages::dlq::{
     discard::DlqDiscard, export::DlqExport, list::DlqList, resend::DlqResend,
@@ -108,6 +109,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
     ("Servers", &[
         command::<Standalone>              ("standalone",               "").on(Scope::NewCluster),
         command::<Namesrv>                 ("namesrv",                  "").on(Scope::NameServer),
+        command::<Controller>              ("controller",               "").on(Scope::NameServer),
         command::<Proxy>                   ("proxy",                    "").on(Scope::JoiningServer),
         view::<NamesrvConfigGet>           ("namesrv-config get",       "getNamesrvConfig"),
         command::<NamesrvConfigSet>        ("namesrv-config set",       "updateNamesrvConfig"),

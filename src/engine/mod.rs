@@ -19,6 +19,8 @@ pub mod consensus;
 #[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod namesrv;
 
+mod controller;
+
 #[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod broker;
 

@@ -17,6 +17,7 @@ use rmq::engine::consensus::journal::Journal;
 use rmq::engine::consensus::leader::{self, Leadership};
 use rmq::engine::consensus::local::{LocalLog, LocalSettings, Scope, Work};
 use rmq::engine::consensus::member::{Member, Timing};
+use rmq::engine::consensus::pair::Contact;
 use rmq::engine::consensus::storage::Storage;
 use rmq::engine::consensus::types::runtime::Runtime;
 use rmq::engine::store::{Disk, FlushMode};
@@ -25,6 +26,7 @@ use tempfile::TempDir;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::controllers::CONTROLLERS;
 use super::local::{Files, Model, SimLog, SlowFlush};
 use super::logs::{FileLog, StoreLog, records};
 use super::network::{Net, SimDial};
@@ -240,6 +242,10 @@ impl Group {
         tasks.spawn(catch_up::run(member.clone(), dial, members));
         let (sender, leadership) = watch::channel(Leadership::default());
         tasks.spawn(leader::run(member.clone(), work, sender));
+        if self.size == 2 {
+            self.net.lock().lease = timing.patience * 2;
+            tasks.spawn(keep_witness(member.clone(), self.net.clone(), self.heartbeat));
+        }
         self.nodes.insert(id, Node { log, member, leadership, tasks });
         Ok(())
     }
@@ -249,6 +255,9 @@ impl Group {
         let Some(Node { log, member, tasks, .. }) = self.nodes.remove(&id) else { return };
         tracing::info!(id, ?crash, "stop");
         self.net.lock().members.remove(&self.address(id));
+        if self.size == 2 && member.raft.is_leader() {
+            self.close_connections_to_witnesses(id);
+        }
         drop(tasks);
         // A real store is always closed, and must not get ahead of the journal meanwhile.
         if crash.is_none() || self.has_real_stores {
@@ -268,6 +277,57 @@ impl Group {
         // What the dead process still does has no effect on the new disk.
         log.follow(u64::MAX);
         member.stop().await;
+    }
+
+    fn close_connections_to_witnesses(&self, from: u64) {
+        let net = self.net.lock();
+        for (_, controller) in
+            net.controllers.iter().filter(|(id, _)| !net.cut.contains(&(from, **id)))
+        {
+            if let Some(witness) = &mut controller.lock().witness {
+                witness.end_lease();
+            }
+        }
+    }
+
+    pub fn start_controllers(&mut self) {
+        for id in CONTROLLERS {
+            self.net.lock().controllers[&id].lock().start(&mut self.random);
+        }
+    }
+
+    pub fn stop_controller(&mut self, id: u64, crash: Crash) {
+        tracing::info!(id, ?crash, "stop");
+        self.net.lock().controllers[&id].lock().stop(crash, &mut self.random);
+    }
+
+    /// Whether another voter runs that has all entries of the running member `id`.
+    pub fn is_copied(&self, id: u64) -> bool {
+        let Some(last) = self.nodes.get(&id).map(|node| node.member.progress().last) else {
+            return false;
+        };
+        let mut others = self.nodes.iter().filter(|(other, _)| **other != id);
+        others.any(|(other, Node { member, .. })| {
+            member.voters().contains(other) && member.progress().last >= last
+        })
+    }
+
+    /// Waits until a pair survives the loss of any one process.
+    pub async fn until_whole(&mut self) -> Result<(), String> {
+        self.settle().await?;
+        // A leader needs this long to notice that its witness has become silent.
+        tokio::time::sleep(self.heartbeat.max(Timing::default().heartbeat) * 30).await;
+        self.until("a whole pair", async |group| {
+            let Some(member) = group.leader().map(|node| &node.member) else { return false };
+            let Some(known) = member.redundancy() else { return false };
+            let has_third = member.voters().len() == 3 && member.witness().is_none();
+            known.in_sync.len() + 1 == member.voters().len()
+                && (known.witness == Contact::Answers || has_third)
+        })
+        .await?;
+        // A change of the voters has two entries.
+        tokio::time::sleep(self.heartbeat * 5).await;
+        self.settle().await
     }
 
     pub fn leader(&self) -> Option<&Node> {
@@ -380,6 +440,22 @@ impl Group {
             0 => Ok(()),
             lost => Err(format!("{lost} acknowledged messages are lost")),
         }
+    }
+}
+
+/// Does what the leader of a pair does with the answers of its controllers.
+async fn keep_witness(member: Arc<Member>, net: Arc<Mutex<Net>>, heartbeat: Duration) {
+    let own = member.storage.member;
+    loop {
+        tokio::time::sleep(heartbeat * 5).await;
+        let Some(known) = member.redundancy() else { continue };
+        let wanted = {
+            let net = net.lock();
+            let reached = net.controllers.iter().filter(|(id, _)| !net.cut.contains(&(own, **id)));
+            let mut offers = reached.filter_map(|(id, controller)| controller.lock().offer(*id));
+            offers.find(|offer| Some(offer) != member.witness().as_ref())
+        };
+        drop(member.keep_voters(None, wanted.filter(|_| known.witness == Contact::Missing)).await);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Groups of brokers keep one log: simulated groups, whose clock, network and disks fail.
 
+mod controllers;
 mod damage;
 mod dead_leader;
 mod flushes;
@@ -9,6 +10,7 @@ mod local;
 mod logs;
 mod network;
 mod operator;
+mod pairs;
 mod settings;
 mod simulation;
 mod storage;

@@ -13,6 +13,8 @@ use rmq::engine::consensus::member::Member;
 use rmq::engine::consensus::peers::{Dial, Peer, Request, Response};
 use rmq::engine::consensus::types::{Change, Piece};
 
+use super::controllers::{CONTROLLERS, Controller, controller_at};
+
 /// Bytes per millisecond on a slow link.
 const SLOW_RATE: u32 = 8;
 
@@ -20,6 +22,10 @@ const SLOW_RATE: u32 = 8;
 pub struct Net {
     /// The running members by their addresses.
     pub members: BTreeMap<String, Arc<Member>>,
+    /// Only a pair uses them.
+    pub controllers: BTreeMap<u64, Mutex<Controller>>,
+    /// How long a witness votes for nobody after a heartbeat.
+    pub lease: Duration,
     /// Links on which packets vanish.
     pub cut: BTreeSet<(u64, u64)>,
     /// Connections that stay silent until the sender drops them.
@@ -39,18 +45,51 @@ pub struct Net {
 impl Net {
     pub fn new(random: StdRng) -> Self {
         let (members, cut, dead, refused, votes, problems) = Default::default();
-        Self { members, cut, dead, refused, slow: None, noise: (0.0, 0.0), random, votes, problems }
+        Self {
+            members,
+            controllers: CONTROLLERS.map(|id| (id, Controller::new())).into(),
+            lease: Duration::ZERO,
+            cut,
+            dead,
+            refused,
+            slow: None,
+            noise: (0.0, 0.0),
+            random,
+            votes,
+            problems,
+        }
+    }
+
+    fn check_vote(&mut self, id: u64, request: &Request, answer: &Response) {
+        if let (Request::Vote(rpc), Response::Vote(answer)) = (request, answer)
+            && answer.vote_granted
+        {
+            let vote = rpc.vote.leader_id;
+            if *self.votes.entry((id, vote.term)).or_insert(vote.voted_for) != vote.voted_for {
+                self.problems.push(format!("member {id} votes twice"));
+            }
+        }
+    }
+
+    /// The answer of the witness `member` in `controller`.
+    fn witness_answer(
+        &mut self,
+        controller: u64,
+        member: u64,
+        request: &Request,
+    ) -> Option<Response> {
+        if matches!(request, Request::Append(rpc) if !rpc.entries.is_empty()) {
+            self.problems.push("a witness gets entries".to_owned());
+        }
+        let answer = self.controllers[&controller].lock().answer(member, request, self.lease)?;
+        self.check_vote(member, request, &answer);
+        Some(answer)
     }
 
     fn check(&mut self, member: &Member, request: &Request, answer: &Response) {
         let (id, log) = (member.storage.member, &member.storage.log);
+        self.check_vote(id, request, answer);
         match (request, answer) {
-            (Request::Vote(rpc), Response::Vote(answer)) if answer.vote_granted => {
-                let vote = rpc.vote.leader_id;
-                if *self.votes.entry((id, vote.term)).or_insert(vote.voted_for) != vote.voted_for {
-                    self.problems.push(format!("member {id} votes twice"));
-                }
-            }
             (Request::Append(rpc), Response::Append(answer)) if answer.is_success() => {
                 let lacks = |piece: &&Piece| {
                     let stored = log.read(piece.start, piece.len);
@@ -84,6 +123,7 @@ pub struct SimDial {
 
 pub struct SimPeer {
     link: (u64, u64),
+    target: u64,
     address: String,
     net: Arc<Mutex<Net>>,
 }
@@ -91,7 +131,8 @@ pub struct SimPeer {
 impl Dial for SimDial {
     type Peer = SimPeer;
     fn dial(&self, member: u64, address: &str) -> SimPeer {
-        SimPeer { link: (self.from, member), address: address.to_owned(), net: self.net.clone() }
+        let link = (self.from, controller_at(address).unwrap_or(member));
+        SimPeer { link, target: member, address: address.to_owned(), net: self.net.clone() }
     }
 }
 
@@ -123,6 +164,11 @@ impl Peer for SimPeer {
         let bytes = pieces(&request).iter().map(|piece| piece.bytes.len() as u32).sum();
         let call = async {
             self.travel(self.link, bytes).await?;
+            if let Some(controller) = controller_at(&self.address) {
+                let answer = self.net.lock().witness_answer(controller, self.target, &request);
+                self.travel((self.link.1, self.link.0), 0).await?;
+                return answer.ok_or(io::ErrorKind::ConnectionRefused.into());
+            }
             let member = self.member().ok_or(io::ErrorKind::ConnectionRefused)?;
             let answer = member.answer(request.clone()).await;
             if !self.member().is_some_and(|now| Arc::ptr_eq(&now, &member)) {

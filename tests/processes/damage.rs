@@ -31,10 +31,11 @@ const HALF: usize = 50;
 /// The cells of a short run.
 const SAMPLE: &str = "Single Zeros commitlog older,Master Deletion commitlog newest,\
     Slave Flip consumequeue/ older,Single Flip index,Master OldCopy deletedTopics.copy,\
-    Leader Flip commitlog older,Follower Truncation group/entries";
+    Leader Flip commitlog older,Follower Truncation group/entries,Witness Flip";
 /// Cells that need no report: files that rmq does not rely on, and old copies that a crash leaves too.
 const SILENT: &str = "audit/,lock,.bak,rescued/reserve,rmq.format,timercheck,timerlog,consumequeue_ext,\
-    OldCopy checkpoint,OldCopy queueEnds,OldCopy .sealed,OldCopy group/applied,OldCopy group-marks/confirmed";
+    OldCopy checkpoint,OldCopy queueEnds,OldCopy .sealed,OldCopy group/applied,OldCopy group-marks/confirmed,\
+    Witness OldCopy,Witness Deletion";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
@@ -43,6 +44,9 @@ enum Role {
     Slave,
     Leader,
     Follower,
+    PairFirst,
+    PairSecond,
+    Witness,
 }
 
 /// What is wrong.
@@ -53,7 +57,16 @@ fn damage_loses_only_what_has_no_copy() {
     let wanted = &std::env::var("RMQ_DAMAGE").unwrap_or(SAMPLE.to_owned());
     let usual_seed = if wanted == SAMPLE { 0 } else { rand::random::<u32>().into() };
     let seed = number("RMQ_DAMAGE_SEED").unwrap_or(usual_seed);
-    let roles = [Role::Single, Role::Master, Role::Slave, Role::Leader, Role::Follower];
+    let roles = [
+        Role::Single,
+        Role::Master,
+        Role::Slave,
+        Role::Leader,
+        Role::Follower,
+        Role::PairFirst,
+        Role::PairSecond,
+        Role::Witness,
+    ];
     let cells: Vec<bool> = std::thread::scope(|scope| {
         // Extensions change the entries of consume queues, so their cells have brokers of their own.
         let passes = if wanted == SAMPLE { &[false][..] } else { &[false, true] };
@@ -79,7 +92,7 @@ fn run_cells(role: Role, extends: bool, wanted: &str, seed: u64) -> Vec<bool> {
     damages.sort_by_key(|damage| *damage == Damage::Deletion);
     for (kind, path) in kinds {
         for damage in damages {
-            let name = format!("{:8} {:10} {kind:38}", format!("{role:?}"), format!("{damage:?}"));
+            let name = format!("{:10} {:10} {kind:38}", format!("{role:?}"), format!("{damage:?}"));
             let matches = |words: &str| words.split(' ').all(|word| name.contains(word));
             let is_wanted = wanted == "all" || wanted.split(',').any(matches);
             if !is_wanted || extends != kind.starts_with("consumequeue_ext") {
@@ -135,18 +148,30 @@ struct Brokers {
     victim: usize,
     extends: bool,
     running: Vec<NodeProcess>,
+    /// Of a pair. The controller has the store and the log with the number 2, and is the first to run.
+    controller_port: Option<u16>,
     namesrv: (u16, NodeProcess),
 }
 
 impl Brokers {
     fn new(role: Role, extends: bool) -> Self {
-        let (count, victim) = [(1, 0), (2, 0), (2, 1), (3, 0), (3, 1)][role as usize];
+        let (count, victim) =
+            [(1, 0), (2, 0), (2, 1), (3, 0), (3, 1), (2, 0), (2, 1), (2, 2)][role as usize];
+        let is_pair = matches!(role, Role::PairFirst | Role::PairSecond | Role::Witness);
         let (home, [port, ports @ ..]) = (tempfile::tempdir().unwrap(), free_ports::<4>());
         let mut command = node_process::name_server(home.path(), port);
         let log = File::create(home.path().join("namesrv.log")).unwrap();
         command.stdout(log.try_clone().unwrap()).stderr(log);
         let namesrv = (port, NodeProcess::spawn(&mut command).listening(port));
-        Self { home, ports: ports[..count].to_vec(), victim, extends, running: Vec::new(), namesrv }
+        Self {
+            home,
+            ports: ports[..count].to_vec(),
+            victim,
+            extends,
+            running: Vec::new(),
+            controller_port: is_pair.then_some(ports[2]),
+            namesrv,
+        }
     }
 
     fn stores(&self) -> PathBuf {
@@ -162,10 +187,19 @@ impl Brokers {
     }
 
     fn start(&mut self) -> Checked {
+        if let Some(port) = self.controller_port {
+            let mut command = node_process::controller(self.home.path(), port, &self.store(2));
+            command.env("RMQ_LOG", "info").stderr(File::create(self.log(2)).unwrap());
+            self.running.push(NodeProcess::spawn(&mut command).listening(port));
+        }
         for node in 0..self.ports.len() {
-            let role = match (self.ports.len(), node) {
-                (2, 1) => "brokerRole=SLAVE brokerId=1".to_owned(),
-                (3, _) => format!(
+            let role = match (self.ports.len(), node, self.controller_port) {
+                (_, _, Some(port)) => format!(
+                    "enableControllerMode=true controllerAddr=127.0.0.1:{port} preferredLeaderId=n0 \
+                     brokerElectionPriority={node} groupDrainSeconds=0 groupHeartbeatMillis=250"
+                ),
+                (2, 1, _) => "brokerRole=SLAVE brokerId=1".to_owned(),
+                (3, ..) => format!(
                     "enableDLegerCommitLog=true preferredLeaderId=n0 groupDrainSeconds=0 \
                      groupHeartbeatMillis=250 dLegerSelfId=n{node} dLegerPeers={}",
                     [0, 1, 2].map(|id| format!("n{id}-127.0.0.1:{}", self.ports[id] + 1)).join(";")
@@ -186,7 +220,10 @@ impl Brokers {
             let mut command = node_process::broker(&home, port, &self.store(node), &settings);
             command.env("RMQ_LOG", "info").stdout(log.try_clone().unwrap()).stderr(log);
             self.running.push(NodeProcess::spawn(&mut command));
-            self.soon(|brokers| brokers.figure(node, "commitLogMaxOffset"))?;
+            // The first broker of a pair waits for the second.
+            if self.controller_port.is_none() || node == 1 {
+                self.soon(|brokers| brokers.figure(node, "commitLogMaxOffset"))?;
+            }
         }
         self.soon(|brokers| brokers.lists(0, RequestCode::GetBrokerConfig, "brokerId=0\n"))
     }
@@ -206,6 +243,7 @@ impl Brokers {
             if let Some(node) =
                 self.running.iter_mut().position(|b| b.0.try_wait().unwrap().is_some())
             {
+                let node = if self.controller_port.is_some() { (node + 2) % 3 } else { node };
                 return Err(format!(
                     "n{node} exits: {}",
                     fs::read_to_string(self.log(node)).unwrap()
@@ -276,7 +314,7 @@ impl Brokers {
         for change in [user, timer, deletion, requests::commit("G", QUEUE, first as i64 + 7)] {
             self.soon(|brokers| brokers.confirmed(0, &change))?;
         }
-        if self.ports.len() == 2 {
+        if self.ports.len() == 2 && self.controller_port.is_none() {
             // A slave copies the tables at its start, and then only every 10 s.
             self.stop().and_then(|()| self.start())?;
         }
@@ -288,8 +326,14 @@ impl Brokers {
     fn have_caught_up(&self) -> Checked {
         let ends = (0..self.ports.len()).map(|node| self.figure(node, "commitLogMaxOffset"));
         let ends = ends.collect::<Checked<BTreeSet<_>>>()?;
+        let is_group = self.ports.len() == 3 || self.controller_port.is_some();
         let vote =
-            self.ports.len() < 3 || (0..3).all(|node| node_process::votes(&self.store(node)));
+            !is_group || (0..self.ports.len()).all(|node| node_process::votes(&self.store(node)));
+        if self.controller_port.is_some() {
+            require(self.figure(0, "pairCopiesInSync")? == 2, "the master is alone")?;
+            let lacks_witness = self.lists(0, RequestCode::GetBrokerRuntimeInfo, "WitnessMissing");
+            require(lacks_witness.is_err(), "no witness answers")?;
+        }
         require(ends.len() == 1 && vote, format!("the logs end at {ends:?}, all vote: {vote}"))
     }
 
@@ -326,8 +370,9 @@ impl Brokers {
         messages: &[ReceivedMessage],
         may_be_silent: bool,
     ) -> Checked<String> {
-        let (victim, end) = (self.victim, messages.len() as i64);
-        let name = path.strip_prefix(self.store(victim)).unwrap().to_str().unwrap();
+        let name = path.strip_prefix(self.store(self.victim)).unwrap().to_str().unwrap();
+        // After damage to a witness, the master is examined.
+        let (victim, end) = (self.victim % self.ports.len(), messages.len() as i64);
         let mut lost = Vec::new();
         if self.ports.len() == 1 && name.starts_with("commitlog") {
             let (_, before) = intact.iter().find(|(at, _)| *at == path).unwrap();

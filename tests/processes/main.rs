@@ -15,6 +15,7 @@ mod killed_store;
 mod memory;
 mod mutated_frames;
 mod ordinary_client;
+mod pairs;
 mod pops;
 #[path = "../support/mod.rs"]
 mod support;

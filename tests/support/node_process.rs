@@ -48,6 +48,14 @@ pub fn name_server(home: &Path, port: u16) -> Command {
     command
 }
 
+/// Builds the command that runs a controller on `port` of 127.0.0.1, with its witnesses in `store`.
+pub fn controller(home: &Path, port: u16, store: &Path) -> Command {
+    let mut command = node(home);
+    command.args(["controller", "--bind", "127.0.0.1", "--port", &port.to_string()]);
+    command.args(["--set", &format!("controllerStorePath={}", store.display())]);
+    command
+}
+
 /// Settings with which sends wait on a machine with a slow disk, instead of being rejected.
 pub const PATIENT: [&str; 3] = [
     "waitTimeMillsInSendQueue=600000",

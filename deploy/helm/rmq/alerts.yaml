@@ -30,7 +30,7 @@ groups:
         for: 15s
         annotations: *finding
       - alert: RmqReplication
-        expr: rmq_doctor_findings{instance!="", code=~"slave-.*|member-gone|member-abstains|group-no-.*", severity!="note"}
+        expr: rmq_doctor_findings{instance!="", code=~"slave-.*|member-gone|member-abstains|pair-.*|group-no-.*", severity!="note"}
         for: 15s
         annotations: *finding
       - alert: RmqCertificateExpires
@@ -42,7 +42,7 @@ groups:
           code!~"broker-vanished|broker-silent|broker-no-master|no-broker|group-lost|group-filtered|queue-stranded",
           code!~"group-expiring|queue-(blocked|locked|unowned|unpolled|stalled)|group-falling-behind",
           code!~"damage-.*|messages-lost|tables-damaged|disk",
-          code!~"slave-.*|member-gone|member-abstains|group-no-.*|certificate-expires"}
+          code!~"slave-.*|member-gone|member-abstains|pair-.*|group-no-.*|certificate-expires"}
         for: 15s
         annotations: *finding
       - alert: RmqNotExamined

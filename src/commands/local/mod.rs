@@ -1,5 +1,6 @@
 //! Commands that start, show and stop nodes on this machine.
 
+pub(crate) mod controller;
 pub mod down;
 pub mod kill;
 pub mod logs;

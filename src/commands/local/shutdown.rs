@@ -10,12 +10,13 @@ use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::progress;
+use crate::engine::node::controller::NODE_NAME;
 use crate::engine::node::{NodeRecord, Role};
 
 /// Maximum time to wait for a server to stop. A broker flushes its store first.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Stop all brokers, name servers or proxies on this machine
+/// Stop all brokers, name servers, proxies or controllers on this machine
 ///
 /// Finds the rmq nodes of this user in the run directory (RMQ_RUN_DIR), asks them to stop, and
 /// waits until they have ended. The output is that of Apache's mqshutdown.
@@ -23,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub struct Shutdown {
     /// Nodes to stop
     #[arg(value_enum, value_name = "WHICH")]
-    which: Nodes,
+    which: Servers,
 }
 
 /// Which nodes to stop.
@@ -35,16 +36,29 @@ pub enum Nodes {
     Proxy,
 }
 
-impl Nodes {
-    /// Returns the roles to stop, in this order. Brokers are first, so that they can unregister
-    /// from their name servers.
-    fn roles(self) -> &'static [Role] {
-        match self {
-            Nodes::Broker => &[Role::Broker],
-            Nodes::Namesrv => &[Role::Namesrv],
-            Nodes::Proxy => &[Role::Proxy],
-            Nodes::All => &[Role::Proxy, Role::Broker, Role::Namesrv],
+/// Like [`Nodes`], which is released and gets no further variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Servers {
+    Broker,
+    Namesrv,
+    All,
+    Proxy,
+    Controller,
+}
+
+impl Servers {
+    fn of(node: &NodeRecord) -> Self {
+        match node.role {
+            Role::Broker => Self::Broker,
+            Role::Proxy => Self::Proxy,
+            Role::Namesrv if node.name == NODE_NAME => Self::Controller,
+            Role::Namesrv => Self::Namesrv,
         }
+    }
+
+    /// The name of Apache's script.
+    fn script(self) -> String {
+        format!("mq{self:?}").to_lowercase()
     }
 }
 
@@ -53,28 +67,46 @@ impl Command for Shutdown {
     const EXITS: &'static [Kind] = &[Kind::Failed, Kind::NotFound, Kind::Interrupted];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        stop_all(cli, self.which)
+        stop_servers(cli, self.which)
     }
 }
 
 /// Stops all servers that `which` selects, and waits until their processes have ended.
 pub fn stop_all(cli: &Cli, which: Nodes) -> CommandResult {
+    let which = match which {
+        Nodes::Broker => Servers::Broker,
+        Nodes::Namesrv => Servers::Namesrv,
+        Nodes::All => Servers::All,
+        Nodes::Proxy => Servers::Proxy,
+    };
+    stop_servers(cli, which)
+}
+
+pub(crate) fn stop_servers(cli: &Cli, which: Servers) -> CommandResult {
+    // Brokers stop before their name servers, so that they can unregister.
+    let kinds = match which {
+        Servers::All => {
+            &[Servers::Proxy, Servers::Broker, Servers::Controller, Servers::Namesrv][..]
+        }
+        _ => &[which],
+    };
     let mut stopped = 0;
-    for role in which.roles() {
-        let nodes: Vec<NodeRecord> = running()?.into_iter().filter(|n| n.role == *role).collect();
-        // Most machines have no proxy.
-        if nodes.is_empty() && (*role != Role::Proxy || which == Nodes::Proxy) {
-            cli.out.text(&format!("No mq{role} running."))?;
+    for kind in kinds {
+        let mut nodes = running()?;
+        nodes.retain(|node| Servers::of(node) == *kind);
+        let is_rare = matches!(kind, Servers::Proxy | Servers::Controller);
+        if nodes.is_empty() && (!is_rare || which == *kind) {
+            cli.out.text(&format!("No {} running.", kind.script()))?;
         }
         stopped += nodes.len();
-        stop(cli, &nodes)?;
+        stop(cli, &kind.script(), &nodes)?;
     }
     if stopped == 0 { Err(CommandError::told(Kind::NotFound)) } else { Ok(()) }
 }
 
-fn stop(cli: &Cli, nodes: &[NodeRecord]) -> CommandResult {
-    for NodeRecord { role, process, .. } in nodes {
-        let name = format!("mq{role}({})", process.pid);
+fn stop(cli: &Cli, script: &str, nodes: &[NodeRecord]) -> CommandResult {
+    for NodeRecord { process, .. } in nodes {
+        let name = format!("{script}({})", process.pid);
         cli.out.text(&format!("The {name} is running..."))?;
         process
             .signal(Signal::SIGTERM)
@@ -83,11 +115,11 @@ fn stop(cli: &Cli, nodes: &[NodeRecord]) -> CommandResult {
     }
     cli.block_on(async {
         let _spinner = progress::spinner(&cli.out, "waiting for the nodes to end");
-        for NodeRecord { role, process, .. } in nodes {
+        for NodeRecord { process, .. } in nodes {
             if !process.ended(PATIENCE).await {
                 let pid = process.pid;
                 return Err(CommandError::failed(format!(
-                    "mq{role}({pid}) is still running {PATIENCE:?} after it was asked to stop"
+                    "{script}({pid}) is still running {PATIENCE:?} after it was asked to stop"
                 ))
                 .hint(format!("kill -9 {pid}")));
             }

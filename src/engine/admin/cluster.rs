@@ -7,6 +7,7 @@ use super::servers::outcome::Failure;
 use super::view::{BrokerLoad, BrokerRow, GroupPlace};
 use super::{Admin, for_all};
 use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::health::PairHealth;
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::names::BrokerName;
@@ -19,12 +20,23 @@ const MILLIS_PER_HOUR: f64 = 3_600_000.0;
 /// The runtime figure of delivered messages per second, as RocketMQ 4 and 5 spell it.
 pub(super) const DELIVERY_RATE: [&str; 2] = ["getTransferedTps", "getTransferredTps"];
 
+pub(crate) struct Listed {
+    pub row: BrokerRow,
+    /// Only in controller mode.
+    pub pair: Option<PairHealth>,
+}
+
 impl Admin {
     /// Returns all brokers with their load, sorted by cluster, name and id.
     ///
     /// # Errors
     /// No name server answers. A broker that does not answer has a row with its error instead.
     pub async fn cluster_list(&self) -> Result<Vec<BrokerRow>> {
+        Ok(self.brokers_with_pairs().await?.into_iter().map(|listed| listed.row).collect())
+    }
+
+    /// Like [`Admin::cluster_list`], with the state of the groups in controller mode.
+    pub(crate) async fn brokers_with_pairs(&self) -> Result<Vec<Listed>> {
         let brokers = self.all_brokers().await?;
         let rows =
             for_all(brokers, |BrokerAt { cluster, name: broker_name, id: broker_id, address }| {
@@ -46,20 +58,24 @@ impl Admin {
                         load,
                         error,
                     };
-                    (row, log_end(&figures))
+                    // An invalid figure is a finding of the doctor.
+                    let pair = PairHealth::from_figures(&figures).ok().flatten();
+                    (Listed { row, pair }, log_end(&figures))
                 }
             });
         let mut rows = rows.await;
         let ends: BTreeMap<BrokerName, i64> = rows
             .iter()
-            .filter(|(row, _)| row.broker_id == MASTER_ID)
-            .filter_map(|(row, end)| Some((row.broker_name.clone(), (*end)?)))
+            .filter(|(listed, _)| listed.row.broker_id == MASTER_ID)
+            .filter_map(|(listed, end)| Some((listed.row.broker_name.clone(), (*end)?)))
             .collect_sorted();
-        for (row, end) in rows.iter_mut().filter(|(row, _)| row.broker_id != MASTER_ID) {
+        for (Listed { row, .. }, end) in
+            rows.iter_mut().filter(|(own, _)| own.row.broker_id != MASTER_ID)
+        {
             let behind = ends.get(&row.broker_name).zip(*end);
             row.behind_bytes = behind.map(|(master, own)| master.saturating_sub(own).max(0));
         }
-        Ok(rows.into_iter().map(|(row, _)| row).collect())
+        Ok(rows.into_iter().map(|(listed, _)| listed).collect())
     }
 
     /// Returns the runtime figures (request code 28) of the broker at `address`, by their names in

@@ -12,6 +12,7 @@ use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::view::GroupPlace;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::health::PairHealth;
 use crate::engine::protocol::bodies::route::{MASTER_ID, TopicRouteData};
 use crate::engine::protocol::bodies::survey::{AbsentBroker, NamesrvSurvey};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
@@ -166,6 +167,11 @@ impl Admin {
     async fn why_not_written(&self, master: &BrokerAt, figures: &Figures) -> Option<String> {
         if let Some(problem) = self.why_full(master, figures).await {
             return Some(problem);
+        }
+        match PairHealth::from_figures(figures).map(|pair| pair?.problem()) {
+            Ok(None) => {}
+            Ok(Some(problem)) => return Some(problem.to_owned()),
+            Err(error) => return Some(error.to_string()),
         }
         // Every broker has a topic with its own name.
         match self.topic_route(&TopicName::from(master.name.as_str())).await {

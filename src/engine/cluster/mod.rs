@@ -10,6 +10,7 @@ pub mod launch;
 pub mod life;
 mod lock;
 pub mod logs;
+pub(crate) mod pairs;
 pub mod plan;
 pub mod ready;
 pub mod seats;

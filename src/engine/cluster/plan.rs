@@ -117,8 +117,15 @@ impl Plan {
         }
         let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
         let namesrv = addresses.join(";");
-        for (index, seat) in spec.seats()?.iter().enumerate() {
-            nodes.push(broker_node(spec, seat, index, &namesrv)?);
+        let controllers = nodes.iter().filter_map(PlannedNode::controller);
+        let controllers = Vec::from_iter(controllers).join(";");
+        let mut seats = spec.seats()?;
+        spec.pair_up(&mut seats)?;
+        for (index, mut seat) in seats.into_iter().enumerate() {
+            if spec.has_controllers() {
+                seat.keys.push(("controllerAddr".to_owned(), controllers.clone()));
+            }
+            nodes.push(broker_node(spec, &seat, index, &namesrv)?);
         }
         check_ports(&nodes)?;
         let (name, topology, dir) = (spec.name.clone(), spec.topology, spec.dir.clone());
@@ -175,6 +182,12 @@ impl PlannedNode {
         running.iter().find(|record| record.config.as_ref() == Some(&self.config))
     }
 
+    /// The address of the controller in this node, if it is a name server with one.
+    pub(super) fn controller(&self) -> Option<String> {
+        let planned = self.ports.get(1).filter(|_| self.role == Role::Namesrv)?;
+        Some(run_dir::reachable(self.listen_address(planned.port)).to_string())
+    }
+
     /// The address at which this machine reaches the main port. Clients may be given another one.
     pub(super) fn reached_at(&self) -> SocketAddr {
         let port = self.ports.first().map_or(0, |planned| planned.port);
@@ -198,6 +211,16 @@ fn namesrv_node(spec: &Spec, index: usize) -> Result<PlannedNode, PlanError> {
     if index == 0 {
         lines.set("consolePort", &CONSOLE_PORT.to_string());
     }
+    let mut ports = vec![PlannedPort { purpose: PortPurpose::Listen, port }];
+    if spec.has_controllers() {
+        let port = spec.controller_port(index);
+        let port = port.ok_or_else(|| PlanError::PortRange { base, node: node.clone() })?;
+        lines.set("enableControllerInNamesrv", "true");
+        lines.set("controllerDLegerPeers", &format!("n{index}-{LOOPBACK}:{port}"));
+        lines.set("controllerDLegerSelfId", &format!("n{index}"));
+        lines.set_path("controllerStorePath", &spec.dir.join(format!("store/{node}")));
+        ports.push(PlannedPort { purpose: PortPurpose::Listen, port });
+    }
     for (key, value) in spec.settings.iter().filter(|(key, _)| is_namesrv_key(key)) {
         lines.set(key, value);
     }
@@ -208,7 +231,7 @@ fn namesrv_node(spec: &Spec, index: usize) -> Result<PlannedNode, PlanError> {
         broker_id: None,
         address: run_dir::reachable(SocketAddr::new(bind, port)).to_string(),
         bind,
-        ports: vec![PlannedPort { purpose: PortPurpose::Listen, port }],
+        ports,
         store: None,
         config: spec.dir.join(format!("conf/{node}.conf")),
         config_text: lines.text(),

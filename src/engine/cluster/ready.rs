@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::launch::Launched;
 use super::logs::last_lines;
+use super::pairs::{CONTROLLER_MODE, is_on, sync_gap};
 use super::plan::{Plan, PlannedNode};
 use super::{ClusterError, Clusters, NodeState, NodeView};
 use crate::engine::node::Role;
@@ -110,6 +111,12 @@ impl Clusters {
                     return Ok(gap);
                 }
             }
+            let controller = plan.nodes.iter().find_map(PlannedNode::controller);
+            if let Some(controller) = controller.filter(|_| !lacks_members && votes_in_pair(node))
+                && let Some(gap) = sync_gap(client, &controller, broker, &node.address, PROBE).await
+            {
+                return Ok(Some(gap));
+            }
         }
         // Writing the run record is the last step of a node's start.
         match self.process_of(plan, node, &running) {
@@ -120,6 +127,12 @@ impl Clusters {
             ))),
         }
     }
+}
+
+fn votes_in_pair(node: &PlannedNode) -> bool {
+    let settings = properties::parse(&node.config_text);
+    let has = |key| is_on(properties::value(&settings, key));
+    has(CONTROLLER_MODE) && !has("asyncLearner")
 }
 
 /// Whether the broker was made read-only while it ran, which its file then records.

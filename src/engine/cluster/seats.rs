@@ -208,7 +208,7 @@ fn seat_of_file(file: &ConfFile) -> Result<Seat, PlanError> {
         config: file.file.clone(),
         keys: file.keys.clone(),
     };
-    if value("enableDLegerCommitLog") == Some("true") {
+    if ["enableDLegerCommitLog", "enableControllerMode"].map(value).contains(&Some("true")) {
         return Ok(new(BrokerRole::AsyncMaster, None));
     }
     let broker_id = match value("brokerId").map(str::parse::<i64>) {

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::doubt::{Doubt, Progress};
 use super::member::Member;
 use super::network::addresses::{Locating, progress_of};
+use super::pair::is_witness;
 use super::peers::{Dial, Peer};
 use super::types::{LogId, MemberId};
 use crate::engine::util::generics::{CollectSorted, join_all};
@@ -30,6 +31,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// Longest wait for the votes of the others, which they first flush to their disks.
 const ELECTION: Duration = Duration::from_millis(500);
+/// Time within which members that can elect a leader have done so.
+const ELECTIONS: Duration = Duration::from_secs(2);
 /// Age after which no vote is on its way any more that this member gave before it lost its disk.
 const OLD_VOTES: Duration = Duration::from_secs(2);
 
@@ -49,13 +52,14 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
         members = known.nodes().map(|(id, node)| (*id, node.addr.clone())).collect_sorted();
     }
     let (mut peers, mut goal) = (Peers::new(), None);
+    let mut waiting_since = began;
     while member.doubt() != Doubt::None {
         peers.retain(|id, (address, _)| members.get(id) == Some(address));
         for (id, address) in members.iter().filter(|(id, _)| **id != own) {
             let connect = || (address.clone(), dial.dial(*id, address));
             peers.entry(*id).or_insert_with(connect);
         }
-        let answers = ask_all(&member, &mut peers).await;
+        let mut answers = ask_all(&member, &mut peers).await;
         // The configuration may be older than the last change of the members.
         let newest = answers
             .iter()
@@ -67,19 +71,30 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
             continue;
         }
         let has_answered = |id: &MemberId| answers.iter().any(|answer| answer.member == *id);
-        let is_everyone =
-            peers.keys().all(|id| has_answered(id) || member.lost.lock().contains(id));
-        let sure = answers.iter().filter(|answer| answer.doubt == Doubt::None).count();
+        // An operator who accepts a loss also overrules the witness.
+        let is_overruled = |id: MemberId| is_witness(id) && member.is_recovering();
+        let is_spared =
+            |id: MemberId| is_overruled(id) || (is_witness(id) && has_its_disk(&member));
+        let is_everyone = peers
+            .keys()
+            .all(|id| has_answered(id) || member.lost.lock().contains(id) || is_spared(*id));
+        let has_leader = answers.iter().any(|answer| answer.leads);
+        if has_leader {
+            waiting_since = Instant::now();
+        }
+        let expects_election = waiting_since.elapsed() < member.timing.scaled(ELECTIONS);
+        let sure = count_sure(&answers, expects_election);
         let result = if member.doubt() == Doubt::LostVote {
             // So many that each majority with this member contains one of them.
             let are_enough = answers.len() >= members.len().div_ceil(2) || is_everyone;
-            match (is_everyone && sure == 0)
-                || (are_enough && began.elapsed() > member.timing.scaled(OLD_VOTES))
+            let is_new_group = is_everyone && answers.iter().all(|a| a.doubt != Doubt::None);
+            match is_new_group || (are_enough && began.elapsed() > member.timing.scaled(OLD_VOTES))
             {
                 true => learn_term(&member, &answers).await,
                 false => Ok(()),
             }
-        } else if is_everyone && sure <= members.len() / 2 && !answers.iter().any(|a| a.leads) {
+        } else if is_everyone && sure <= members.len() / 2 && !has_leader {
+            answers.retain(|answer| !is_overruled(answer.member));
             lead_if_most_complete(&member, &answers, &members).await
         } else {
             end_if_caught_up(&member, &answers, &mut goal)
@@ -89,6 +104,20 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
         }
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// Whether this member has at most lost what was not flushed. It then has every entry that it has told a
+/// witness of.
+fn has_its_disk(member: &Member) -> bool {
+    let journal = member.storage.journal.lock();
+    journal.loss().is_none() && journal.last().is_some()
+}
+
+/// The number of members that can help to elect one of themselves. A witness counts only at first: it
+/// refuses a copy that lacks entries, and has no say while it is being added.
+fn count_sure(answers: &[Progress], expects_election: bool) -> usize {
+    let counts = |answer: &&Progress| expects_election || !is_witness(answer.member);
+    answers.iter().filter(counts).filter(|answer| answer.doubt == Doubt::None).count()
 }
 
 async fn ask_all<P: Peer>(member: &Member, peers: &mut Peers<P>) -> Vec<Progress> {
@@ -137,6 +166,7 @@ fn end_if_caught_up(
         }
         member.storage.trim_log(&member.storage.journal.lock())?;
         member.has_orphans.store(false, Ordering::Relaxed);
+        member.end_recovery();
     }
     tracing::info!(term = now.term, "this member has caught up and votes again");
     member.set_doubt(Doubt::None);

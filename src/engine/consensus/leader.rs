@@ -13,6 +13,7 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 use super::local::{Confirmation, Scope, Work};
 use super::member::Member;
@@ -29,6 +30,8 @@ const MAJORITY_CHECK: Duration = Duration::from_millis(200);
 const DISPATCH_CHECK: Duration = Duration::from_millis(2);
 /// Time after its election within which a leader must be ready to serve.
 const SLOW_START: Duration = Duration::from_secs(5);
+/// Time after which a member that was asked to lead is no longer expected to.
+const LOST_TRANSFER: Duration = Duration::from_secs(2);
 /// Length of a pause in the heartbeats in which the others surely begin an election.
 const SILENCE: Duration = Duration::from_secs(2);
 
@@ -53,6 +56,7 @@ pub async fn run(member: Arc<Member>, to_do: ToDo, leadership: watch::Sender<Lea
         _ = member.until_stopped() => {}
         () = lead_when_elected(&member, to_do, &leadership) => {}
         never = allow_elections(&member) => match never {},
+        never = member.copies.watch() => match never {},
     }
     member.storage.log.follow(u64::MAX);
     leadership.send_modify(|now| (now.leader, now.is_mine) = (None, false));
@@ -116,6 +120,7 @@ async fn lead(
     }
     let log = member.storage.log.clone();
     cut_unproposed(member, term)?;
+    member.copies.apply_rules(term);
     log.lead(term)?;
     leadership.send_modify(|now| now.is_mine = true);
     tracing::info!(term, "this member leads");
@@ -136,11 +141,7 @@ async fn lead(
 /// does not lead.
 async fn catch_up(member: &Member, term: u64, to_do: &mut ToDo) -> bool {
     // When this entry is applied, all earlier ones are.
-    if let Err(error) = member.raft.write_blank().await {
-        // The library may not have saved the result of the election yet.
-        tracing::debug!(%error, term, "this member does not lead yet");
-        return false;
-    }
+    commit_blank_entry(member, term).await;
     if let Err(error) = propose_orphans(member, term).await {
         tracing::warn!(%error, term, "this member does not lead yet");
         return false;
@@ -151,6 +152,21 @@ async fn catch_up(member: &Member, term: u64, to_do: &mut ToDo) -> bool {
         tokio::time::sleep(DISPATCH_CHECK).await;
     }
     true
+}
+
+/// The library refuses entries without a majority, and after it has asked another member to lead. If that
+/// member is gone, the library waits for somebody else to start an election, which a witness never does.
+/// This member then steps down, so that it can be elected again.
+async fn commit_blank_entry(member: &Member, term: u64) {
+    let began = Instant::now();
+    while let Err(error) = member.raft.write_blank().await {
+        tracing::debug!(%error, term, "this member does not lead yet");
+        let has_successor = error.forward_to_leader().is_some_and(|to| to.leader_id.is_some());
+        if has_successor && began.elapsed() > member.timing.scaled(LOST_TRANSFER) {
+            member.step_down(term).await;
+        }
+        tokio::time::sleep(RETRY).await;
+    }
 }
 
 /// Gives new entries to the messages at the end of the commit log whose entries no journal has any more.

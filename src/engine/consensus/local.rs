@@ -97,6 +97,10 @@ pub trait LocalLog: Send + Sync + 'static {
     /// Rejects messages of clients from now on, and those that are not committed yet. `term` is the
     /// current term.
     fn follow(&self, term: u64);
+
+    /// While this is true, rejects messages of clients, and tells the senders of those that are not
+    /// committed yet that they are not confirmed.
+    fn set_too_few_copies(&self, _are_too_few: bool) {}
 }
 
 /// The settings of a group: topics, consumer groups and accounts.
@@ -187,5 +191,9 @@ impl LocalLog for GroupLog {
 
     fn follow(&self, term: u64) {
         self.follow(term);
+    }
+
+    fn set_too_few_copies(&self, are_too_few: bool) {
+        self.set_too_few_copies(are_too_few);
     }
 }

@@ -13,6 +13,7 @@ use openraft::{BasicNode, ChangeMembers};
 use super::doubt::Doubt;
 use super::local::Scope;
 use super::member::Member;
+use super::pair::is_witness;
 use super::peers::{Peer, Request, Response};
 use super::types::{Change, MemberId};
 use crate::engine::util::generics::CollectSorted;
@@ -42,9 +43,9 @@ pub enum Step {
 }
 
 impl Member {
-    /// All members with their addresses; empty before the group is founded.
+    /// All members except witnesses, with their addresses; empty before the group is founded.
     pub fn members(&self) -> BTreeMap<MemberId, String> {
-        let recorded = self.recorded_members().into_iter();
+        let recorded = self.recorded_members().into_iter().filter(|(id, _)| !is_witness(*id));
         recorded.map(|(id, address)| (id, self.addresses.current(id, address))).collect_sorted()
     }
 
@@ -56,15 +57,27 @@ impl Member {
         nodes.map(|(id, node)| (*id, node.addr.clone())).collect_sorted()
     }
 
-    /// The members that vote.
+    /// The members that vote, except witnesses.
     pub fn voters(&self) -> BTreeSet<MemberId> {
+        let mut voters = self.all_voters();
+        voters.retain(|id| !is_witness(*id));
+        voters
+    }
+
+    pub(super) fn all_voters(&self) -> BTreeSet<MemberId> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().voter_ids().collect_sorted()
     }
 
-    /// If this member leads: the others that do not answer.
+    /// If this member leads: the others that do not answer, except witnesses.
     pub fn silent_members(&self) -> Vec<MemberId> {
+        let mut silent = self.all_silent();
+        silent.retain(|id| !is_witness(*id));
+        silent
+    }
+
+    fn all_silent(&self) -> Vec<MemberId> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let others = metrics.heartbeat.iter().flatten();
@@ -216,12 +229,16 @@ impl Member {
     /// Fails if too few of the other voters answer: the group could neither finish the removal of `id`
     /// nor undo it.
     fn check_majority_without(&self, id: MemberId) -> io::Result<()> {
-        let mut voters = self.voters();
+        let mut voters = self.all_voters();
         if !voters.remove(&id) {
             return Ok(());
         }
-        let silent = self.silent_members().into_iter().filter(|other| voters.contains(other));
-        let silent: Vec<String> = silent.map(|other| format!("n{other}")).collect();
+        let silent = self.all_silent().into_iter().filter(|other| voters.contains(other));
+        let name = |other| match is_witness(other) {
+            true => "the witness".to_owned(),
+            false => format!("n{other}"),
+        };
+        let silent: Vec<String> = silent.map(name).collect();
         if voters.len() - silent.len() > voters.len() / 2 {
             return Ok(());
         }
@@ -231,7 +248,10 @@ impl Member {
         )))
     }
 
-    async fn change(&self, change: ChangeMembers<MemberId, BasicNode>) -> io::Result<()> {
+    pub(super) async fn change(
+        &self,
+        change: ChangeMembers<MemberId, BasicNode>,
+    ) -> io::Result<()> {
         let changing = self.raft.change_membership(change, false);
         match tokio::time::timeout(self.timing.scaled(CONFIRMATION), changing).await {
             Ok(Ok(_)) => Ok(()),

@@ -26,6 +26,7 @@ pub mod machine;
 pub mod member;
 pub mod members;
 pub mod network;
+pub mod pair;
 pub mod peers;
 pub mod storage;
 pub mod transport;

@@ -65,7 +65,18 @@ pub trait FlushWork: Send + Sync + 'static {
 #[derive(Clone)]
 pub struct LogStore(pub Arc<Storage>);
 
+/// Entries that are written, but must be flushed before they count.
+struct Unflushed {
+    /// The file with the last entry.
+    file: Option<Arc<dyn DiskFile>>,
+}
+
 impl Storage {
+    /// When an entry counts as stored now.
+    pub(super) fn flush_mode(&self, journal: &Journal) -> FlushMode {
+        if journal.is_alone() { FlushMode::Sync } else { self.flush }
+    }
+
     /// Writes the bytes of an entry to the commit log, unless this member has proposed it, and adds
     /// the entry to the journal.
     fn append(&self, journal: &mut Journal, entry: &Entry) -> io::Result<()> {
@@ -91,8 +102,8 @@ impl Storage {
         journal.append(entry)
     }
 
-    /// Adds those of `entries` that are not in the journal yet. Returns the file with the last one.
-    fn append_all(&self, entries: &[Entry]) -> io::Result<Option<Arc<dyn DiskFile>>> {
+    /// Adds those of `entries` that are not in the journal yet.
+    fn append_all(&self, entries: &[Entry]) -> io::Result<Option<Unflushed>> {
         let mut journal = self.journal.lock();
         for entry in entries {
             if journal.last() < Some(entry.log_id()) {
@@ -100,14 +111,20 @@ impl Storage {
             }
         }
         assert!(journal.log_end() <= self.log.end(), "an entry lacks its bytes");
-        if self.flush == FlushMode::Async {
-            journal.confirm(entries.last().map(RaftEntry::log_id))?;
+        match self.flush_mode(&journal) {
+            FlushMode::Sync => Ok(Some(Unflushed { file: journal.last_file() })),
+            FlushMode::Async => {
+                journal.confirm(entries.last().map(RaftEntry::log_id)).map(|()| None)
+            }
         }
-        Ok(journal.last_file())
     }
 
     /// Flushes the entries up to `last`, which is in `file`.
-    fn flush_to(&self, last: Option<LogId>, file: Option<&dyn DiskFile>) -> io::Result<()> {
+    pub(super) fn flush_to(
+        &self,
+        last: Option<LogId>,
+        file: Option<&dyn DiskFile>,
+    ) -> io::Result<()> {
         self.log.flush()?;
         let flushed = file.map_or(Ok(()), DiskFile::sync_data);
         let mut journal = self.journal.lock();
@@ -275,11 +292,11 @@ impl RaftLogStorage<Types> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        let file = self.0.until_done("storing entries", || self.0.append_all(&entries)).await?;
-        if self.0.flush == FlushMode::Async {
+        let written = self.0.until_done("storing entries", || self.0.append_all(&entries)).await?;
+        let Some(Unflushed { file }) = written else {
             callback.io_completed(Ok(()));
             return Ok(());
-        }
+        };
         let (storage, last) = (self.0.clone(), entries.last().map(RaftEntry::log_id));
         self.0.flusher.run(Box::new(move || {
             callback.io_completed(storage.flush_to(last, file.as_deref()));

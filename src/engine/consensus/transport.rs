@@ -15,6 +15,7 @@ use super::member::Member;
 use super::network::dead_leader::until_refused;
 use super::peers::{Dial, Peer, Request, Response};
 use super::types::{Change, MemberId, Piece};
+use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
@@ -23,7 +24,7 @@ use crate::engine::remoting::frame::{self, Frame, Reply};
 use crate::engine::util::generics::spawn;
 
 /// Request code of all frames. Apache's DLedger uses codes from 51,000 on for the same purpose.
-const GROUP_REQUEST: i32 = 51_100;
+pub(crate) const GROUP_REQUEST: i32 = 51_100;
 /// Request code of a frame whose body is the frame of a client. A member passes it on to the leader.
 pub const CLIENT_REQUEST: i32 = 51_101;
 /// Field with the address of the client, in a frame that one member sends for it to another.
@@ -56,21 +57,7 @@ impl Dial for RemotingDial {
 
 impl Peer for RemotingPeer {
     async fn call(&mut self, request: Request, timeout: Duration) -> io::Result<Response> {
-        let (head, pieces) = encode(request)?;
-        let request = frame::Request::bare(RequestCode::Unknown(GROUP_REQUEST)).with_body(head);
-        let answer = self.client.call_with_slices(&self.address, &request, pieces, timeout).await;
-        let answer = answer.map_err(|error| match error {
-            CallError::Timeout { .. } => io::Error::new(io::ErrorKind::TimedOut, error),
-            _ => io::Error::other(error),
-        })?;
-        if answer.response_code() != ResponseCode::Success {
-            let kind = match answer.response_code() {
-                ResponseCode::NoPermission => io::ErrorKind::PermissionDenied,
-                _ => io::ErrorKind::Other,
-            };
-            return Err(io::Error::new(kind, answer.remark.clone().unwrap_or_default()));
-        }
-        postcard::from_bytes(answer.body()).map_err(io::Error::other)
+        call(&self.client, &self.address, FieldList::default(), request, timeout).await
     }
 
     async fn disconnect(&mut self) {
@@ -79,6 +66,40 @@ impl Peer for RemotingPeer {
 
     async fn until_dead(&mut self) {
         until_refused(&self.address).await;
+    }
+}
+
+/// Sends `request` to `address` in a frame with `fields`, and waits for the answer.
+pub(crate) async fn call(
+    client: &Client,
+    address: &str,
+    fields: FieldList,
+    request: Request,
+    timeout: Duration,
+) -> io::Result<Response> {
+    let (head, pieces) = encode(request)?;
+    let mut request = frame::Request::bare(RequestCode::Unknown(GROUP_REQUEST)).with_body(head);
+    request.fields = fields;
+    let answer = client.call_with_slices(address, &request, pieces, timeout).await;
+    let answer = answer.map_err(|error| match error {
+        CallError::Timeout { .. } => io::Error::new(io::ErrorKind::TimedOut, error),
+        _ => io::Error::other(error),
+    })?;
+    if answer.response_code() != ResponseCode::Success {
+        let kind = match answer.response_code() {
+            ResponseCode::NoPermission => io::ErrorKind::PermissionDenied,
+            _ => io::ErrorKind::Other,
+        };
+        return Err(io::Error::new(kind, answer.remark.clone().unwrap_or_default()));
+    }
+    postcard::from_bytes(answer.body()).map_err(io::Error::other)
+}
+
+/// The frame that answers a request with `answer`.
+pub(crate) fn reply_with(answer: &Response) -> Reply {
+    match postcard::to_allocvec(answer) {
+        Ok(body) => Reply::with_body(body),
+        Err(error) => Reply::refuse(ResponseCode::SystemError, error.to_string()),
     }
 }
 
@@ -105,7 +126,7 @@ fn for_each_piece(request: &mut Request, mut each: impl FnMut(&mut Piece)) {
 }
 
 /// Decodes a request. The lengths in it are only believed as far as there are bytes.
-fn decode(mut body: Bytes) -> io::Result<Request> {
+pub(crate) fn decode(mut body: Bytes) -> io::Result<Request> {
     let invalid = || io::Error::from(io::ErrorKind::InvalidData);
     let len = body.try_get_u32().map_err(|_| invalid())? as usize;
     let head = body.get(..len).ok_or_else(invalid)?;
@@ -181,11 +202,7 @@ impl Router for MemberRouter {
                     Ok(request) => member.answer(request).await,
                     Err(error) => Response::Failed(error.to_string()),
                 };
-                let reply = match postcard::to_allocvec(&answer) {
-                    Ok(body) => Reply::with_body(body),
-                    Err(error) => Reply::refuse(ResponseCode::SystemError, error.to_string()),
-                };
-                connection.reply(&frame, &reply);
+                connection.reply(&frame, &reply_with(&answer));
             });
         }
     }

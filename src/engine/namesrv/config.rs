@@ -17,6 +17,7 @@ use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::remoting::tls::TlsSettings;
 use crate::engine::util::addresses::AddressList;
 use crate::engine::util::addresses::listening::bindable;
+use crate::engine::util::config_keys::values::named_value;
 use crate::engine::util::config_keys::{ConfigValue, apache, config_keys};
 use crate::engine::util::{properties, text_file};
 
@@ -59,6 +60,26 @@ config_keys! {
     "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers whose word about the address of a client counts, separated by `;` (rmq only).";
     "routeOrderOfApache" route_order_of_apache: bool = false, None, Start, "List the brokers of a route in the order of Apache, and not by name, also for clients of RocketMQ 4. The Go client places ordered messages by this order (rmq only).";
     "configBlackList" config_black_list: Option<String> = None, None, Start, "Further keys that requests cannot change, separated by `;`.";
+    "enableControllerInNamesrv" enable_controller_in_namesrv: bool = false, None, Start, "Also be a controller: the witness for brokers with enableControllerMode=true (a key of Apache 5).";
+    "controllerStorePath" controller_store_path: Option<PathBuf> = None, None, Start, "Controller: its folder. Default: DLedgerController or jRaftController in the home directory (a key of Apache 5).";
+    "controllerType" controller_type: ControllerType = ControllerType::DLedger, None, Start, "Controller: whether the keys of DLedger or those of jRaft name its port (a key of Apache 5).";
+    "controllerDLegerGroup" controller_dleger_group: Option<String> = None, None, Start, "Controller: the name that tools show for all controllers (a key of Apache 5).";
+    "controllerDLegerPeers" controller_dleger_peers: Option<String> = None, None, Start, "Controller: all controllers, such as n0-10.0.0.1:9878;n1-10.0.0.2:9878. It listens on the port of its own entry, or on 9878 (a key of Apache 5).";
+    "controllerDLegerSelfId" controller_dleger_self_id: Option<String> = None, None, Start, "Controller: its entry in controllerDLegerPeers. Default: n0 (a key of Apache 5).";
+    "jRaftGroupId" jraft_group_id: Option<String> = None, None, Start, "Controller with jRaft: the name that tools show for all controllers (a key of Apache 5).";
+    "jRaftInitConf" jraft_init_conf: Option<String> = None, None, Start, "Controller with jRaft: all controllers, separated by `,` (a key of Apache 5).";
+    "jRaftServerId" jraft_server_id: Option<String> = None, None, Start, "Controller with jRaft: its entry in jRaftInitConf (a key of Apache 5).";
+    "jRaftControllerRPCAddr" jraft_controller_rpc_addr: Option<String> = None, None, Start, "Controller with jRaft: the address for brokers of each entry in jRaftInitConf (a key of Apache 5).";
+}
+
+named_value! {
+    /// The library with which controllers of Apache agree. In rmq, it only selects keys.
+    #[non_exhaustive]
+    ControllerType, "DLedger or jRaft", str::eq_ignore_ascii_case,
+    /// `controllerDLegerPeers` lists the controllers.
+    DLedger "DLedger",
+    /// `jRaftControllerRPCAddr` lists them.
+    JRaft "jRaft"
 }
 
 /// Ports, separated by `;`.
@@ -86,7 +107,7 @@ const OWN_KEYS: &[&str] =
 /// The default of `bindAddress`.
 const ANY_ADDRESS: &str = "::";
 
-fn user_home() -> PathBuf {
+pub(crate) fn user_home() -> PathBuf {
     std::env::var_os("HOME").map(PathBuf::from).unwrap_or_else(std::env::temp_dir)
 }
 
@@ -143,6 +164,7 @@ impl AddedKeys {
 const FIXED_KEYS: &[(&str, &str)] = &[
     ("configStorePath", "Can not update config path"),
     ("kvConfigPath", "Can not update config path"),
+    ("controllerStorePath", "Can not update config path"),
     ("configBlackList", "Can not update config in black list."),
     ("rocketmqHome", "Can not update config in black list."),
     // Otherwise any client could lock out all others.

@@ -29,9 +29,17 @@ impl BrokerNode {
     /// Starts the broker and registers it in the run directory.
     pub async fn start(options: &BrokerOptions) -> Result<Self, StartError> {
         let (config, settings, mut warnings) = options.accepted_in_full()?;
-        let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
+        let mut signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         refuse_used_store(config.root())?;
-        let broker = start_broker(config, options.config.clone()).await?;
+        let may_wait_for_group = config.added.enable_controller_mode;
+        let broker = tokio::select! {
+            biased;
+            started = start_broker(config, options.config.clone()) => started?,
+            signal = signals.next(), if may_wait_for_group => {
+                let reason = format!("stopped by {signal} before the broker had joined its group");
+                return Err(StartError::Role(reason.into()));
+            }
+        };
         let proxy = process::beside(&broker).await?;
         joining::begin(&broker);
         let config = broker.config();

@@ -2,6 +2,7 @@
 //! checks. Also gives access to a store while no broker runs.
 
 pub mod broker;
+pub(crate) mod controller;
 pub mod health;
 pub mod host;
 mod introduction;

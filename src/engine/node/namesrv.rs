@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 
+use super::controller::{self, ControllerConfig};
 use super::host::ports;
 use super::host::signals::StopSignals;
 use super::run_dir::{self, Announcement, Registration};
 use super::settings::java_properties::Pairs;
 use super::settings::{self, Warning};
 use super::{Role, StartError};
+use crate::engine::controller::Controller;
 use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
 use crate::engine::namesrv::{self, NameServer, Running};
 use crate::engine::remoting::tls::Mode;
@@ -81,13 +83,24 @@ impl NamesrvOptions {
             .map(|warning| warning.with_value_in_force(value))
             .collect();
         settings::refuse_warnings(self.strict, &warnings)?;
+        if added.enable_controller_in_namesrv {
+            controller::settings(&config, &added, None).map_err(StartError::UnknownKeys)?;
+        }
         Ok((config, added, warnings))
+    }
+
+    /// The configuration of a controller that runs without a name server. `port` is then its own.
+    pub(crate) fn load_controller(&self) -> Result<ControllerConfig, StartError> {
+        let (config, keys, warnings) = self.load_all()?;
+        controller::settings(&config, &keys, self.port).map_err(StartError::UnknownKeys)?;
+        Ok(ControllerConfig { config, keys, file: self.config.clone(), port: self.port, warnings })
     }
 }
 
 /// A running name server.
 pub struct NamesrvNode {
     running: Running,
+    controller: Option<Controller>,
     signals: StopSignals,
     banner: Vec<String>,
     warnings: Vec<Warning>,
@@ -110,8 +123,14 @@ impl NamesrvNode {
                 StartError::listen("consolePort", (Ipv4Addr::LOCALHOST, port).into(), source)
             })?),
         };
+        let controller = match added.enable_controller_in_namesrv {
+            true => Some(controller::start(&config, &added, None).await?),
+            false => None,
+        };
         let running =
             NameServer::start_with(config, added).map_err(|error| explain(error, kv_path))?;
+        let mut listens = vec![running.local_addr().to_string()];
+        listens.extend(controller.as_ref().map(|own| own.local_addr().to_string()));
         let mut banner = Vec::new();
         if let Some(path) = &options.config {
             banner.push(format!("load config properties file OK, {}", path.display()));
@@ -122,14 +141,23 @@ impl NamesrvNode {
             name: "namesrv".to_owned(),
             broker_id: None,
             address: run_dir::reachable(running.local_addr()).to_string(),
-            listens: vec![running.local_addr().to_string()],
+            listens,
             store: None,
             config: options.config.as_deref(),
             console: console
                 .as_ref()
                 .and_then(|listener| Some(listener.local_addr().ok()?.to_string())),
         });
-        Ok(Self { running, signals, banner, warnings, console, insists_on_tls, _record: record })
+        Ok(Self {
+            running,
+            controller,
+            signals,
+            banner,
+            warnings,
+            console,
+            insists_on_tls,
+            _record: record,
+        })
     }
 
     /// The address that the name server listens on.
@@ -181,6 +209,9 @@ impl NamesrvNode {
     /// Stops cleanly: sends the remaining responses and removes the run record.
     pub async fn stop(self) {
         self.running.stop().await;
+        if let Some(controller) = self.controller {
+            controller.stop().await;
+        }
     }
 }
 

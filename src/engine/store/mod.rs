@@ -462,6 +462,10 @@ impl Store {
     pub fn why(&self, reason: RefusedReason) -> String {
         let refusals = &self.refusals;
         let known = match reason {
+            // The first words are those of Apache.
+            RefusedReason::Replica if refusals.has_too_few_copies() => {
+                return "in-sync replicas not enough: the other copy is away, and minInSyncReplicas or inSyncReplicas is 2".to_owned();
+            }
             RefusedReason::DiskFull => refusals.full_disk().map(|full| full.to_string()),
             RefusedReason::QueueError => refusals.queue_error(),
             RefusedReason::Poisoned => refusals.poisoned().map(StoreError::without_paths),

@@ -127,7 +127,6 @@ async fn a_store_with_a_missing_feature_is_refused_and_stays_as_it_is() {
         ("config/rdb/CURRENT", String::new(), "rocksDBConfigToJson"),
         ("consumequeue/CURRENT", String::new(), "rmq store rebuild"),
         ("kvStore/CURRENT", String::new(), "exportPopRecord"),
-        ("epochFileCheckpoint", String::new(), "brokerRole"),
         ("batchconsumequeue/X/0/00000000000000000000", String::new(), "BatchCQ"),
         ("consumequeue/%LMQ%x/0/00000000000000000000", String::new(), "%LMQ%"),
         ("config/topics.json", topic(r#""queue.type":"BatchCQ""#), "deleteTopic"),
@@ -161,7 +160,7 @@ async fn a_setting_for_a_missing_feature_is_refused() {
     for (key, on, off) in [
         ("storeType", "defaultRocksDB", "default"),
         ("configManagerVersion", "v2", "v1"),
-        ("enableControllerMode", "TRUE", "false"),
+        ("enableRemoteEscape", "TRUE", "false"),
         ("timerRocksDBEnable", "true", "false"),
         ("popConsumerKVServiceEnable", "true", "false"),
         ("enableLmq", "true", "false"),
@@ -173,7 +172,7 @@ async fn a_setting_for_a_missing_feature_is_refused() {
         assert_eq!(load(&[(key, on), (key, off)]), Ok(()));
     }
     let root = tempfile::tempdir().unwrap();
-    write(root.path(), "broker.conf", "enableControllerMode=true\n");
+    write(root.path(), "broker.conf", "enableRemoteEscape=true\n");
     let problems = lint(&[root.path().join("broker.conf")]).unwrap();
     assert_eq!(Vec::from_iter(problems.iter().map(|problem| problem.code)), ["missing-feature"]);
     // The broker would save the setting, and not start again.

@@ -11,13 +11,17 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use rmq::engine::consensus::doubt::Doubt;
 use rmq::engine::consensus::member::Member;
+use rmq::engine::consensus::pair::Contact;
+use rmq::engine::consensus::pair::Redundancy;
 use rmq::engine::protocol::headers::members::TransferLeaderHeader;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
+use tempfile::TempDir;
 
 use super::machine::{Clock, Machine};
 use super::steps::Stop;
 use crate::broker::replication::caught_up;
+use crate::support::node_process::{self, NodeProcess};
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
 
@@ -39,6 +43,9 @@ pub enum Change {
 
 pub struct Members {
     followers: Vec<Machine>,
+    /// Of a pair, with its folder.
+    controller: Option<(NodeProcess, TempDir)>,
+    is_follower_away: bool,
 }
 
 fn member(machine: &Machine) -> Arc<Member> {
@@ -83,9 +90,44 @@ impl Members {
             followers.push(Machine::start(clock, port, role).await);
         }
         let mut leader = followers.remove(0);
-        let mut members = Self { followers };
+        let mut members = Self { followers, controller: None, is_follower_away: false };
         members.settle(&mut leader, 0).await;
         (leader, members)
+    }
+
+    /// Like [`Members::found`], for two brokers and a controller.
+    pub async fn found_pair(clock: &Arc<Clock>, ports: Ports, role: &str) -> (Machine, Self) {
+        let (home, port) = (tempfile::tempdir().unwrap(), ports[5]);
+        let mut command = node_process::controller(home.path(), port, home.path());
+        let controller = Some((NodeProcess::spawn(&mut command).listening(port), home));
+        let start = |id: usize| {
+            let role = format!(
+                "{role}enableControllerMode=true\ncontrollerAddr=127.0.0.1:{port}\n\
+                 brokerIP2=127.0.0.1\nhaListenPort={}\ngroupHeartbeatMillis={HEARTBEAT_MS}\n",
+                ports[3 + id]
+            );
+            Machine::start(clock, ports[id], role)
+        };
+        let (mut leader, follower) = tokio::join!(start(0), start(1));
+        let mut members = Self { followers: vec![follower], controller, is_follower_away: false };
+        members.settle(&mut leader, 0).await;
+        (leader, members)
+    }
+
+    pub async fn leave_alone(&mut self) {
+        self.followers[0].stop(Stop::Kill).await;
+        self.is_follower_away = true;
+    }
+
+    pub async fn bring_back(&mut self, leader: &mut Machine) {
+        if mem::take(&mut self.is_follower_away) {
+            self.followers[0].start_again().await.unwrap();
+            self.settle(leader, term_of(leader) - 1).await;
+        }
+    }
+
+    fn follower(&self, which: u8) -> usize {
+        usize::from(which) % self.followers.len()
     }
 
     pub fn followers(&self) -> &[Machine] {
@@ -107,7 +149,7 @@ impl Members {
     /// Lets a follower lead.
     pub async fn transfer(&mut self, leader: &mut Machine, to: u8) -> Change {
         let term = term_of(leader);
-        let next = member(&self.followers[usize::from(to) % 2]).storage.member;
+        let next = member(&self.followers[self.follower(to)]).storage.member;
         let header = TransferLeaderHeader { transferee_id: Some(format!("n{next}")) };
         let answer = leader.peer.call(Request::new(RequestCode::TransferLeader, &header)).await;
         let remark = answer.remark.clone().unwrap_or_default();
@@ -138,14 +180,15 @@ impl Members {
 
     pub async fn clean_follower(&self, leader: &Machine, which: u8) {
         self.caught_up(leader).await;
-        let follower = &self.followers[usize::from(which) % 2];
+        let follower = &self.followers[self.follower(which)];
         follower.set_full(true).await;
         follower.set_full(false).await;
     }
 
     /// Gives a follower an empty disk, and waits until it votes again.
     pub async fn replace_follower(&mut self, leader: &Machine, which: u8) {
-        let follower = &mut self.followers[usize::from(which) % 2];
+        let which = self.follower(which);
+        let follower = &mut self.followers[which];
         follower.stop(Stop::Clean).await;
         follower.erase();
         follower.start_again().await.unwrap();
@@ -200,7 +243,13 @@ impl Members {
         let [master] = masters.collect::<Vec<_>>()[..] else { return false };
         let term = member(master).progress().term;
         let mut states = all().map(|machine| member(machine).progress());
+        let is_whole = |known: Redundancy| {
+            let has_witness =
+                known.witness == Contact::Answers && member(master).voters().len() == 2;
+            has_witness && !known.in_sync.is_empty()
+        };
         is_master(master)
+            && (self.controller.is_none() || member(master).redundancy().is_some_and(is_whole))
             && term > old
             && member(master).silent_members().is_empty()
             && states.all(|state| state.term == term && state.doubt == Doubt::None)

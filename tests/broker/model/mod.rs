@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use self::history::History;
 use self::members::Ports;
-use self::steps::{Group, Kind, MemberStep, Step};
+use self::steps::{Group, Kind, MemberStep, PolicyStep, Step};
 use crate::support::ports::free_ports;
 use crate::support::waiting::PATIENCE;
 
@@ -84,6 +84,25 @@ fn no_promotion_loses_a_message() {
 #[test]
 fn no_failover_loses_a_message() {
     check(steps::for_group, &[1]);
+}
+
+#[test]
+fn no_failover_of_a_pair_loses_a_message() {
+    check(steps::for_pair, &[1]);
+}
+
+#[test]
+fn a_retention_moves_no_abandoned_message_that_another_group_keeps_in_its_queue() {
+    let receive = |group| Step::Receive { group, topic: "T", max: 32, member: 0 };
+    let steps = [
+        Step::Send { topic: "T", queue: 0, tag: "Aa", key: 1, kind: Kind::Plain },
+        receive(Group::Ordered),
+        Step::Clock(70),
+        Step::Clock(70),
+        receive(Group::Mixed),
+        Step::Policy(PolicyStep::Expire("T")),
+    ];
+    assert_eq!(run(&steps, free_ports(), PATIENCE), Ok(()));
 }
 
 #[test]

@@ -151,6 +151,18 @@ pub enum MemberStep {
     CleanFollower(u8),
     /// Gives the follower an empty disk.
     ReplaceFollower(u8),
+    /// Kills the follower of a pair. It returns before the next of these steps.
+    LeaveAlone,
+}
+
+/// Steps for two brokers and a witness.
+pub fn for_pair(seed: u64) -> Vec<Step> {
+    let random = &mut StdRng::seed_from_u64(seed << 1);
+    let mut steps = for_group(seed);
+    for _ in 0..STEP_DOWNS {
+        steps.insert(random.random_range(1..STEPS), Step::Member(MemberStep::LeaveAlone));
+    }
+    steps
 }
 
 /// Steps for a group whose leader also steps down.

@@ -7,6 +7,7 @@ use crate::commands::cli::values::or_dash;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Answers;
+use crate::engine::admin::cluster::Listed;
 use crate::engine::admin::view::{BrokerLoad, BrokerRow, GroupPlace};
 
 /// Show the brokers of a cluster and their load
@@ -16,7 +17,7 @@ use crate::engine::admin::view::{BrokerLoad, BrokerRow, GroupPlace};
 /// commit log has been running. OLDEST(h) is the age of the oldest message in hours, DISK% is
 /// the used share of the disk, and DISK is the same from 0 to 1. -o wide also shows waiting requests and daily totals,
 /// how far a slave is behind its master, and the member and term of a broker in a group with
-/// automatic failover.
+/// automatic failover. A warning names each pair that lacks its second copy or its witness.
 #[derive(Debug, clap::Args)]
 pub struct ClusterList {
     /// Show only this cluster
@@ -41,7 +42,15 @@ impl Command for ClusterList {
 
 pub(crate) fn fetch(cli: &Cli, cluster: Option<&str>) -> Rows<BrokerRow> {
     let mut rows = cli.inquire(async |admin| {
-        let rows = admin.cluster_list().await?;
+        let listed = admin.brokers_with_pairs().await?;
+        let mut rows = Vec::new();
+        for Listed { row, pair } in listed {
+            let is_shown = cluster.is_none_or(|own| *row.cluster == *own);
+            if let Some(problem) = pair.and_then(|pair| pair.problem()).filter(|_| is_shown) {
+                cli.out.warn(&format!("{}: {problem}", row.broker_name));
+            }
+            rows.push(row);
+        }
         // The rows of a group with failover name its missing members themselves.
         admin
             .note_vanished(&|absent| {

@@ -77,6 +77,10 @@ pub struct NodeReplace {
 /// the only one with the newest messages. Use this command if a member will not return. The others
 /// elect a leader and remove the missing members. Acknowledged messages that only these had on disk
 /// are lost. A majority of the members must run.
+///
+/// A pair in controller mode waits for a broker that has served alone. If that broker or its store
+/// is lost, this command lets the other one lead, with the vote of the witness. Everything that was
+/// sent or changed while the lost broker was alone is lost.
 #[derive(Debug, clap::Args)]
 pub struct Recover {
     /// Name of the brokers in the group (brokerName)
@@ -130,11 +134,15 @@ impl Command for Recover {
     fn run(self, cli: &Cli) -> CommandResult {
         let group = BrokerName::from(self.group.as_str());
         let lost = cli.with_admin(async |admin| {
-            let mut brokers = admin.cluster_list().await?;
-            brokers.retain(|row| row.broker_name == group);
-            let lost = missing_members(&group, &brokers)?;
+            let mut listed = admin.brokers_with_pairs().await?;
+            listed.retain(|broker| broker.row.broker_name == group);
+            let has_witness =
+                listed.iter().flat_map(|broker| &broker.pair).any(|pair| pair.witness.is_some());
+            let brokers = Vec::from_iter(listed.into_iter().map(|broker| broker.row));
+            let lost = missing_members(&group, &brokers, has_witness)?;
             let names = lost.join(" and ");
             cli.confirm(&match lost.is_empty() {
+                false if has_witness => format!("Remove {names} from {group}? All messages and settings that {names} has acknowledged while it was alone are lost."),
                 true => format!("All members of {group} run. Continue with the most complete journal? Acknowledged messages and settings that it lacks are lost."),
                 false => format!("Remove {names} from {group}? Acknowledged messages that only {names} had on disk are lost."),
             })?;
@@ -145,7 +153,7 @@ impl Command for Recover {
             while members(&admin, &group).await?.1.is_none() {
                 if began.elapsed() > STALLED {
                     return Err(CommandError::failed("the members have not elected a leader")
-                        .hint("see their logs; they must reach each other"));
+                        .hint("see their logs; they must reach each other, and a pair its witness"));
                 }
                 tokio::time::sleep(LOOK_AGAIN).await;
             }
@@ -156,7 +164,11 @@ impl Command for Recover {
 }
 
 /// The members that are not among `brokers`. Fails if the group has a master, or no majority.
-fn missing_members(group: &BrokerName, brokers: &[BrokerRow]) -> CommandResult<Vec<String>> {
+fn missing_members(
+    group: &BrokerName,
+    brokers: &[BrokerRow],
+    has_witness: bool,
+) -> CommandResult<Vec<String>> {
     if brokers.is_empty() {
         return Err(ClientError::NoBroker { broker: group.clone() }.into());
     }
@@ -172,7 +184,7 @@ fn missing_members(group: &BrokerName, brokers: &[BrokerRow]) -> CommandResult<V
     let all: BTreeSet<&String> = running.iter().flat_map(|place| &place.members).collect_sorted();
     let is_missing = |name: &&String| running.iter().all(|place| place.member != **name);
     let missing: Vec<String> = all.iter().copied().filter(is_missing).cloned().collect();
-    if missing.len() * 2 >= all.len() {
+    if missing.len() * 2 >= all.len() + usize::from(has_witness) {
         return Err(CommandError::failed(format!("no majority of the members of {group} runs"))
             .hint("start more members, or start the most complete one as a single master"));
     }

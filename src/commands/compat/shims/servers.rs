@@ -1,5 +1,5 @@
-//! Replaces Apache's scripts for servers: `mqnamesrv`, `mqbroker`, `mqproxy`, `mqshutdown` and
-//! `fast-try.sh`.
+//! Replaces Apache's scripts for servers: `mqnamesrv`, `mqbroker`, `mqproxy`, `mqcontroller`,
+//! `mqshutdown` and `fast-try.sh`.
 
 use std::path::PathBuf;
 
@@ -11,12 +11,13 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::logging::copy_to_files;
 use crate::commands::compat::options::{Opt, ParsedOptions, flag, value};
+use crate::commands::local::controller::Controller;
 use crate::commands::local::down::Down;
 use crate::commands::local::namesrv::{Namesrv, warn};
 use crate::commands::local::proxy as local_proxy;
 use crate::commands::local::ps::Ps;
 use crate::commands::local::shutdown;
-use crate::commands::local::shutdown::Nodes;
+use crate::commands::local::shutdown::{Nodes, Servers};
 use crate::commands::local::up::{FAST_TRY, Up};
 use crate::engine::node::BrokerOptions;
 use crate::engine::node::proxy::process::ProxyOptions;
@@ -112,10 +113,15 @@ fn in_home(name: &str) -> Option<PathBuf> {
     Some(PathBuf::from(home).join("conf").join(name)).filter(|file| file.exists())
 }
 
-/// Refuses to run `mqcontroller`.
-pub fn controller(_: &Cli, _: &[String]) -> CommandResult {
-    Err(CommandError::failed("rmq has no controller: its brokers elect their master themselves")
-        .hint("remove this server, and set enableDLegerCommitLog=true on three brokers"))
+/// Runs `mqcontroller`.
+pub fn controller(cli: &Cli, jvm: &JvmOptions, words: &[String]) -> CommandResult {
+    let defaults = jvm.settings(&cli.out, java_properties::for_namesrv);
+    let own = [CONFIG, PRINT];
+    let Some(options) = parse(cli, "mqcontroller", &own, words)? else { return Ok(()) };
+    if !options.has('p') {
+        copy_to_files(cli, &["controller"], true);
+    }
+    Controller::of_script(defaults, options.get('c').map(Into::into), options.has('p')).run(cli)
 }
 
 /// Runs `mqnamesrv`.
@@ -128,11 +134,12 @@ pub fn namesrv(cli: &Cli, jvm: &JvmOptions, words: &[String]) -> CommandResult {
     Namesrv::of_script(defaults, options.get('c').map(Into::into), options.has('p')).run(cli)
 }
 
-/// Runs `mqshutdown broker|namesrv|proxy`.
+/// Runs `mqshutdown broker|namesrv|proxy|controller`.
 pub fn shutdown(cli: &Cli, words: &[String]) -> CommandResult {
     match words.first().map(String::as_str) {
         Some("broker") => shutdown::stop_all(cli, Nodes::Broker),
         Some("namesrv") => shutdown::stop_all(cli, Nodes::Namesrv),
+        Some("controller") => shutdown::stop_servers(cli, Servers::Controller),
         Some("proxy") => shutdown::stop_all(cli, Nodes::Proxy),
         _ => {
             cli.out.text("Useage: mqshutdown broker | namesrv")?;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use crate::commands::cli::error::CommandResult;
 use crate::commands::cli::values::pair;
+use crate::engine::cluster::pairs::CONTROLLER_MODE;
 use crate::engine::cluster::shape::{Replication, ShapeChange};
 use crate::engine::cluster::state::UpOptions;
 use crate::engine::cluster::{Place, Topology, UpRequest, conf_dir};
@@ -23,6 +24,9 @@ pub(crate) struct LayoutArgs {
     /// Whether sends wait for a slave: sync or async
     #[arg(long, value_name = "MODE", value_parser = replication, conflicts_with = "conf")]
     replication: Option<Replication>,
+    /// Let a slave take over when its master fails
+    #[arg(long, conflicts_with = "replication")]
+    failover: bool,
     /// Members with dledger: 1, 3, 5 or 7 [default: 3]
     #[arg(long, value_name = "N")]
     nodes: Option<u16>,
@@ -41,7 +45,9 @@ fn replication(text: &str) -> Result<Replication, &'static str> {
     match text {
         "sync" => Ok(Replication::Sync),
         "async" => Ok(Replication::Async),
-        _ => Err("expected sync or async; --topology dledger has automatic failover"),
+        _ => {
+            Err("expected sync or async; --failover and --topology dledger have automatic failover")
+        }
     }
 }
 
@@ -52,7 +58,7 @@ impl LayoutArgs {
 
     /// Returns the options for the cluster at `place`.
     pub(crate) fn at(&self, place: Place) -> CommandResult<UpOptions> {
-        let request = UpRequest {
+        let mut request = UpRequest {
             place,
             topology: self.topology,
             conf: self.conf.as_deref().map(conf_dir::read).transpose()?,
@@ -61,6 +67,9 @@ impl LayoutArgs {
             settings: self.settings.clone(),
             ..UpRequest::default()
         };
+        if self.failover {
+            request.settings.push((CONTROLLER_MODE.to_owned(), "true".to_owned()));
+        }
         let Self { masters, copies, replication, .. } = *self;
         let shape = ShapeChange { masters, copies, replication };
         Ok(UpOptions { request, shape, is_secure: false })

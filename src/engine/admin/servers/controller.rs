@@ -1,4 +1,4 @@
-//! Requests to the controllers of an Apache cluster, which elect the master of each broker name.
+//! Requests to controllers, which know the master of each broker name.
 
 use super::outcome::{Failure, Outcome};
 use crate::engine::admin::Admin;
@@ -9,17 +9,17 @@ use crate::engine::protocol::headers::five::{
     ControllersReply, ElectMasterHeader, ElectMasterReply, ForgetBrokersHeader,
 };
 use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::request::controller;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::properties;
 
-const ELECT_MASTER: RequestCode = RequestCode::Unknown(1002);
-const GET_CONTROLLERS: RequestCode = RequestCode::Unknown(1005);
-const GET_SYNC_STATES: RequestCode = RequestCode::Unknown(1006);
-const GET_EPOCHS: RequestCode = RequestCode::Unknown(1007);
-const UPDATE_CONFIG: RequestCode = RequestCode::Unknown(1009);
-const GET_CONFIG: RequestCode = RequestCode::Unknown(1010);
-const FORGET_BROKERS: RequestCode = RequestCode::Unknown(1011);
+const ELECT_MASTER: RequestCode = RequestCode::Unknown(controller::ELECT_MASTER);
+const GET_CONTROLLERS: RequestCode = RequestCode::Unknown(controller::GET_CONTROLLERS);
+const GET_SYNC_STATES: RequestCode = RequestCode::Unknown(controller::GET_SYNC_STATES);
+const UPDATE_CONFIG: RequestCode = RequestCode::Unknown(controller::UPDATE_CONFIG);
+const GET_CONFIG: RequestCode = RequestCode::Unknown(controller::GET_CONFIG);
+const FORGET_BROKERS: RequestCode = RequestCode::Unknown(controller::FORGET_BROKERS);
 
 impl Admin {
     /// Returns the members and the leader of the group of the controller at `address`.
@@ -88,6 +88,6 @@ impl Admin {
 
     /// Returns which master has written which part of the log of the broker at `address`.
     pub(crate) async fn epochs_at(&self, address: &str) -> Result<Epochs> {
-        self.body_of(address, None, &Request::bare(GET_EPOCHS), self.timeout()).await
+        self.body_of(address, None, &Request::bare(RequestCode::GetEpochs), self.timeout()).await
     }
 }

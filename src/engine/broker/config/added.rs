@@ -3,9 +3,11 @@
 //! Programs can build a [`BrokerConfig`] field by field, so that struct gets no further field.
 
 use std::ops::{Deref, DerefMut};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::BrokerConfig;
+use super::rules::{ConfigError, Overruled};
 use crate::engine::util::addresses::AddressList;
 use crate::engine::util::config_keys::{Key, SetError, config_keys};
 
@@ -36,6 +38,16 @@ config_keys! {
     "maxUserPropertySize" max_user_property_size: u64 = 16_384, Bytes, Live, "Most bytes in these properties (a key of Apache 5).";
     "maxMessageGroupSize" max_message_group_size: u64 = 64, Bytes, Live, "Names of message groups must be shorter; 0 for no limit (a key of Apache 5).";
     "enableMessageBodyEmptyCheck" enable_message_body_empty_check: bool = true, None, Live, "Refuse empty bodies from gRPC producers (a key of Apache 5).";
+    "enableControllerMode" enable_controller_mode: bool = false, None, Start, "The brokers of this name form a failover group with a controller as their witness (a key of Apache 5).";
+    "controllerAddr" controller_addr: Option<String> = None, None, Live, "Controller mode: the controllers, separated by `;` (a key of Apache 5).";
+    "fetchControllerAddrByDnsLookup" fetch_controller_addr_by_dns_lookup: bool = false, None, Live, "Controller mode: each name in controllerAddr stands for all of its addresses (a key of Apache 5).";
+    "allAckInSyncStateSet" all_ack_in_sync_state_set: bool = false, None, Live, "Controller mode: inSyncReplicas does not count. With either value, a send waits for a second copy while one keeps up (a key of Apache 5).";
+    "haMaxTimeSlaveNotCatchup" ha_max_time_slave_not_catchup: Option<u64> = None, Milliseconds, Live, "Controller mode: time for which sends wait for a silent or slow copy before the master goes on alone, at least 100. Without a value, one second (a key of Apache 5).";
+    "asyncLearner" async_learner: bool = false, None, Start, "Controller mode: a new broker copies all messages, but never votes or leads (a key of Apache 5).";
+    "brokerElectionPriority" broker_election_priority: i32 = i32::MAX, None, Start, "Controller mode: of two new brokers with equal stores, the one with the lower value leads first (a key of Apache 5).";
+    "brokerHeartbeatInterval" broker_heartbeat_interval: u64 = 1000, Milliseconds, Live, "Controller mode: pause between two announcements to the controllers, kept within 100 and 1000 (a key of Apache 5).";
+    "storePathEpochFile" store_path_epoch_file: Option<PathBuf> = None, None, Start, "Controller mode: the file in which Apache has kept its epochs. Default: epochFileCheckpoint in the store (a key of Apache 5).";
+    "storePathBrokerIdentity" store_path_broker_identity: Option<PathBuf> = None, None, Start, "Controller mode: the file in which Apache has kept the id of the broker. Default: brokerIdentity in the store (a key of Apache 5).";
 }
 
 impl AddedKeys {
@@ -78,6 +90,11 @@ impl BrokerSettings {
             Err(SetError::Unknown) => self.config.set(name, text),
             known => known,
         }
+    }
+
+    /// Like [`BrokerConfig::settle`], for a caller that knows whether `haListenPort` was set.
+    pub(crate) fn settle_all(&mut self, has_ha_port: bool) -> Result<Vec<Overruled>, ConfigError> {
+        self.config.settle_with(has_ha_port, self.added.enable_controller_mode)
     }
 
     /// The keys that have a value, with the value as text.

@@ -33,6 +33,8 @@ const FIXED_KEYS: &[&str] = &[
     "storePathRootDir",
     "storePathCommitLog",
     "storePathDLedgerCommitLog",
+    "storePathEpochFile",
+    "storePathBrokerIdentity",
     "readOnlyCommitLogStorePaths",
     "mappedFileSizeCommitLog",
     "mappedFileSizeConsumeQueue",
@@ -160,13 +162,15 @@ impl LiveConfig {
         }
         let has_ha_port = change.entries.iter().any(|(key, _)| key == "haListenPort")
             || change.current.ha_listen_port != change.current.listen_port + 1;
-        let overruled = change.next_start.settle_with(has_ha_port)?;
+        added.next_start.check_controller_mode(&change.next_start).map_err(StartError::Group)?;
+        let will_have_controller = added.next_start.enable_controller_mode;
+        let overruled = change.next_start.settle_with(has_ha_port, will_have_controller)?;
         let is_given =
             |finding: &Overruled| change.entries.iter().any(|(key, _)| key == finding.key);
         if let Some(finding) = overruled.into_iter().find(is_given) {
             return Err(ChangeError::Overruled(finding));
         }
-        change.current.settle_with(true)?;
+        change.current.settle_with(true, added.current.enable_controller_mode)?;
         if at_start.is_some() {
             check_start(&change.next_start)?;
         }
@@ -195,6 +199,23 @@ impl LiveConfig {
     pub fn set_role(&self, role: BrokerRole, broker_id: i64) {
         self.config.set_now(|config| (config.broker_role, config.broker_id) = (role, broker_id));
         self.version.send_modify(|version| *version = version.next());
+    }
+
+    /// Makes a broker in controller mode a follower. All code knows a member of a failover group by
+    /// `enableDLegerCommitLog`, so the configuration in use has this key too.
+    pub(crate) fn enter_controller_mode(&self) {
+        self.config.set_now(|config| config.enable_dleger_commit_log = true);
+        self.set_role(BrokerRole::Slave, 1);
+    }
+
+    /// All keys in use with their values, as operators see them.
+    pub(crate) fn to_text(&self) -> String {
+        let added = self.added();
+        let mut config = BrokerConfig::clone(&self.current());
+        config.enable_dleger_commit_log &= !added.enable_controller_mode;
+        let mut text = config.to_text();
+        text.extend(added.entries().map(|(key, value)| format!("{key}={value}\n")));
+        text
     }
 
     fn refuse_fixed(&self, given: &[Property]) -> Result<(), ChangeError> {

@@ -6,6 +6,7 @@
 //! except those whose description says that only rmq has them.
 
 pub mod added;
+mod controller_mode;
 pub(crate) mod drained;
 pub mod live;
 pub mod rules;
@@ -80,7 +81,7 @@ config_keys! {
     "grpcServerPort" grpc_server_port: u16 = 0, Port, Start, "A further port for gRPC clients, as of Apache's proxy; 0 for none. `mqbroker --enable-proxy` makes it 8081.";
     "remotingListenPort" remoting_listen_port: u16 = 0, Port, Start, "A port on which a proxy serves remoting clients; 0 for none. `mqbroker --enable-proxy` makes it 8080.";
     "remotingAccessAddr" remoting_access_addr: Option<String> = None, None, Start, "HOST or HOST:PORT in the routes for clients of that port. Default: the address at which the client has arrived.";
-    "haListenPort" ha_listen_port: i32 = 10912, Port, Start, "Port on which a master serves its slaves. Unless it is set, listenPort + 1.";
+    "haListenPort" ha_listen_port: i32 = 10912, Port, Start, "Port on which a master serves its slaves, or a broker in controller mode the other members. Unless it is set, listenPort + 1.";
     "namesrvAddr" namesrv_addr: Option<String> = env("NAMESRV_ADDR"), None, Live, "Name servers, separated by `;`.";
     "fetchNamesrvAddrByAddressServer" fetch_namesrv_addr_by_address_server: bool = false, None, Live, "Ask an address server for the name servers.";
     "rmqAddressServerDomain" rmq_address_server_domain: Option<String> = None, None, Live, "Domain of the address server.";
@@ -294,9 +295,9 @@ config_keys! {
     "haSlaveFallbehindMax" ha_slave_fallbehind_max: i32 = 268_435_456, Bytes, Live, "A slave further behind does not count.";
     "slaveAllowList" slave_allow_list: Option<AddressList> = None, None, Live, "Addresses of slaves that need no signature (rmq only). Default: all; with aclEnable=true, those of globalWhiteRemoteAddresses.";
     "offsetCheckInSlave" offset_check_in_slave: bool = false, None, Live, "A slave corrects offsets too.";
-    "inSyncReplicas" copies_in_sync: Option<i32> = None, Count, Never, "Copies that a send waits for in Apache 5. A SYNC_MASTER of rmq always waits for one slave; a broker does not start with more than 2.";
-    "totalReplicas" total_replicas: Option<i32> = None, Count, Never, "Number of brokers with this name (Apache 5 only).";
-    "minInSyncReplicas" min_in_sync_replicas: Option<i32> = None, Count, Never, "Fewest copies if slaves are missing (Apache 5 only); a broker does not start with more than 2.";
+    "inSyncReplicas" copies_in_sync: Option<i32> = None, Count, Live, "Controller mode: 2 acts like minInSyncReplicas=2, unless allAckInSyncStateSet is true. A SYNC_MASTER always waits for one slave. A broker does not start with more than 2.";
+    "totalReplicas" total_replicas: Option<i32> = None, Count, Start, "Controller mode: the number of brokers with this name that vote. Default: 2.";
+    "minInSyncReplicas" min_in_sync_replicas: Option<i32> = None, Count, Live, "Controller mode: with 2, a master refuses sends while the other copy is away. A broker does not start with more than 2.";
     "enableDLegerCommitLog" enable_dleger_commit_log: bool = false, None, Start, "The broker belongs to a group with automatic failover.";
     "dLegerGroup" dleger_group: Option<String> = None, None, Never, "Group: its name in Apache; rmq uses brokerName.";
     "dLegerPeers" dleger_peers: Option<String> = None, None, Start, "Group: its members, such as n0-10.0.0.1:40911;n1-10.0.0.2:40911;n2-10.0.0.3:40911.";

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{BrokerConfig, BrokerRole, FlushDiskType};
+use crate::engine::consensus::pair::is_witness;
 use crate::engine::protocol::delay_level::{DelayLevelError, DelayLevels};
 use crate::engine::remoting::frame::MAX_FRAME_LEN;
 use crate::engine::store::{CleaningRules, FlushMode, StoreConfig, share_of_memory};
@@ -83,7 +84,7 @@ const LOWEST_PORT: i32 = 3;
 const HIGHEST_PORT: i32 = 65534;
 
 impl BrokerConfig {
-    fn check_group_address(&self) -> Result<(), String> {
+    fn check_group_address(&self, has_controller: bool) -> Result<(), String> {
         let port = self.group_listen_port;
         let Some(address) = &self.group_address else {
             return if port == 0 {
@@ -99,8 +100,10 @@ impl BrokerConfig {
         {
             return Err(format!("groupAddress must be HOST:PORT, found `{address}`"));
         }
-        if !self.enable_dleger_commit_log {
-            return Err("groupAddress needs enableDLegerCommitLog=true".into());
+        if !self.enable_dleger_commit_log && !has_controller {
+            return Err(
+                "groupAddress needs enableDLegerCommitLog=true or enableControllerMode=true".into(),
+            );
         }
         if !is_port(&port.to_string()) || [self.listen_port, self.vip_port()].contains(&port) {
             return Err(format!(
@@ -135,11 +138,16 @@ impl BrokerConfig {
     /// Applies the rules between keys. Call it after all keys are set. Returns the values that have
     /// no effect.
     pub fn settle(&mut self) -> Result<Vec<Overruled>, ConfigError> {
-        self.settle_with(self.ha_listen_port != Self::default().ha_listen_port)
+        self.settle_with(self.ha_listen_port != Self::default().ha_listen_port, false)
     }
 
-    /// Like [`BrokerConfig::settle`], for a caller that knows whether `haListenPort` was set.
-    pub(crate) fn settle_with(&mut self, has_ha_port: bool) -> Result<Vec<Overruled>, ConfigError> {
+    /// Like [`BrokerConfig::settle`], for a caller that knows whether `haListenPort` was set, and
+    /// whether the broker is in controller mode.
+    pub(super) fn settle_with(
+        &mut self,
+        has_ha_port: bool,
+        has_controller: bool,
+    ) -> Result<Vec<Overruled>, ConfigError> {
         let mut findings = Vec::new();
         let port = self.listen_port;
         if !(LOWEST_PORT..=HIGHEST_PORT).contains(&port) {
@@ -149,6 +157,8 @@ impl BrokerConfig {
             self.ha_listen_port = port + 1;
         }
         match self.broker_role {
+            // The group gives role and id.
+            _ if has_controller => {}
             BrokerRole::Slave if self.broker_id <= 0 => {
                 return Err(ConfigError::SlaveWithoutId { found: self.broker_id });
             }
@@ -164,8 +174,10 @@ impl BrokerConfig {
             BrokerRole::Slave | BrokerRole::AsyncMaster | BrokerRole::SyncMaster => {}
         }
         self.delay_levels()?;
-        self.group_member()?;
-        self.check_group_address().map_err(ConfigError::GroupAddress)?;
+        if !has_controller {
+            self.group_member()?;
+        }
+        self.check_group_address(has_controller).map_err(ConfigError::GroupAddress)?;
         self.bit_map_length_consume_queue_ext = self.bloom_filter_size().0;
         if self.store_path_commit_log.is_none() {
             self.store_path_commit_log = Some(format!("{}/commitlog", self.store_path_root_dir));
@@ -193,7 +205,7 @@ pub fn member_address(text: &str) -> Option<(u64, String)> {
     let (name, address) = text.trim().split_once('-')?;
     let (host, port) = address.rsplit_once(':')?;
     let is_address = !host.is_empty() && port.parse::<u16>().is_ok();
-    Some((member_id(name).filter(|_| is_address)?, address.to_owned()))
+    Some((member_id(name).filter(|id| is_address && !is_witness(*id))?, address.to_owned()))
 }
 
 impl GroupMember {

@@ -58,7 +58,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// The broker cannot join its group.
-    #[error("cannot join the group of dLegerPeers: {0}")]
+    #[error("cannot join the failover group: {0}")]
     Group(String),
     /// The messages are in the format of Apache's DLedger.
     #[error("{} has messages of Apache's DLedger mode: run `rmq store convert` on the storePathRootDir first", log.display())]

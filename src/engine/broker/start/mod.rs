@@ -6,6 +6,7 @@
 //! more clients to it. The tables are saved and the store is closed last, so that everything the
 //! broker has accepted is saved.
 
+mod controller_mode;
 mod housekeeping;
 mod joining;
 
@@ -30,9 +31,9 @@ use crate::engine::broker::config::start_error::{
 };
 use crate::engine::broker::config::startable::advertised;
 use crate::engine::broker::config::{BrokerConfig, BrokerRole};
-use crate::engine::broker::doors::failover::Membership;
 use crate::engine::broker::doors::failover::forwarding::PassedOn;
 use crate::engine::broker::doors::failover::stable::StableRouter;
+use crate::engine::broker::doors::failover::{Enrolment, Membership};
 use crate::engine::broker::doors::grpc::Sessions;
 use crate::engine::broker::doors::peers::role_tasks::RoleTasks;
 use crate::engine::broker::doors::peers::{repair, replicate};
@@ -167,6 +168,15 @@ pub struct Serving {
     stop: watch::Sender<bool>,
 }
 
+/// Closes the store of a broker whose start fails or is cancelled before it serves.
+struct Unstarted<'b>(&'b Broker);
+
+impl Drop for Unstarted<'_> {
+    fn drop(&mut self) {
+        self.0.close_store();
+    }
+}
+
 /// Where the role of a broker comes from.
 enum Role {
     Fixed(RoleTasks),
@@ -225,6 +235,7 @@ impl Broker {
         check_format(&*disk, config.root())
             .and_then(|_| check_supported(config.root()))
             .map_err(|source| StartError::Store { path: config.root().to_owned(), source })?;
+        controller_mode::check_store(&config)?;
         super::config::drained::restore(&mut config)?;
         config.tls = config.tls.clone().with_file()?;
         config.use_tls |= config.tls.is_client();
@@ -233,12 +244,23 @@ impl Broker {
         let long_polls = Arc::new(LongPolls::default());
         let (wakeups, woken) = Wakeups::new(long_polls.clone());
         let group = config.group_member().ok().flatten();
+        let has_controller = config.added.enable_controller_mode;
+        let was_master = !config.is_slave();
         let live_config = LiveConfig::of(config, config_file);
-        if let Some(group) = group {
+        if has_controller {
+            live_config.enter_controller_mode();
+        } else if let Some(group) = &group {
             live_config.set_role(BrokerRole::Slave, group.follower_id());
         }
         let broker = Self::open(disk, live_config, wakeups, long_polls, tls)?;
-        if let Err(error) = broker.serve(woken, share).await {
+        let unstarted = Unstarted(&broker);
+        let enrolment = match group {
+            _ if has_controller => Some(Enrolment::by_controllers(&broker, was_master).await?),
+            Some(group) => Some(Enrolment::listed(&broker.config(), group)?),
+            None => None,
+        };
+        std::mem::forget(unstarted);
+        if let Err(error) = broker.serve(woken, share, enrolment).await {
             // Without the port behind `groupAddress`, everything else has started.
             broker.stop().await;
             broker.close_store();
@@ -339,6 +361,7 @@ impl Broker {
         self: &Arc<Self>,
         woken: UnboundedReceiver<Vec<HeldPull>>,
         share: Option<SharePort<'_>>,
+        enrolment: Option<Enrolment>,
     ) -> Result<(), StartError> {
         let config = self.config();
         let idle_limit = Duration::from_secs(
@@ -371,15 +394,15 @@ impl Broker {
         };
         let stop = watch::Sender::new(false);
         let (tasks, finishing) = self.start_tasks(sessions, woken, &stop);
-        let role = match config.group_member().ok().flatten() {
+        let role = match enrolment {
             None => {
                 failover::forget(&config).map_err(StartError::FormerGroup)?;
                 Role::Fixed(RoleTasks::start(self))
             }
-            Some(group) => {
+            Some(enrolment) => {
                 let clients =
                     PassedOn::to(BrokerRouter::new(self.clone(), Port::Group), self.clone());
-                let member = Membership::start(self, group, &self.tls, clients).await?;
+                let member = Membership::start_with(self, enrolment, &self.tls, clients).await?;
                 Role::OfGroup(Box::new(member))
             }
         };

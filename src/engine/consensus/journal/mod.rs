@@ -14,6 +14,7 @@
 //! - Removed entries are on disk as zeros before new entries replace them, so that no old entry can
 //!   follow a new one after a power cut.
 
+mod identity;
 mod mark;
 mod opening;
 mod record;
@@ -29,6 +30,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 
+pub(crate) use self::identity::PairIdentity;
 use self::mark::Mark;
 use self::record::{Kind, RECORD_LEN, Record};
 pub use self::state::Complete;
@@ -201,6 +203,79 @@ impl Journal {
             return Ok(());
         }
         self.save(State { has_older_messages: true, ..self.state.clone() })
+    }
+
+    /// `None` unless this member is in controller mode.
+    pub(crate) fn pair(&self) -> Option<&PairIdentity> {
+        self.state.pair.as_ref()
+    }
+
+    /// Saves `identity`. A member whose number is new to its group has voted in no term, and passes the
+    /// current one as `term`: it then need not learn the term from all others.
+    pub(crate) fn enrol(
+        &mut self,
+        identity: PairIdentity,
+        term: Option<u64>,
+        has_messages: bool,
+    ) -> io::Result<()> {
+        let mut state = self.state.clone();
+        if self.is_new()? {
+            state.has_older_messages = has_messages;
+            state.vote = term.map(|term| Vote::new(term, identity.member));
+        }
+        self.save(State { pair: Some(identity), ..state })
+    }
+
+    /// The latest terms that have entries, at most `most`, each with the offset in the commit log at
+    /// which it begins. The oldest comes first.
+    pub(crate) fn term_starts(&self, most: usize) -> io::Result<Vec<(u64, PhysicalOffset)>> {
+        let mut starts = VecDeque::new();
+        let mut end = self.next_index();
+        while end > self.first_index() && starts.len() < most {
+            let term = self.record(end - 1)?.id.leader_id.term;
+            end = self.first_index_where(|record| record.id.leader_id.term >= term)?;
+            let is_first = end == self.first_index();
+            let start = if is_first { self.removed_end() } else { self.end_after(end - 1)? };
+            starts.push_front((term, start));
+        }
+        Ok(starts.into())
+    }
+
+    /// Searches the entries. If `holds` is true for one of them, it must be true for all later ones.
+    fn first_index_where(&self, holds: impl Fn(&Record) -> bool) -> io::Result<u64> {
+        let mut low = self.first_index();
+        let mut high = self.next_index();
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match holds(&self.record(middle)?) {
+                true => high = middle,
+                false => low = middle + 1,
+            }
+        }
+        Ok(low)
+    }
+
+    /// Whether this member flushes all entries because it may be the only copy (`pair/flushing.rs`).
+    #[doc(hidden)]
+    pub fn is_alone(&self) -> bool {
+        self.state.is_alone
+    }
+
+    /// Sets [`Journal::is_alone`] durably. Before it becomes true, the commit log must be flushed.
+    pub(super) fn set_alone(&mut self, is_alone: bool) -> io::Result<()> {
+        if is_alone == self.state.is_alone {
+            return Ok(());
+        }
+        if is_alone {
+            self.flush()?;
+            self.confirmed.save(self.last.map(Record::blank))?;
+        }
+        self.save(State { is_alone, ..self.state.clone() })
+    }
+
+    /// The last entry on which the others may rely.
+    pub(super) fn confirmed(&self) -> Option<LogId> {
+        self.confirmed.id()
     }
 
     /// Whether this member may have missed changes of the settings.
@@ -490,16 +565,8 @@ impl Journal {
         &self,
         offset: PhysicalOffset,
     ) -> io::Result<Option<(LogId, PhysicalOffset)>> {
-        let mut low = self.first_index();
-        let mut high = self.next_index();
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.end_after(middle)? <= offset {
-                true => low = middle + 1,
-                false => high = middle,
-            }
-        }
-        let Some(index) = low.checked_sub(1).filter(|index| *index >= self.first_index()) else {
+        let after = self.first_index_where(|record| record.end > offset)?;
+        let Some(index) = after.checked_sub(1).filter(|index| *index >= self.first_index()) else {
             return Ok(None);
         };
         self.record(index).map(|record| Some((record.id, record.end)))

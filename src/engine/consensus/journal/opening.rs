@@ -150,8 +150,9 @@ impl Journal {
     /// If the machine was restarted while entries were confirmed without a flush, some may be gone,
     /// and that is no damage.
     pub(crate) fn note_boot(&mut self, boot: &str) -> io::Result<()> {
+        let was_flushed = self.state.is_flushed || self.state.is_alone;
         match &self.state.complete {
-            Complete::InMemory(then) if then != boot && !self.state.is_flushed => {
+            Complete::InMemory(then) if then != boot && !was_flushed => {
                 self.save(State { complete: Complete::Unknown, loss: None, ..self.state.clone() })
             }
             _ => Ok(()),

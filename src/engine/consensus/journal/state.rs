@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::identity::PairIdentity;
 use crate::engine::consensus::format;
 use crate::engine::consensus::types::{LogId, StoredMembership, Vote};
 use crate::engine::protocol::names::PhysicalOffset;
@@ -53,6 +54,12 @@ pub(super) struct State {
     pub latest_membership: StoredMembership,
     /// Differs between the files of this member and copies of them.
     pub identity: Option<u64>,
+    /// Only in controller mode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pair: Option<PairIdentity>,
+    /// Whether entries are flushed before they are confirmed because this member may be the only copy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_alone: bool,
 }
 
 /// Whether this member has everything that it ever confirmed to the others.

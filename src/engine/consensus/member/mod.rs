@@ -28,7 +28,8 @@ use super::machine::{LogStart, Machine};
 use super::network::addresses::{Addresses, Locating};
 use super::network::dead_leader::Watcher;
 use super::network::probes;
-use super::network::{Network, STORE_TIMEOUT};
+use super::network::{Network, STORE_TIMEOUT, WithWitnesses};
+use super::pair::copies::{AloneRules, Copies};
 use super::peers::Dial;
 use super::storage::{LogStore, Storage};
 pub use super::types::timing::Timing;
@@ -53,6 +54,7 @@ pub struct Member {
     pub(super) transfer: Mutex<Option<(u64, tokio::time::Instant)>>,
     pub(crate) timing: Timing,
     pub(super) addresses: Arc<Addresses>,
+    pub(super) copies: Arc<Copies>,
     /// Whether an operator lets the group continue with what the running members have.
     accepts_loss: AtomicBool,
     /// Whether the commit log may end in acknowledged messages whose entries the journal has lost.
@@ -74,7 +76,7 @@ impl Member {
             cluster_name: "rmq".to_owned(),
             heartbeat_interval: ms(timing.heartbeat),
             election_timeout_min: ms(timing.patience),
-            election_timeout_max: ms(timing.patience * 2),
+            election_timeout_max: ms(timing.lease()),
             install_snapshot_timeout: ms(timing.scaled(STORE_TIMEOUT)),
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: 0,
@@ -95,8 +97,13 @@ impl Member {
         let machine = Machine::new(storage.clone())?;
         let log = LogStore(storage.clone());
         let addresses = Arc::new(Addresses::of(storage.member));
+        if storage.journal.lock().pair().is_some() {
+            addresses.configured.get_or_init(BTreeMap::new);
+        }
         let dial = Locating { dial, addresses: addresses.clone() };
+        let copies = Arc::new(Copies::new(storage.clone(), timing));
         let network = Network { dial: dial.clone(), storage: storage.clone() };
+        let network = WithWitnesses { network, copies: copies.clone() };
         let raft = Raft::new(storage.member, config, network, log, machine).await;
         let raft = raft.map_err(io::Error::other)?;
         spawn(probes::run(raft.server_metrics(), dial.clone(), timing.scaled(STORE_TIMEOUT)));
@@ -112,6 +119,7 @@ impl Member {
             transfer: Mutex::default(),
             timing,
             addresses,
+            copies,
             accepts_loss: false.into(),
             has_orphans,
             refused_leader: Mutex::default(),
@@ -136,7 +144,8 @@ impl Member {
     }
 
     /// Why the group cannot count on this member; `None` if it can.
-    pub(crate) fn abstention(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn abstention(&self) -> Option<String> {
         if self.refused_leader.lock().is_some() && !self.raft.is_leader() {
             return Some(answers::CONTRADICTION.to_owned());
         }
@@ -156,6 +165,8 @@ impl Member {
     /// Lets the group continue with what its running members have, without waiting for `lost`.
     #[doc(hidden)]
     pub fn recover_without(&self, lost: BTreeSet<MemberId>) {
+        let is_gone = |id: &MemberId| *id == self.storage.member || lost.contains(id);
+        self.copies.is_last_copy.store(self.voters().iter().all(is_gone), Ordering::Relaxed);
         *self.lost.lock() = lost;
         self.accepts_loss.store(true, Ordering::Relaxed);
     }
@@ -168,6 +179,19 @@ impl Member {
     pub(crate) fn end_recovery(&self) {
         self.lost.lock().clear();
         self.accepts_loss.store(false, Ordering::Relaxed);
+        self.copies.is_last_copy.store(false, Ordering::Relaxed);
+    }
+
+    /// Sets how long this member waits for another copy as the leader, and whether it then refuses
+    /// messages.
+    #[doc(hidden)]
+    pub fn set_rules_for_one_copy(&self, longest_wait: Option<Duration>, refuses_messages: bool) {
+        *self.copies.rules.lock() = AloneRules { longest_wait, refuses_messages };
+    }
+
+    /// Notes that the member `id` is now at `address`.
+    pub(crate) fn note_address(&self, id: MemberId, address: String) {
+        self.addresses.announced.lock().insert(id, address);
     }
 
     /// Whether this member may vote.
@@ -223,9 +247,18 @@ impl Member {
         Ok(())
     }
 
+    /// Ends the leadership of `term`. The library has no call for this, but follows a later vote.
+    pub(super) async fn step_down(&self, term: u64) {
+        let for_nobody = Vote::new(term + 1, MemberId::MAX);
+        let last = self.storage.journal.lock().last();
+        if let Err(error) = self.raft.vote(VoteRequest::new(for_nobody, last)).await {
+            tracing::warn!(%error, "this member does not step down");
+        }
+    }
+
     /// Whether this member leads and a majority has answered lately.
     pub fn has_majority(&self) -> bool {
-        if self.voters().len() == 1 {
+        if self.all_voters().len() == 1 {
             return self.raft.is_leader();
         }
         let leader = self.raft.as_leader();
@@ -264,9 +297,9 @@ impl Member {
 
     /// Flushes the journal, without waiting for the disk.
     pub fn flush_journal(&self) {
-        let Some(file) = self.storage.journal.lock().unflushed_file(self.storage.flush) else {
-            return;
-        };
+        let journal = self.storage.journal.lock();
+        let Some(file) = journal.unflushed_file(self.storage.flush_mode(&journal)) else { return };
+        drop(journal);
         self.storage.flusher.run(Box::new(move || {
             if let Err(error) = file.sync_data() {
                 tracing::warn!(%error, "the journal is not flushed");

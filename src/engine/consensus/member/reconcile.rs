@@ -42,7 +42,7 @@ pub(super) fn run(storage: &Storage) -> io::Result<Doubt> {
 
 /// Saves that this member has everything that it ever confirmed.
 pub(super) fn vouch(storage: &Storage, journal: &mut Journal) -> io::Result<()> {
-    if storage.flush == FlushMode::Sync {
+    if storage.flush_mode(journal) == FlushMode::Sync {
         storage.log.flush()?;
     }
     journal.set_complete_with(Complete::InMemory(storage.boot.clone()), storage.flush)

@@ -3,6 +3,8 @@
 //! The journal records the address with which a member has joined. If the configuration names another
 //! one, either the member has moved, or it was replaced and the configuration is old. So both addresses
 //! are asked who is there, before any other request is sent.
+//!
+//! In controller mode, no configuration has the addresses. Members announce theirs instead.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,11 +25,18 @@ pub(crate) struct Addresses {
     pub configured: OnceLock<BTreeMap<MemberId, String>>,
     /// By member and recorded address: whether it has answered at the configured one, or at this one.
     has_moved: Mutex<BTreeMap<(MemberId, String), bool>>,
+    /// The address that each member has announced last.
+    pub announced: Mutex<BTreeMap<MemberId, String>>,
 }
 
 impl Addresses {
     pub fn of(own: MemberId) -> Self {
-        Self { own, configured: OnceLock::new(), has_moved: Mutex::default() }
+        Self {
+            own,
+            configured: OnceLock::new(),
+            has_moved: Mutex::default(),
+            announced: Mutex::default(),
+        }
     }
 
     /// The configured address of a member, unless it is the `recorded` one.
@@ -37,6 +46,9 @@ impl Addresses {
 
     /// The address at which a member is reached.
     pub fn current(&self, id: MemberId, recorded: String) -> String {
+        if let Some(announced) = self.announced.lock().get(&id) {
+            return announced.clone();
+        }
         let has_stayed = || self.has_moved.lock().get(&(id, recorded.clone())) == Some(&false);
         self.other(id, &recorded).filter(|_| !has_stayed()).cloned().unwrap_or(recorded)
     }
@@ -49,19 +61,21 @@ pub(crate) struct Locating<D> {
     pub addresses: Arc<Addresses>,
 }
 
-pub(crate) struct Located<P> {
+pub(crate) struct Located<D: Dial> {
+    dial: D,
     addresses: Arc<Addresses>,
     /// With its recorded address.
     member: (MemberId, String),
-    recorded: P,
-    configured: Option<P>,
+    recorded: D::Peer,
+    configured: Option<D::Peer>,
 }
 
 impl<D: Dial> Dial for Locating<D> {
-    type Peer = Located<D::Peer>;
+    type Peer = Located<D>;
 
     fn dial(&self, id: MemberId, address: &str) -> Self::Peer {
         Located {
+            dial: self.dial.clone(),
             addresses: self.addresses.clone(),
             member: (id, address.to_owned()),
             recorded: self.dial.dial(id, address),
@@ -70,9 +84,15 @@ impl<D: Dial> Dial for Locating<D> {
     }
 }
 
-impl<P: Peer> Located<P> {
-    async fn locate(&mut self, timeout: Duration) -> io::Result<&mut P> {
-        let Self { addresses, member, recorded, configured } = self;
+impl<D: Dial> Located<D> {
+    async fn locate(&mut self, timeout: Duration) -> io::Result<&mut D::Peer> {
+        let Self { dial, addresses, member, recorded, configured } = self;
+        if let Some(announced) = addresses.announced.lock().get(&member.0)
+            && *announced != member.1
+        {
+            member.1.clone_from(announced);
+            *recorded = dial.dial(member.0, announced);
+        }
         let Some(configured) = configured else { return Ok(recorded) };
         if let Some(has_moved) = addresses.has_moved.lock().get(member) {
             return Ok(if *has_moved { configured } else { recorded });
@@ -114,7 +134,7 @@ pub(crate) async fn progress_of(
     }
 }
 
-impl<P: Peer> Peer for Located<P> {
+impl<D: Dial> Peer for Located<D> {
     async fn call(&mut self, request: Request, timeout: Duration) -> io::Result<Response> {
         self.locate(timeout).await?.call(request, timeout).await
     }

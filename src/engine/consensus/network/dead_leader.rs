@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::engine::consensus::doubt::Doubt;
 use crate::engine::consensus::machine::Machine;
+use crate::engine::consensus::pair::is_witness;
 use crate::engine::consensus::peers::{Dial, Peer};
 use crate::engine::consensus::types::Types;
 use crate::engine::consensus::types::timing::Timing;
@@ -70,7 +71,8 @@ impl<D: Dial> Watcher<D> {
         self.raft.handle_transfer_leader(ending).await.ok()?.ok()?;
 
         // The followers take turns, so that they do not split the votes.
-        let followers = Vec::from_iter(members.voter_ids().filter(|id| *id != leader));
+        let followers =
+            Vec::from_iter(members.voter_ids().filter(|id| *id != leader && !is_witness(*id)));
         let earlier = followers.iter().position(|id| *id == now.id)? as u32;
         let turn = self.timing.heartbeat / 3;
         sleep(turn / 4 + turn * earlier).await;

@@ -4,6 +4,7 @@ pub(super) mod addresses;
 pub(crate) mod dead_leader;
 pub(crate) mod pace;
 pub(super) mod probes;
+mod to_witness;
 
 use std::future::ready;
 use std::io;
@@ -26,6 +27,8 @@ use tokio::time::Instant;
 use self::pace::Paced;
 use super::copying::copy_within;
 use super::machine::LogStart;
+use super::pair::copies::Copies;
+use super::pair::is_witness;
 use super::peers::{Dial, Peer, Request, Response};
 use super::storage::Storage;
 use super::types::timing::Timing;
@@ -53,6 +56,9 @@ pub struct Network<D> {
 
 /// Connects [`Peer`] with the Raft library.
 pub struct Link<P> {
+    target: MemberId,
+    /// Is told of the answers of a copy, and decides what a witness learns.
+    copies: Option<Arc<Copies>>,
     paced: Paced<P>,
     storage: Arc<Storage>,
     /// The committed entry that the member was told last, and when.
@@ -64,7 +70,22 @@ impl<D: Dial> RaftNetworkFactory<Types> for Network<D> {
 
     async fn new_client(&mut self, target: MemberId, node: &BasicNode) -> Self::Network {
         let peer = self.dial.dial(target, &node.addr);
-        Link { paced: Paced::new(peer), storage: self.storage.clone(), told: None }
+        let storage = self.storage.clone();
+        Link { target, copies: None, paced: Paced::new(peer), storage, told: None }
+    }
+}
+
+/// A [`Network`] whose members can be witnesses.
+pub(super) struct WithWitnesses<D> {
+    pub network: Network<D>,
+    pub copies: Arc<Copies>,
+}
+
+impl<D: Dial> RaftNetworkFactory<Types> for WithWitnesses<D> {
+    type Network = Link<D::Peer>;
+
+    async fn new_client(&mut self, target: MemberId, node: &BasicNode) -> Self::Network {
+        Link { copies: Some(self.copies.clone()), ..self.network.new_client(target, node).await }
     }
 }
 
@@ -83,6 +104,17 @@ impl<P: Peer> Link<P> {
 
     async fn call(&mut self, request: Request, timeout: Duration) -> Result<Response> {
         accepted(self.paced.peer.call(request, timeout).await)
+    }
+
+    fn copies_if_witness(&self) -> Option<Arc<Copies>> {
+        self.copies.as_ref().filter(|_| is_witness(self.target)).cloned()
+    }
+
+    fn candidacy(&self, rpc: VoteRequest<Types>) -> VoteRequest<Types> {
+        match self.copies_if_witness() {
+            Some(copies) => to_witness::candidacy(&copies, rpc),
+            None => rpc,
+        }
     }
 }
 
@@ -110,6 +142,10 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
         mut rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>> {
+        if let Some(copies) = self.copies_if_witness() {
+            let peer = &mut self.paced.peer;
+            return to_witness::report(&copies, self.target, peer, rpc, option.hard_ttl()).await;
+        }
         let wanted = rpc.entries.len();
         rpc.entries.truncate(self.paced.fitting(&rpc.entries));
         let count = rpc.entries.len();
@@ -119,8 +155,10 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
             Some((committed, _)) => rpc.leader_commit = committed,
             None => self.told = Some((rpc.leader_commit, at)),
         }
+        let end = last.or(rpc.prev_log_id);
+        let sent = self.copies.as_ref().map(|copies| copies.sending(self.target, rpc.vote, end));
         let answer = match last {
-            None => self.call(Request::Append(rpc), option.hard_ttl()).await,
+            None => self.paced.peer.call(Request::Append(rpc), option.hard_ttl()).await,
             Some(last) => {
                 // The library allows one heartbeat, which is too little for a slow disk.
                 let timeout = Timing::of_heartbeat(option.hard_ttl()).scaled(STORE_TIMEOUT);
@@ -128,10 +166,13 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
                 if matches!(answer, Ok(Response::Failed(_))) {
                     self.storage.check_pieces(last.index + 1 - count as u64..last.index + 1);
                 }
-                accepted(answer)
+                answer
             }
         };
-        match answer? {
+        if let Some((copies, sent)) = self.copies.as_ref().zip(sent) {
+            copies.note_answer(&sent, &answer);
+        }
+        match accepted(answer)? {
             Response::Append(answer) if answer.is_success() && count < wanted => {
                 Ok(AppendEntriesResponse::PartialSuccess(last))
             }
@@ -167,7 +208,7 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>> {
-        match self.call(Request::Vote(rpc), option.hard_ttl()).await? {
+        match self.call(Request::Vote(self.candidacy(rpc)), option.hard_ttl()).await? {
             Response::Vote(answer) => Ok(answer),
             _ => Err(unexpected()),
         }
@@ -178,7 +219,7 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>> {
-        match self.call(Request::PreVote(rpc), option.hard_ttl()).await? {
+        match self.call(Request::PreVote(self.candidacy(rpc)), option.hard_ttl()).await? {
             Response::Vote(answer) => Ok(answer),
             _ => Err(unexpected()),
         }
@@ -193,6 +234,17 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
     ) -> std::result::Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let (end, timeout) = (snapshot.snapshot.0, option.hard_ttl());
         let sending = async {
+            if let Some(copies) = self.copies_if_witness() {
+                let prev_log_id = snapshot.meta.last_log_id;
+                let entries = Vec::new();
+                let rpc = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
+                let peer = &mut self.paced.peer;
+                let reported = to_witness::report(&copies, self.target, peer, rpc, timeout).await;
+                return match reported.map_err(io::Error::other)? {
+                    AppendEntriesResponse::HigherVote(vote) => Ok(SnapshotResponse { vote }),
+                    _ => Ok(SnapshotResponse { vote }),
+                };
+            }
             // Later snapshots only replace messages that are deleted.
             if snapshot.meta.last_log_id.is_some_and(|last| last.index == 0) {
                 copy_within(timeout * 3, &mut self.paced, &self.storage, vote, end).await?;

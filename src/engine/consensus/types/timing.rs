@@ -23,6 +23,11 @@ impl Timing {
         Self { heartbeat, patience: heartbeat * 22 / 7 }
     }
 
+    /// How long a member votes for nobody after the last sign of life of its leader.
+    pub(crate) fn lease(self) -> Duration {
+        self.patience * 2
+    }
+
     /// Stretches a time limit that suits the default heartbeat. A shorter heartbeat shortens only
     /// elections, since it makes no disk faster.
     pub(crate) fn scaled(self, limit: Duration) -> Duration {

@@ -8,11 +8,12 @@ use crate::engine::remoting::tls::EXPIRY_NOTICE_MS;
 use crate::engine::util::clock::TimestampMs;
 
 /// The rules that an orderly restart of a broker sets off.
-const OF_RESTARTS: [&str; 7] = [
+const OF_RESTARTS: [&str; 8] = [
     "broker-silent",
     "broker-no-master",
     "slave-missing",
     "member-gone",
+    "pair-alone",
     "group-no-leader",
     "topic-unrouted",
     "namesrv-brokers-differ",

@@ -6,6 +6,7 @@ use super::bytes;
 use crate::engine::admin::cluster::group_place;
 use crate::engine::doctor::facts::{Facts, Told};
 use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::bodies::health::{Alone, PairHealth};
 use crate::engine::protocol::names::BrokerName;
 
 /// A slave that is this many bytes behind does not count for a `SYNC_MASTER`
@@ -94,6 +95,42 @@ pub(in crate::engine::doctor) fn members_abstain(facts: &Facts) -> Vec<Hit> {
     abstaining.collect()
 }
 
+/// Calls `check` for each member in controller mode.
+fn of_pairs(facts: &Facts, check: impl Fn(PairHealth) -> Option<(Severity, String)>) -> Vec<Hit> {
+    let hits = facts.health().filter_map(|(broker, health)| {
+        let (severity, found) = check(health.pair?)?;
+        Some(Hit::new(severity, &broker.at.name, found).with("BROKER", &broker.at.name))
+    });
+    hits.collect()
+}
+
+pub(in crate::engine::doctor) fn alone(facts: &Facts) -> Vec<Hit> {
+    of_pairs(facts, |pair| {
+        let found = match pair.alone? {
+            Alone::Serves => "the master acknowledges messages that no other broker has",
+            Alone::RefusesSends => "the master refuses sends until the other copy has caught up",
+        };
+        Some((Severity::Error, found.to_owned()))
+    })
+}
+
+pub(in crate::engine::doctor) fn no_witness(facts: &Facts) -> Vec<Hit> {
+    of_pairs(facts, |pair| {
+        let found = match &pair.witness {
+            Some(witness) => format!("the witness at {witness} does not answer the master"),
+            None => "no controller has become the witness".to_owned(),
+        };
+        pair.lacks_witness.then_some((Severity::Warning, found))
+    })
+}
+
+pub(in crate::engine::doctor) fn other_controllers(facts: &Facts) -> Vec<Hit> {
+    of_pairs(facts, |pair| {
+        let found = format!("another member has controllerAddr={}", pair.other_controllers?);
+        Some((Severity::Warning, found))
+    })
+}
+
 pub(in crate::engine::doctor) fn no_leader(facts: &Facts) -> Vec<Hit> {
     leaderless(facts, true)
 }
@@ -115,7 +152,13 @@ fn leaderless(facts: &Facts, has_majority: bool) -> Vec<Hit> {
     for (leader, _) in facts.masters() {
         groups.remove(&leader.at.name);
     }
-    groups.retain(|_, (answering, all)| (answering.len() > *all / 2) == has_majority);
+    let witnessed = facts
+        .health()
+        .filter(|(_, health)| health.pair.as_ref().is_some_and(|pair| pair.witness.is_some()));
+    let witnessed = Vec::from_iter(witnessed.map(|(broker, _)| &broker.at.name));
+    groups.retain(|name, (answering, all)| {
+        (witnessed.contains(name) || answering.len() > *all / 2) == has_majority
+    });
     let hit = |(name, (answering, all)): (&BrokerName, (BTreeSet<String>, usize))| {
         let found = format!("{} of {all} members answer, and none of them leads", answering.len());
         Hit::new(Severity::Error, name, found).with("BROKER", name)

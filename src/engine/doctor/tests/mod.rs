@@ -4,6 +4,7 @@
 mod gaps;
 mod groups;
 mod masters;
+mod pairs;
 
 use std::collections::{BTreeMap, BTreeSet};
 

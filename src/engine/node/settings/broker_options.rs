@@ -124,8 +124,9 @@ impl BrokerOptions {
         )?;
         let has_ha_port = applied.iter().any(|given| given.key == "haListenPort");
         let provenance = Provenance::new(applied, &config);
+        config.added.check_controller_mode(&config).map_err(StartError::UnknownKeys)?;
         let findings =
-            config.settle_with(has_ha_port).map_err(|error| StartError::Role(error.into()))?;
+            config.settle_all(has_ha_port).map_err(|error| StartError::Role(error.into()))?;
         let mut warnings: Vec<_> = literal
             .into_iter()
             .chain(warnings)

@@ -23,6 +23,11 @@ const PURGES_MISSED: &str = "purgesMissed";
 const NAMESRV_UNREACHED: &str = "namesrvUnreached";
 const CERTIFICATE_EXPIRES: &str = "certificateExpires";
 const GROUP_ABSTAINS: &str = "groupAbstains";
+const PAIR_WITNESS: &str = "pairWitness";
+const PAIR_WITNESS_MISSING: &str = "pairWitnessMissing";
+const PAIR_COPIES_IN_SYNC: &str = "pairCopiesInSync";
+const PAIR_ALONE: &str = "pairAlone";
+const PAIR_OTHER_CONTROLLERS: &str = "pairOtherControllers";
 
 type Figures = BTreeMap<String, String>;
 
@@ -52,6 +57,64 @@ pub(crate) struct HealthReport {
     pub certificate_expires: Option<TimestampMs>,
     /// Why this member of a failover group does not vote.
     pub abstention: Option<String>,
+    /// Only in controller mode.
+    pub pair: Option<PairHealth>,
+}
+
+/// The health of a group in controller mode, as one of its members knows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PairHealth {
+    /// The address of the controller that is the witness.
+    pub witness: Option<String>,
+    /// The `controllerAddr` of another member that has no controller in common with this one.
+    pub other_controllers: Option<String>,
+    /// The brokers that have each acknowledged message. Only the leader knows this and the next two.
+    pub copies_in_sync: Option<usize>,
+    pub alone: Option<Alone>,
+    /// Whether the group would stop if one of its two brokers failed.
+    pub lacks_witness: bool,
+}
+
+/// What a leader does while no other copy keeps up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Alone {
+    Serves,
+    RefusesSends,
+}
+
+impl Alone {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Serves => "serves",
+            Self::RefusesSends => "refusesSends",
+        }
+    }
+}
+
+impl PairHealth {
+    /// `None` for a broker that is not in controller mode.
+    pub fn from_figures(figures: &Figures) -> Result<Option<Self>, BodyError> {
+        let Some(witness) = figures.get(PAIR_WITNESS) else { return Ok(None) };
+        let refuses = |text: &String| text == Alone::RefusesSends.name();
+        let alone = |text| if refuses(text) { Alone::RefusesSends } else { Alone::Serves };
+        Ok(Some(Self {
+            witness: (!witness.is_empty()).then(|| witness.clone()),
+            other_controllers: figures.get(PAIR_OTHER_CONTROLLERS).cloned(),
+            copies_in_sync: parse(figures, PAIR_COPIES_IN_SYNC)?,
+            alone: figures.get(PAIR_ALONE).map(alone),
+            lacks_witness: figures.contains_key(PAIR_WITNESS_MISSING),
+        }))
+    }
+
+    /// What the group cannot do now, in words for operators.
+    pub fn problem(&self) -> Option<&'static str> {
+        match self.alone {
+            Some(Alone::Serves) => Some("it is alone: new messages have one copy"),
+            Some(Alone::RefusesSends) => Some("it is alone, and refuses sends"),
+            None if self.lacks_witness => Some("no witness answers, so it cannot fail over"),
+            None => None,
+        }
+    }
 }
 
 /// Progress of the background check of the store.
@@ -84,6 +147,13 @@ impl HealthReport {
         put(NAMESRV_UNREACHED, list(&self.unreached_name_servers, ";"));
         put(CERTIFICATE_EXPIRES, self.certificate_expires.map(|time| time.0.to_string()));
         put(GROUP_ABSTAINS, self.abstention.clone());
+        if let Some(pair) = &self.pair {
+            put(PAIR_WITNESS, Some(pair.witness.clone().unwrap_or_default()));
+            put(PAIR_OTHER_CONTROLLERS, pair.other_controllers.clone());
+            put(PAIR_COPIES_IN_SYNC, pair.copies_in_sync.map(|count| count.to_string()));
+            put(PAIR_ALONE, pair.alone.map(|alone| alone.name().to_owned()));
+            put(PAIR_WITNESS_MISSING, pair.lacks_witness.then(|| "true".to_owned()));
+        }
     }
 
     /// Reads the report from the runtime information of a broker. Fails if a value is invalid.
@@ -113,6 +183,7 @@ impl HealthReport {
             unreached_name_servers: list(NAMESRV_UNREACHED, ';'),
             certificate_expires: parse(figures, CERTIFICATE_EXPIRES)?.map(TimestampMs),
             abstention: figures.get(GROUP_ABSTAINS).cloned(),
+            pair: PairHealth::from_figures(figures)?,
         })
     }
 }
@@ -127,7 +198,7 @@ fn parse<T: FromStr>(figures: &Figures, key: &str) -> Result<Option<T>, BodyErro
 
 #[cfg(test)]
 mod tests {
-    use super::{Figures, HealthReport, ScrubProgress, TimestampMs};
+    use super::{Alone, Figures, HealthReport, PairHealth, ScrubProgress, TimestampMs};
 
     fn figures_of(report: &HealthReport) -> Figures {
         let mut figures = Figures::new();
@@ -160,6 +231,7 @@ mod tests {
             unreached_name_servers: names(&["n:1", "n:2"]),
             certificate_expires: Some(TimestampMs(7)),
             abstention: Some("why".into()),
+            pair: None,
         });
         let pairs = Vec::from_iter(figures.iter().map(|(key, value)| format!("{key}={value}")));
         assert_eq!(
@@ -168,6 +240,21 @@ mod tests {
              namesrvUnreached=n:1;n:2 purgesMissed=true rebuiltQueueEntries=3 repairedBytes=2 \
              scrubPasses=5 scrubRemainingBytes=6 tablesLost=c tablesMended=a,b tablesUnsaved=d"
         );
+    }
+
+    #[test]
+    fn the_state_of_a_pair_reads_back() {
+        let degraded = PairHealth {
+            witness: Some("c:1".into()),
+            other_controllers: Some("d:1".into()),
+            copies_in_sync: Some(1),
+            alone: Some(Alone::RefusesSends),
+            lacks_witness: true,
+        };
+        for (pair, keys) in [(PairHealth::default(), 1), (degraded, 5)] {
+            let report = HealthReport { pair: Some(pair), ..HealthReport::default() };
+            assert_eq!(figures_of(&report).len(), keys);
+        }
     }
 
     #[test]

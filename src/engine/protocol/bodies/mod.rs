@@ -15,6 +15,7 @@ pub(crate) mod growing;
 pub(crate) mod health;
 pub mod json;
 pub mod lists;
+pub(crate) mod pair;
 pub(crate) mod policy;
 pub mod register_broker;
 pub mod route;

@@ -1,5 +1,5 @@
-//! Headers of the requests for features that only Apache RocketMQ 5 has: controllers, broker containers,
-//! lite topics and RocksDB.
+//! Headers of the requests for controllers, and for features that only Apache RocketMQ 5 has: broker
+//! containers, lite topics and RocksDB.
 
 use crate::engine::protocol::names::{BrokerName, ClientId, ClusterName, GroupName, TopicName};
 use crate::engine::protocol::request::header_macro::header;
@@ -14,6 +14,7 @@ header! {
         leader_id: Option<String> = "controllerLeaderId",
         /// Absent during an election.
         leader_address: Option<String> = "controllerLeaderAddress",
+        is_leader: bool = "isLeader",
         /// The members, separated by semicolons.
         peers: Option<String> = "peers",
     }
@@ -35,6 +36,7 @@ header! {
 header! {
     /// Answer to CONTROLLER_ELECT_MASTER.
     ElectMasterReply {
+        master_broker_id: Option<i64> = "masterBrokerId",
         master_address: String = "masterAddress",
         master_epoch: i32 = "masterEpoch",
         sync_state_set_epoch: i32 = "syncStateSetEpoch",

@@ -5,8 +5,10 @@ pub(crate) fn way_out(code: i32) -> Option<&'static str> {
     Some(match code {
         354 | 355 | 5001 | 200_056 => "rmq keeps nothing in RocksDB",
         902 | 903 => "rmq has no broker containers; start a process for each broker",
+        1002 | 1005 | 1006 | 1009..=1011 => "send it to the port of a controller",
+        1007 => "this broker is not in controller mode (enableControllerMode=false)",
         905 | 906 | 908 | 1001..=1013 => {
-            "rmq has no controller mode; enableDLegerCommitLog=true gives automatic failover"
+            "in controller mode, brokers and controllers must all be of rmq, or all of Apache"
         }
         2001..=2003 => {
             "rmq does not limit readers of old messages by group; maxTransferBytesOnMessageInDisk and \

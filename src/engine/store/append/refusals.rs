@@ -37,6 +37,8 @@ impl std::fmt::Display for FullDisk {
 /// The conditions that hold now. Set by the store's threads and read by each `submit`.
 pub struct Refusals {
     is_replica: AtomicBool,
+    /// Whether this store leads a group in which fewer copies keep up than its configuration demands.
+    too_few_copies: AtomicBool,
     closed: AtomicBool,
     full_disk: Condition<FullDisk>,
     queue_error: Condition<String>,
@@ -78,6 +80,7 @@ impl Refusals {
     pub fn new(is_replica: bool) -> Self {
         Self {
             is_replica: AtomicBool::new(is_replica),
+            too_few_copies: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             full_disk: Condition::default(),
             queue_error: Condition::default(),
@@ -108,9 +111,20 @@ impl Refusals {
         }
     }
 
-    /// Whether the store refuses all messages, because only a master or leader accepts any.
+    /// Whether the store refuses all messages because of its place among the copies: only a master or
+    /// leader accepts any, and only with enough other copies.
     pub fn is_replica(&self) -> bool {
-        self.is_replica.load(Ordering::Acquire)
+        self.is_replica.load(Ordering::Acquire) || self.too_few_copies.load(Ordering::Acquire)
+    }
+
+    /// Whether the store would accept messages if more copies kept up.
+    pub(crate) fn has_too_few_copies(&self) -> bool {
+        !self.is_replica.load(Ordering::Acquire) && self.too_few_copies.load(Ordering::Acquire)
+    }
+
+    /// Returns the previous value.
+    pub(crate) fn set_too_few_copies(&self, are_too_few: bool) -> bool {
+        self.too_few_copies.swap(are_too_few, Ordering::AcqRel)
     }
 
     /// Changes the role of a store in a group.

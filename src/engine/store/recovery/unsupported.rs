@@ -22,9 +22,6 @@ const ROCKSDB_QUEUES: &str = "the consume queues are in RocksDB, which rmq canno
 const ROCKSDB_POP: &str = "unacknowledged POP messages are in RocksDB, which rmq cannot read. While \
     Apache runs, stop the consumers and run `mqadmin exportPopRecord`. Then stop Apache, and move \
     this folder out of the store";
-const CONTROLLER: &str = "the broker was in controller mode, which rmq lacks. Stop the replicas and \
-    then the master, move epochFileCheckpoint and brokerIdentity out of each store, and set \
-    brokerRole and brokerId in the configuration";
 const BATCH_QUEUES: &str = "the store has batch queues, which rmq lacks. With Apache, consume the \
     topics with queue.type=BatchCQ and delete them. Then move this folder out of the store";
 const LIGHT_QUEUES: &str = "this is a light or lite queue, which rmq lacks. With Apache, consume \
@@ -108,10 +105,6 @@ fn table<T: Body + Default>(path: &Path, keys: &[&str]) -> T {
 
 fn other_file(root: &Path) -> Option<Obstacle> {
     let entries = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let of_controller = ["epochFileCheckpoint", "brokerIdentity"].map(|name| root.join(name));
-    if let Some(path) = of_controller.into_iter().find(|path| path.exists()) {
-        return Some((path, CONTROLLER.to_owned()));
-    }
     let batches = root.join("batchconsumequeue");
     if entries(&batches).any(|topic| entries(&topic.path()).next().is_some()) {
         return Some((batches, BATCH_QUEUES.to_owned()));

@@ -21,6 +21,14 @@ use nix::libc;
 
 pub use self::system::*;
 
+/// When the file was created, in milliseconds. A copy of it has another time. `None` if the file system
+/// does not record it.
+pub(crate) fn creation_time(file: &std::path::Path) -> io::Result<Option<u64>> {
+    let created = file.metadata()?.created().ok();
+    let age = created.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+    Ok(age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
+}
+
 /// A lock that another open file has, in this process or another one.
 #[derive(Clone, Copy, Debug)]
 pub struct FoundLock {

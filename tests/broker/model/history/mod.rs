@@ -123,7 +123,12 @@ impl History {
             role += "flushDiskType=ASYNC_FLUSH\n";
         }
         let (machine, members) = if steps.iter().any(|step| matches!(step, Step::Member(_))) {
-            let (leader, members) = Members::found(&clock, ports, &role).await;
+            let is_pair =
+                steps.iter().any(|step| matches!(step, Step::Member(MemberStep::LeaveAlone)));
+            let (leader, members) = match is_pair {
+                true => Members::found_pair(&clock, ports, &role).await,
+                false => Members::found(&clock, ports, &role).await,
+            };
             (leader, Some(members))
         } else {
             (Machine::start(&clock, ports[0], role).await, None)
@@ -165,7 +170,12 @@ impl History {
 
     async fn change_members(&mut self, step: MemberStep) -> Result<(), Finding> {
         let (Some(members), leader) = (&mut self.members, &mut self.machine) else { return Ok(()) };
+        members.bring_back(leader).await;
         let change = match step {
+            MemberStep::LeaveAlone => {
+                members.leave_alone().await;
+                return Ok(());
+            }
             MemberStep::RestartLeader(stop) => members.restart(leader, stop).await,
             MemberStep::FillLeader => members.fill(leader).await,
             MemberStep::Transfer(to) => members.transfer(leader, to).await,

@@ -18,11 +18,7 @@ use crate::engine::util::properties;
 pub fn get(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
     let version = String::from_utf8_lossy(&broker.live_config.version().encode()).into_owned();
     let fields = GetBrokerConfigReply { version };
-    let mut text = broker.config().to_text();
-    text.extend(
-        broker.live_config.added().entries().map(|(key, value)| format!("{key}={value}\n")),
-    );
-    Reply::with_body(text).and_fields(fields.to_list())
+    Reply::with_body(broker.live_config.to_text()).and_fields(fields.to_list())
 }
 
 /// UPDATE_BROKER_CONFIG (25). After a success, the remark lists the result for each key.

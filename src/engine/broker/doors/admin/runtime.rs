@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::stats::reads_fields_of_5;
 use crate::engine::broker::Broker;
+use crate::engine::broker::doors::failover::pair;
 use crate::engine::broker::parts::catalog::table_file::TableFile;
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::broker::stats::Stats;
@@ -66,6 +67,7 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
         files.filter(|file| applies(file)).map(TableFile::name).collect()
     };
     HealthReport {
+        pair: pair::reports::health(broker),
         damaged_bytes: store.damaged_bytes,
         repaired_bytes: store.repaired_bytes,
         rebuilt_queue_entries: store.rebuilt_units,

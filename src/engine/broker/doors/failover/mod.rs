@@ -2,6 +2,7 @@
 
 pub mod forwarding;
 pub(in crate::engine::broker) mod master;
+pub(in crate::engine::broker) mod pair;
 pub(in crate::engine::broker) mod preference;
 pub(crate) mod relay;
 pub mod requests;
@@ -17,7 +18,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -25,14 +26,18 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
+use self::pair::introductions::WithIntroductions;
+use self::pair::keeper::Keeper;
+use self::pair::meeting::{Seat, take_seat};
 use self::settings::BrokerSettings;
 use self::thread::{FlushThread, GroupThread};
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::config::rules::GroupMember;
 use crate::engine::broker::config::start_error::{StartError, listen_address, not_bound};
+use crate::engine::broker::config::{BrokerConfig, BrokerRole};
 use crate::engine::broker::parts::failover::addresses::MemberAddresses;
 use crate::engine::broker::parts::failover::keys::{MemberKeys, SigningDial};
+use crate::engine::broker::parts::failover::pair::Pair;
 use crate::engine::broker::parts::failover::{GroupPlace, HeldRequests, group_timing};
 use crate::engine::consensus::journal::Journal;
 use crate::engine::consensus::leader::Leadership;
@@ -58,7 +63,35 @@ const CLEANING: Duration = Duration::from_secs(10);
 /// Time between flushes of the journal.
 const FLUSHING: Duration = Duration::from_millis(500);
 /// Name of the port in errors.
-const GROUP_PORT: &str = "port of dLegerPeers";
+const GROUP_PORT: &str = "port for other members";
+const OF_PAIR: &str = "the store belongs to a group in controller mode: set enableControllerMode=true, or start its leader once as a single master";
+
+/// What a broker knows about its group before it opens its ports.
+pub(in crate::engine::broker) struct Enrolment {
+    group: GroupMember,
+    journal: Journal,
+    /// Only in controller mode.
+    seat: Option<Seat>,
+}
+
+impl Enrolment {
+    pub fn listed(config: &BrokerConfig, group: GroupMember) -> Result<Self, StartError> {
+        let journal = open_journal(config).map_err(failed)?;
+        match journal.pair() {
+            Some(_) => Err(failed(OF_PAIR)),
+            None => Ok(Self { group, journal, seat: None }),
+        }
+    }
+
+    /// Waits until a new broker has founded its group or was let in. `was_master` is the role in its file.
+    pub async fn by_controllers(broker: &Broker, was_master: bool) -> Result<Self, StartError> {
+        let mut journal = open_journal(&broker.config()).map_err(failed)?;
+        let seat = take_seat(broker, &mut journal, was_master).await.map_err(failed)?;
+        let group = seat.group(broker.config().ha_address());
+        broker.live_config.set_role(BrokerRole::Slave, group.follower_id());
+        Ok(Self { group, journal, seat: Some(seat) })
+    }
+}
 
 /// The running membership of a broker.
 pub struct Membership {
@@ -81,12 +114,22 @@ impl Membership {
         tls: &Arc<ServerTls>,
         clients: Arc<dyn Router>,
     ) -> Result<Self, StartError> {
+        let enrolment = Enrolment::listed(&broker.config(), group)?;
+        Self::start_with(broker, enrolment, tls, clients).await
+    }
+
+    pub(in crate::engine::broker) async fn start_with(
+        broker: &Arc<Broker>,
+        enrolment: Enrolment,
+        tls: &Arc<ServerTls>,
+        clients: Arc<dyn Router>,
+    ) -> Result<Self, StartError> {
         let thread = GroupThread::start().map_err(failed)?;
         let stop = watch::Sender::new(false);
-        let follower_id = group.follower_id();
+        let follower_id = enrolment.group.follower_id();
         let joining = Joining {
             broker: broker.clone(),
-            group,
+            enrolment,
             tls: tls.clone(),
             clients,
             held: Arc::new(HeldRequests::new(Handle::current())),
@@ -124,7 +167,7 @@ impl Membership {
 /// What a broker needs to join its group.
 struct Joining {
     broker: Arc<Broker>,
-    group: GroupMember,
+    enrolment: Enrolment,
     tls: Arc<ServerTls>,
     clients: Arc<dyn Router>,
     held: Arc<HeldRequests>,
@@ -135,32 +178,23 @@ struct Joining {
 impl Joining {
     /// Starts the member, its server and its tasks on the current thread.
     async fn join(self) -> Result<(GroupPlace, Server, JoinSet<()>), StartError> {
-        let Self { broker, group, tls, clients, held, runtime, stop } = self;
+        let Self { broker, enrolment, tls, clients, held, runtime, stop } = self;
+        let Enrolment { group, journal, seat } = enrolment;
         let config = broker.config();
-        let log = broker.store.group_log().ok_or_else(|| failed("the store has no group log"))?;
-        let journal = open_journal(&config).map_err(failed)?;
         let (to_do, work) = mpsc::unbounded_channel();
-        let written = to_do.clone();
-        log.on_written(move |piece| drop(written.send(Work::Written(piece))));
         let settings = BrokerSettings::watch(&broker, to_do.clone());
-        let storage = Storage {
-            member: group.id,
-            journal: Mutex::new(journal),
-            log,
-            settings: settings.clone(),
-            applied: AtomicU64::default(),
-            led: AtomicU64::default(),
-            closing: AtomicBool::default(),
-            flush: broker.store.config().flush,
-            flusher: Arc::new(FlushThread::start().map_err(failed)?),
-            boot: platform::boot_id().map_err(failed)?,
-        };
+        let storage = storage_of(&broker, group.id, journal, &settings, to_do.clone())?;
+        let timing = group_timing(&config);
         let (acl, dir) = (broker.acl.clone(), config.root().join(GROUP_DIR));
         let keys =
             Arc::new(MemberKeys::open(acl, broker.registration.tls(), &dir).map_err(failed)?);
         settings.keys.get_or_init(|| keys.clone()).refresh();
+        let pair = seat.as_ref().map(|seat| Arc::new(Pair::new(seat.identity.clone())));
+        if let Some(pair) = &pair {
+            keys.enter_controller_mode(pair.identity.clone(), timing.lease());
+        }
         let dial = SigningDial(keys.clone());
-        let member = Member::start(storage, dial.clone(), group_timing(&config));
+        let member = Member::start(storage, dial.clone(), timing);
         let member = Arc::new(member.await.map_err(failed)?);
         let address = &group.members[&group.id];
         let port = address.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or(0);
@@ -172,7 +206,8 @@ impl Joining {
         ));
         let (known, own_keys) = (members.clone(), keys.clone());
         let admission = Box::new(move |frame: &Frame, peer| known.admit(&own_keys, frame, peer));
-        let router = MemberRouter { member: member.clone(), admission, clients };
+        let router = Arc::new(MemberRouter { member: member.clone(), admission, clients });
+        let router = WithIntroductions { broker: Arc::downgrade(&broker), members: router };
         let server = Server::bind_with(address, Arc::new(router), IDLE, tls).await;
         let server = server.map_err(|source| not_bound(GROUP_PORT, address, source))?;
         tasks.spawn(boxed(catch_up::run(member.clone(), dial.clone(), group.members)));
@@ -193,10 +228,40 @@ impl Joining {
             handing_over: Arc::default(),
             held,
             runtime,
+            pair,
         };
+        if let Some((seat, pair)) = seat.zip(place.pair.clone()) {
+            place.member.note_address(seat.identity.member, config.ha_address());
+            place.apply_rules_for_one_copy(&broker.live_config);
+            tasks.spawn(boxed(Keeper::run(broker.clone(), place.clone(), pair, seat.controllers)));
+        }
         tasks.spawn(boxed(preference::run(broker, place.clone())));
         Ok((place, server, tasks))
     }
+}
+
+/// Connects the store of `broker` with its group. The pieces that it writes are sent to `to_do`.
+fn storage_of(
+    broker: &Broker,
+    member: u64,
+    journal: Journal,
+    settings: &Arc<BrokerSettings>,
+    to_do: UnboundedSender<Work>,
+) -> Result<Storage, StartError> {
+    let log = broker.store.group_log().ok_or_else(|| failed("the store has no group log"))?;
+    log.on_written(move |piece| drop(to_do.send(Work::Written(piece))));
+    Ok(Storage {
+        member,
+        journal: Mutex::new(journal),
+        log,
+        settings: settings.clone(),
+        applied: AtomicU64::default(),
+        led: AtomicU64::default(),
+        closing: AtomicBool::default(),
+        flush: broker.store.config().flush,
+        flusher: Arc::new(FlushThread::start().map_err(failed)?),
+        boot: platform::boot_id().map_err(failed)?,
+    })
 }
 
 /// Opens the journal in the folder of the store. Only the owner can read it, since it contains the
@@ -206,11 +271,10 @@ fn open_journal(config: &BrokerConfig) -> std::io::Result<Journal> {
     std::fs::create_dir_all(&dir)?;
     std::fs::set_permissions(&dir, Permissions::from_mode(0o700))?;
     let mut journal = Journal::open(Arc::new(OsDisk), dir, ENTRIES_PER_FILE)?;
-    // This file is never replaced, and a copy of it has another time of creation. Not all file systems
-    // know this time.
-    let created = config.root().join(GROUP_MARKS_DIR).join("confirmed").metadata()?.created();
-    if let Some(time) = created.ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()) {
-        journal.note_identity(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))?;
+    // This file is never replaced.
+    let mark = config.root().join(GROUP_MARKS_DIR).join("confirmed");
+    if let Some(time) = platform::creation_time(&mark)? {
+        journal.note_identity(time)?;
     }
     Ok(journal)
 }

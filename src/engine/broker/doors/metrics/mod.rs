@@ -9,6 +9,7 @@ mod waiting;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::failover::pair;
 use super::peers::repair;
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::stats::Stats;
@@ -56,6 +57,7 @@ impl Monitored for Broker {
         requests::times(&self.stats.requests, metrics);
         requests::queues(&self.blocking, metrics);
         storage(self, metrics);
+        pair::reports::metrics(self, metrics);
         policies::limits(self, metrics);
         policies::holds(self, metrics);
         repair::requests::metrics(&self.store.mender().health(), metrics);

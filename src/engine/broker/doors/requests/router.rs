@@ -13,7 +13,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::doors::clients::{order_lock, relay};
 use crate::engine::broker::doors::failover::master::{BEGIN_RELAY, END_RELAY, MOVE_RELAY};
 use crate::engine::broker::doors::failover::{
-    master, preference, requests as members, wake_consumers,
+    master, pair, preference, requests as members, wake_consumers,
 };
 use crate::engine::broker::doors::offsets::reset_offsets;
 use crate::engine::broker::doors::peers::repair;

@@ -49,6 +49,7 @@ impl MemberAddresses {
         if !self.contains(peer) {
             return Err(format!("{peer} is not the address of a member"));
         }
+        keys.check_receiver(request)?;
         keys.check(request, peer)
     }
 

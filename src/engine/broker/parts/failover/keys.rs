@@ -7,7 +7,7 @@
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -15,12 +15,16 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::broker::acl::Acl;
+use crate::engine::consensus::journal::PairIdentity;
 use crate::engine::consensus::network::dead_leader::until_refused;
 use crate::engine::consensus::network::pace::SMALL_REQUEST;
+use crate::engine::consensus::pair::is_witness;
 use crate::engine::consensus::peers;
 use crate::engine::consensus::peers::{Dial, Peer, Response};
-use crate::engine::consensus::transport::RemotingDial;
+use crate::engine::consensus::transport::{self, GROUP_REQUEST, RemotingDial};
 use crate::engine::consensus::types::MemberId;
+use crate::engine::protocol::bodies::pair::{GROUP_FIELD, LEASE_FIELD, MEMBER_FIELD, NAME_FIELD};
+use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::signature::{ACCESS_KEY, Credentials, SIGNATURE};
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::NoRequests;
@@ -76,6 +80,27 @@ impl Keys {
     }
 }
 
+/// In controller mode, each request names its group and its receiver, because addresses change hands.
+struct Addressing {
+    own: PairIdentity,
+    lease: Duration,
+    /// For witnesses, which know no accounts.
+    unsigned: Arc<Client>,
+}
+
+impl Addressing {
+    fn fields_for(&self, member: MemberId) -> FieldList {
+        let mut fields = FieldList::default();
+        fields.set(GROUP_FIELD, self.own.group.to_string());
+        fields.set(MEMBER_FIELD, member.to_string());
+        if is_witness(member) {
+            fields.set(NAME_FIELD, self.own.broker_name.as_str());
+            fields.set(LEASE_FIELD, self.lease.as_millis().to_string());
+        }
+        fields
+    }
+}
+
 /// Signs requests to other members, and checks theirs.
 pub struct MemberKeys {
     acl: Option<Arc<Acl>>,
@@ -84,6 +109,7 @@ pub struct MemberKeys {
     keys: ArcSwap<Keys>,
     /// Held while the keys are replaced.
     changing: Mutex<()>,
+    addressing: OnceLock<Addressing>,
 }
 
 impl MemberKeys {
@@ -110,7 +136,29 @@ impl MemberKeys {
         let current = acl.as_ref().and_then(|acl| acl.credentials_at_start());
         let keys =
             ArcSwap::from_pointee(Keys::new(current, former.filter(|_| acl.is_some()), &tls));
-        Ok(Self { acl, tls, path, keys, changing: Mutex::default() })
+        Ok(Self { acl, tls, path, keys, changing: Mutex::default(), addressing: OnceLock::new() })
+    }
+
+    /// `lease` is the time after a heartbeat in which a witness votes for nobody.
+    pub(in crate::engine::broker) fn enter_controller_mode(
+        &self,
+        own: PairIdentity,
+        lease: Duration,
+    ) {
+        let unsigned = Client::secured(Arc::new(NoRequests), None, self.tls.clone());
+        self.addressing.get_or_init(|| Addressing { own, lease, unsigned });
+    }
+
+    /// Checks that a request of consensus is meant for this member. The error is the reason.
+    pub(in crate::engine::broker) fn check_receiver(&self, request: &Frame) -> Result<(), String> {
+        let fields = request.fields();
+        let number = |key| fields.get(key).ok().flatten()?.parse::<u64>().ok();
+        let named = number(GROUP_FIELD).zip(number(MEMBER_FIELD));
+        let own = self.addressing.get().map(|known| (known.own.group, known.own.member));
+        match request.code != GROUP_REQUEST || named == own {
+            true => Ok(()),
+            false => Err("the request is for another member, or for another group".to_owned()),
+        }
     }
 
     /// Follows a change of the accounts. Blocks.
@@ -194,16 +242,23 @@ impl Dial for SigningDial {
 
 impl Peer for SigningPeer {
     async fn call(&mut self, request: peers::Request, timeout: Duration) -> io::Result<Response> {
+        let addressing = self.keys.addressing.get();
+        let fields = || addressing.map(|known| known.fields_for(self.member)).unwrap_or_default();
         let keys = self.keys.keys.load_full();
+        let send =
+            |client, request| transport::call(client, &self.address, fields(), request, timeout);
+        if let Some(addressing) = addressing.filter(|_| is_witness(self.member)) {
+            return send(&addressing.unsigned, request).await;
+        }
         let (current, former) =
             if request.bytes() > SMALL_REQUEST { &keys.large } else { &keys.members };
         let second = former.as_ref().map(|former| (former, request.clone()));
-        let first = current.dial(self.member, &self.address).call(request, timeout).await;
+        let first = send(&current.0, request).await;
         match (first, second) {
             (Err(error), Some((former, request)))
                 if error.kind() == io::ErrorKind::PermissionDenied =>
             {
-                former.dial(self.member, &self.address).call(request, timeout).await
+                send(&former.0, request).await
             }
             (first, _) => first,
         }
@@ -218,6 +273,9 @@ impl Peer for SigningPeer {
             }
         }
         keys.clients.disconnect(&self.address).await;
+        if let Some(addressing) = self.keys.addressing.get() {
+            addressing.unsigned.disconnect(&self.address).await;
+        }
     }
 
     async fn until_dead(&mut self) {

@@ -1,10 +1,13 @@
 //! The place of a broker in a group with automatic failover.
 
 pub mod addresses;
+pub(in crate::engine::broker) mod apache_epochs;
 pub mod changes;
+pub(in crate::engine::broker) mod controllers;
 pub mod cut_off;
 pub mod fitness;
 pub mod keys;
+pub(in crate::engine::broker) mod pair;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,9 +21,12 @@ use self::addresses::MemberAddresses;
 use self::changes::Changes;
 use self::cut_off::CutOff;
 use self::keys::MemberKeys;
+use self::pair::{Pair, Present, better_witness};
 use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::live::LiveConfig;
 use crate::engine::consensus::leader::Leadership;
 use crate::engine::consensus::member::{Member, Timing};
+use crate::engine::consensus::pair::{Contact, WitnessAt};
 use crate::engine::util::generics::boxed;
 
 /// The member that serves clients as the master.
@@ -71,9 +77,26 @@ pub struct GroupPlace {
     pub(in crate::engine::broker) held: Arc<HeldRequests>,
     /// The thread of the group.
     pub(in crate::engine::broker) runtime: Handle,
+    /// Only in controller mode.
+    pub(in crate::engine::broker) pair: Option<Arc<Pair>>,
 }
 
 impl GroupPlace {
+    /// On a leader in controller mode: the witness that should replace the present one.
+    pub(in crate::engine::broker) fn better_witness(&self) -> Option<WitnessAt> {
+        let answers = self.member.redundancy()?.witness != Contact::Missing;
+        let present = self.member.witness().map(|witness| Present { witness, answers });
+        let offers = self.pair.as_ref()?.offers.lock();
+        better_witness(present.as_ref(), &offers, |ip| self.addresses.has(ip))
+    }
+
+    /// Tells a member in controller mode what to do while its other copy is away.
+    pub(in crate::engine::broker) fn apply_rules_for_one_copy(&self, config: &LiveConfig) {
+        let keys = config.added();
+        let refuses_messages = keys.needs_two_copies(&config.current());
+        self.member.set_rules_for_one_copy(keys.longest_wait_for_copy(), refuses_messages);
+    }
+
     /// Figures about the group, for GET_BROKER_RUNTIME_INFO (28).
     pub fn figures(&self) -> [(String, String); 4] {
         let names = |members: Vec<u64>| {

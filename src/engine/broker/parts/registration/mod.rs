@@ -10,7 +10,7 @@
 //! (`name_server_list.rs`).
 
 pub mod announcer;
-mod name_lookup;
+pub(super) mod name_lookup;
 pub mod name_server_list;
 mod others;
 pub(in crate::engine::broker) mod routes;

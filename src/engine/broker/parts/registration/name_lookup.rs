@@ -76,12 +76,12 @@ impl NameLookup {
     }
 }
 
-async fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
+pub async fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
     Ok(tokio::net::lookup_host(name).await?.collect())
 }
 
 /// A server can have an address in both versions of IP, so those of IPv6 count only without others.
-fn one_for_each_server(mut addresses: Vec<SocketAddr>) -> Vec<String> {
+pub fn one_for_each_server(mut addresses: Vec<SocketAddr>) -> Vec<String> {
     if addresses.iter().any(SocketAddr::is_ipv4) {
         addresses.retain(SocketAddr::is_ipv4);
     }

@@ -288,7 +288,12 @@ impl CheckedFile {
     /// Applies the rules between keys and reports what they change.
     fn settle(&mut self) {
         let has_ha_port = self.line_of("haListenPort").is_some();
-        match self.config.settle_with(has_ha_port) {
+        if let Err(problem) = self.config.added.check_controller_mode(&self.config) {
+            let place = (self.line_of("enableControllerMode"), "enableControllerMode");
+            let found = format!("the broker does not start: {problem}");
+            self.note((Severity::Error, "contradiction"), place, found, "correct these settings");
+        }
+        match self.config.settle_all(has_ha_port) {
             Ok(findings) => {
                 for finding in findings {
                     let place = (self.line_of(finding.key), finding.key);

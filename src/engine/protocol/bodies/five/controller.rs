@@ -49,7 +49,7 @@ pub struct Epochs {
 }
 
 /// The part of the commit log that one master has written.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Epoch {
     pub end_offset: i64,

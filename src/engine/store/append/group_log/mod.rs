@@ -280,6 +280,17 @@ impl GroupLog {
         Ok(())
     }
 
+    /// While `are_too_few`, refuses messages. The senders of those that are not committed are told so,
+    /// although they may still be committed.
+    pub(crate) fn set_too_few_copies(&self, are_too_few: bool) {
+        let were_too_few = self.refusals.set_too_few_copies(are_too_few);
+        if are_too_few && !were_too_few {
+            // Waits for the current round of the append thread.
+            drop(self.writer.lock());
+            self.uncommitted.expire(Duration::ZERO);
+        }
+    }
+
     /// Refuses messages of clients from now on, and gives up those that are not committed. `term` is
     /// the current term.
     pub fn follow(&self, term: u64) {

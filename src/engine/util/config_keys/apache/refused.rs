@@ -47,12 +47,6 @@ pub const VITAL: &[Row] = &[
         "false",
         "rmq cannot read an index from RocksDB. Remove the setting, and run `rmq store rebuild`",
     ),
-    (
-        "enableControllerMode",
-        "false",
-        "rmq has no controller mode. Remove the setting, and set brokerRole and brokerId; or set \
-         enableDLegerCommitLog=true for a group with automatic failover",
-    ),
     ("inSyncReplicas", "1|2", MORE_SLAVES),
     ("minInSyncReplicas", "1|2", MORE_SLAVES),
     ("enableSlaveActingMaster", "false", ACTING_MASTER),
@@ -121,12 +115,6 @@ pub const BROKER: &[Row] = &[
 ];
 
 pub const NAMESRV: &[Row] = &[
-    (
-        "enableControllerInNamesrv",
-        "false",
-        "rmq has no controller. Keep this server of Apache until no broker has \
-         enableControllerMode=true, and then remove the setting",
-    ),
     ("supportActingMaster", "false", ACTING_MASTER),
     ("clusterTest", "false", "rmq looks up no topic in another environment. Remove the setting"),
     ("enableAllTopicList", "true", LISTS),

@@ -2,9 +2,13 @@
 //! faults, only a majority is made sound, and must acknowledge a message. In the end all members must
 //! be equal, have everything that was confirmed, and keep their leader.
 //!
+//! A group of two has controllers with witnesses, which have faults of their own.
+//!
 //! `RMQ_HISTORIES=100000` or `RMQ_HISTORY_SECONDS=1800` runs more histories. A failure prints a seed,
 //! which repeats its history exactly, and shows the log of the members.
 #![allow(clippy::print_stdout, reason = "a run prints its seeds")]
+
+mod pairs;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,6 +24,7 @@ use rmq::engine::consensus::peers::Dial;
 use rmq::engine::store::FlushMode;
 use tokio::time::sleep;
 
+use super::controllers::{Bug, CONTROLLERS};
 use super::group::{Group, Machine, is_of_table, simulate};
 use super::local::Files;
 use super::logs::{FileLog, LOG_FILE, LOG_SIZE, offset, record};
@@ -94,6 +99,8 @@ struct History {
     /// A copy of each machine, taken after a stop.
     copies: BTreeMap<u64, Machine>,
     operator: Operator,
+    /// An earlier state of the disk of each controller.
+    controller_backups: BTreeMap<u64, Image>,
 }
 
 impl History {
@@ -126,20 +133,28 @@ impl History {
         }
         let longest_message = if faults.contains(&SlowLink) { 5000 } else { 300 };
         let hurt = (0..group.size).map(|id| (id, 0)).collect();
-        let (backups, copies, operator) = Default::default();
-        Self { group, faults, longest_message, hurt, backups, copies, operator }
+        let (backups, copies, operator, controller_backups) = Default::default();
+        Self { group, faults, longest_message, hurt, backups, copies, operator, controller_backups }
     }
 
     async fn run(&mut self) -> Result<(), String> {
         self.group.start(0..self.group.size).await?;
+        let is_pair = self.group.size == 2;
+        if is_pair {
+            self.group.start_controllers();
+        }
         for _ in 0..3 {
             for _ in 0..30 {
                 self.send().await;
                 self.check_changes()?;
                 self.step().await?;
+                if is_pair {
+                    self.step_of_controller();
+                    self.check_copies()?;
+                }
                 self.group.check()?;
             }
-            let sound = self.majority();
+            let sound = if is_pair { self.majority_of_pair().await } else { self.majority() };
             self.heal(&sound).await?;
             self.group.acknowledge("an acknowledgement by a sound majority").await?;
             self.check_changes()?;
@@ -212,7 +227,10 @@ impl History {
         let group = &mut self.group;
         let others = 0..group.size;
         match (fault, group.nodes.get(&id)) {
-            (PowerCut, Some(node)) if node.member.storage.flush == FlushMode::Sync => {
+            (PowerCut, Some(node))
+                if node.member.storage.flush == FlushMode::Sync
+                    || node.member.storage.journal.lock().is_alone() =>
+            {
                 group.stop(id, Some(Crash::PowerCut)).await;
             }
             (
@@ -272,6 +290,9 @@ impl History {
         }
         let group = &mut self.group;
         let crash = group.random.random_bool(0.5).then_some(Crash::Kill);
+        if group.size == 2 && fault != PowerCut && !group.is_copied(id) {
+            return;
+        }
         group.stop(id, if fault == PowerCut { Some(Crash::PowerCut) } else { crash }).await;
         self.hurt.insert(id, group.model.lock().log.len() as u64);
         let (machine, random) = (group.machines.get_mut(&id).unwrap(), &mut group.random);
@@ -334,21 +355,35 @@ impl History {
         tracing::info!(?sound, "healing");
         let group = &mut self.group;
         group.net.lock().cut.retain(|(from, to)| !sound.contains(from) || !sound.contains(to));
-        sound.iter().for_each(|id| group.machines[id].heal());
+        let members = Vec::from_iter(sound.iter().copied().filter(|id| !CONTROLLERS.contains(id)));
+        if members.len() < sound.len() {
+            group.start_controllers();
+        }
+        members.iter().for_each(|id| group.machines[id].heal());
         group.nodes.values().for_each(|node| node.log.state.lock().is_unreadable = false);
         // A broker hands over if its store refuses messages, which is not a matter of consensus.
         group.machines.values().for_each(|machine| machine.failing.end());
-        group.start(sound.iter().copied()).await
+        group.start(members).await?;
+        if sound.contains(&CONTROLLERS[0]) && sound.contains(&CONTROLLERS[1]) {
+            self.recover_without_witness().await;
+        }
+        Ok(())
     }
 
     async fn finish(&mut self) -> Result<(), String> {
-        self.heal(&self.group.machines.keys().copied().collect::<Vec<_>>()).await?;
+        let is_pair = self.group.size == 2;
+        let controllers = CONTROLLERS.into_iter().filter(|_| is_pair);
+        self.heal(&Vec::from_iter(self.group.machines.keys().copied().chain(controllers))).await?;
         let group = &mut self.group;
         group.net.lock().noise = (0.0, 0.0);
         if self.faults.contains(&LateMember) {
             group.until("the vote of the late member", add_late_member).await?;
         }
-        group.settle().await?;
+        if is_pair {
+            group.until_whole().await?
+        } else {
+            group.settle().await?
+        }
         let leader = group.leader().unwrap().member.clone();
         let (id, next) = (leader.storage.member, (leader.storage.member + 1) % group.size);
         match group.random.random_range(0..8) {
@@ -357,6 +392,7 @@ impl History {
                 group.model.lock().undispatched = Some(next);
                 drop(leader.raft.trigger().transfer_leader(next).await);
             }
+            1..4 if is_pair => group.stop(id, Some(Crash::Kill)).await,
             // The leader is lost for good while another member has an empty disk.
             1 => {
                 group.stop(id, Some(Crash::Kill)).await;
@@ -392,8 +428,19 @@ async fn add_late_member(group: &mut Group) -> bool {
 
 /// Returns the checksum of the log, and the next random number of the network, which depends on every
 /// packet.
-fn run(seed: u64) -> Result<(u32, u64), String> {
-    simulate(seed, if seed.is_multiple_of(3) { 5 } else { 3 }, async |group| {
+fn run(seed: u64) -> Outcome {
+    run_with(seed, if seed.is_multiple_of(3) { 5 } else { 3 }, None)
+}
+
+fn run_pair(seed: u64) -> Outcome {
+    run_with(seed, 2, None)
+}
+
+type Outcome = Result<(u32, u64), String>;
+
+fn run_with(seed: u64, size: u64, bug: Option<Bug>) -> Outcome {
+    simulate(seed, size, async |group| {
+        group.net.lock().controllers.values().for_each(|controller| controller.lock().bug = bug);
         let mut history = History::draw(group);
         let result = history.run().await;
         let History { mut group, faults, .. } = history;
@@ -407,6 +454,15 @@ fn run(seed: u64) -> Result<(u32, u64), String> {
 
 #[test]
 fn histories_keep_one_log() {
+    check_histories(run);
+}
+
+#[test]
+fn histories_of_pairs_keep_one_log() {
+    check_histories(run_pair);
+}
+
+fn check_histories(run: fn(u64) -> Outcome) {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     let (seed, seconds) = (number("RMQ_HISTORY_SEED"), number("RMQ_HISTORY_SECONDS"));
     let count = seed.and(Some(1)).or(number("RMQ_HISTORIES")).or(seconds.and(Some(1 << 40)));
@@ -431,5 +487,6 @@ fn a_seed_repeats_its_history() {
     let is_long = std::env::var_os("RMQ_HISTORIES").is_some();
     for seed in 0..if is_long { 24 } else { sized(1, 2) } {
         assert_eq!(run(seed), run(seed), "seed {seed}");
+        assert_eq!(run_pair(seed), run_pair(seed), "seed {seed}");
     }
 }

@@ -1,0 +1,205 @@
+//! Answers the brokers that introduce themselves: lets new ones in, lets them vote once they have caught
+//! up, and follows members to new addresses.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::addresses;
+use crate::engine::broker::parts::failover::GroupPlace;
+use crate::engine::broker::parts::failover::keys::SigningDial;
+use crate::engine::broker::parts::failover::pair::Pair;
+use crate::engine::consensus::peers::{Dial, Peer, Request, Response};
+use crate::engine::consensus::types::MemberId;
+use crate::engine::protocol::bodies::pair::{
+    self, Caller, INTRODUCE, Introduction, MOST_MEMBERS, Welcome,
+};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::connection::{Connection, Router};
+use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::generics::spawn;
+
+/// Timeout for the question whether a member still runs at its former address.
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The port for other members. Introductions come from addresses that are not known yet.
+pub struct WithIntroductions {
+    pub broker: Weak<Broker>,
+    pub members: Arc<dyn Router>,
+}
+
+impl Router for WithIntroductions {
+    fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
+        for request in frames.extract_if(.., |frame| frame.code == INTRODUCE) {
+            let Some(broker) = self.broker.upgrade() else { continue };
+            let connection = connection.clone();
+            spawn(async move {
+                let welcome = answer(&broker, connection.peer().ip(), &request).await;
+                let reply = welcome.map(|welcome| Reply::with_body(pair::encode(&welcome)));
+                connection.reply(&request, &reply.into());
+            });
+        }
+        self.members.handle(connection, frames);
+    }
+}
+
+async fn answer(broker: &Broker, peer: IpAddr, request: &Frame) -> Result<Welcome, Reply> {
+    let place = broker.group.get().ok_or_else(|| not_now("this member is starting"))?;
+    let pair = place.pair.as_deref().ok_or_else(|| Reply::not_supported(request.code))?;
+    let is_listed =
+        broker.config().slave_allow_list.as_ref().is_none_or(|list| list.contains(peer));
+    let allowed = match is_listed {
+        true => place.keys.check(request, peer),
+        false => Err(format!("{peer} is not in slaveAllowList")),
+    };
+    allowed.map_err(|reason| Reply::refuse(ResponseCode::NoPermission, reason))?;
+    let introduction: Introduction = pair::decode(request.body())?;
+    if introduction.broker_name != pair.identity.broker_name {
+        // The controller may know an address that another broker has taken since.
+        return Err(not_now(format!("this is a member of {}", pair.identity.broker_name)));
+    }
+    let host = Host { place, pair, introduction: &introduction };
+    match &introduction.caller {
+        Caller::New { former_number, epoch, log_end } => {
+            host.let_in(*former_number, *epoch, *log_end).await
+        }
+        Caller::Member { group, .. } if *group != pair.identity.group => {
+            Err(refused("the store of this broker belongs to another group of the same name"))
+        }
+        Caller::Member { member, has_caught_up, controllers, .. } => {
+            note_controllers(broker, pair, controllers);
+            host.follow(*member).await?;
+            if *has_caught_up {
+                host.let_vote(*member).await?;
+            }
+            Ok(host.welcome(*member, None))
+        }
+    }
+}
+
+fn note_controllers(broker: &Broker, pair: &Pair, theirs: &str) {
+    let own = broker.live_config.added().controllers();
+    let has_common = addresses(theirs).iter().any(|controller| own.contains(controller));
+    *pair.other_controllers.lock() = (!has_common).then(|| theirs.to_owned());
+}
+
+/// This member, while it answers one introduction.
+struct Host<'a> {
+    place: &'a GroupPlace,
+    pair: &'a Pair,
+    introduction: &'a Introduction,
+}
+
+impl Host<'_> {
+    fn welcome(&self, member: MemberId, term: Option<u64>) -> Welcome {
+        let identity = &self.pair.identity;
+        let members = self.place.member.members();
+        Welcome { group: identity.group, member, members, epochs: identity.epochs.clone(), term }
+    }
+
+    /// `epoch` and `log_end` describe the store of the new broker.
+    async fn let_in(
+        &self,
+        former_number: Option<u64>,
+        epoch: i32,
+        log_end: i64,
+    ) -> Result<Welcome, Reply> {
+        let (member, address) = (&self.place.member, &self.introduction.address);
+        let founded = self.pair.identity.epochs.last().map(|last| (last.epoch, last.end_offset));
+        if founded.is_some_and(|founded| (epoch, log_end) > founded) {
+            return Err(refused(
+                "this store has later messages of Apache than the one with which the group was founded: keep a copy of it, then give this broker an empty one",
+            ));
+        }
+        let _changing = self.pair.changing.lock().await;
+        let members = member.members();
+        match members.iter().find(|(_, known)| *known == address) {
+            Some((id, _)) if *id == member.storage.member => {
+                return Err(refused(format!("{address} is its own address: correct brokerIP2")));
+            }
+            // It has lost its store.
+            Some((id, _)) => return Ok(self.welcome(*id, None)),
+            None => {}
+        }
+        let leadership = *self.place.leadership.borrow();
+        if !leadership.is_mine {
+            return Err(not_now("this member does not lead its group"));
+        }
+        self.check_room()?;
+        if members.len() >= MOST_MEMBERS {
+            return Err(refused(format!("a group has at most {MOST_MEMBERS} members")));
+        }
+        let unused = members.keys().max().map_or(0, |highest| highest + 1);
+        let id = former_number.filter(|id| !members.contains_key(id)).unwrap_or(unused);
+        member.note_address(id, address.clone());
+        member.add_learner(id, address).await.map_err(|error| not_now(error.to_string()))?;
+        Ok(self.welcome(id, Some(leadership.term)))
+    }
+
+    /// Fails if the caller wants to vote, and the group has all of its voters.
+    fn check_room(&self) -> Result<(), Reply> {
+        let member = &self.place.member;
+        let count = member.voters().len();
+        if self.introduction.most_voters.is_none_or(|most| count < most) {
+            return Ok(());
+        }
+        let name = &self.pair.identity.broker_name;
+        Err(refused(format!(
+            "{name} already has {count} brokers ({}). For one more, set totalReplicas={} on the new broker. To replace a lost one, run `rmq cluster node remove {name} MEMBER` first",
+            self.place.peers(),
+            count + 1
+        )))
+    }
+
+    /// Uses the address of the caller for the member `id`, unless that still runs elsewhere.
+    async fn follow(&self, id: MemberId) -> Result<(), Reply> {
+        let (member, address) = (&self.place.member, &self.introduction.address);
+        let known = match member.members().remove(&id) {
+            Some(known) if known == *address => return Ok(()),
+            Some(known) => known,
+            None if self.place.leadership.borrow().is_mine => {
+                return Err(refused(format!(
+                    "n{id} was removed from its group: stop this broker, or give it an empty store"
+                )));
+            }
+            None => return Err(not_now(format!("this member does not know n{id}"))),
+        };
+        let mut former = SigningDial(self.place.keys.clone()).dial(id, &known);
+        if matches!(former.call(Request::Progress, TIMEOUT).await, Ok(Response::Progress(_))) {
+            return Err(refused(format!(
+                "n{id} runs at {known}, so this store is a copy: give this broker an empty one"
+            )));
+        }
+        tracing::info!(member = id, from = known, to = address, "a member has moved");
+        member.note_address(id, address.clone());
+        Ok(())
+    }
+
+    async fn let_vote(&self, id: MemberId) -> Result<(), Reply> {
+        let member = &self.place.member;
+        let is_due = || {
+            self.introduction.most_voters.is_some()
+                && self.place.leadership.borrow().is_mine
+                && !member.voters().contains(&id)
+        };
+        if !is_due() {
+            return Ok(());
+        }
+        let _changing = self.pair.changing.lock().await;
+        if is_due() {
+            self.check_room()?;
+            let changed = member.keep_voters(Some(id), self.place.better_witness()).await;
+            changed.map_err(|error| not_now(error.to_string()))?;
+        }
+        Ok(())
+    }
+}
+
+fn not_now(remark: impl Into<String>) -> Reply {
+    Reply::refuse(ResponseCode::ServiceNotAvailable, remark.into())
+}
+
+fn refused(remark: impl Into<String>) -> Reply {
+    Reply::refuse(ResponseCode::SystemError, remark.into())
+}

@@ -1,0 +1,235 @@
+//! Finds the place of a starting broker in its group, and adopts the store of Apache's controller mode.
+//!
+//! The order at an adoption is: cut a foreign tail, save the identity, rename Apache's epochs. While
+//! these have their old name, a journal counts as outdated, so an interrupted adoption begins again.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::founding::{Candidate, Step, Wait, next_step};
+use super::{Unwelcome, announcement, introduce};
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::rules::GroupMember;
+use crate::engine::broker::parts::failover::apache_epochs;
+use crate::engine::broker::parts::failover::controllers::Controllers;
+use crate::engine::broker::parts::failover::keys::MemberKeys;
+use crate::engine::consensus::journal::{Journal, PairIdentity};
+use crate::engine::protocol::bodies::five::controller::Epoch;
+use crate::engine::protocol::bodies::pair::{Caller, MOST_MEMBERS, Rank, Standing, Welcome};
+use crate::engine::store::{GROUP_DIR, GroupLog};
+
+/// Shortest and longest pause between two announcements of a broker that waits.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(300);
+/// Time after which a broker logs why it waits, and the pause until it does so again.
+const FIRST_REMINDER: Duration = Duration::from_secs(2);
+const REMINDER: Duration = Duration::from_secs(30);
+
+const OF_DLEDGER: &str = "the store belongs to a group of dLegerPeers: start the leader of that group once as a single master, and give the others empty stores";
+
+/// The place of a broker in controller mode.
+pub struct Seat {
+    pub identity: PairIdentity,
+    pub controllers: Controllers,
+}
+
+impl Seat {
+    pub fn group(&self, own_address: String) -> GroupMember {
+        let mut members = self.identity.first_members.clone();
+        members.insert(self.identity.member, own_address);
+        GroupMember { id: self.identity.member, members }
+    }
+}
+
+/// Waits until `broker` has a place, without a time limit. `was_master` is its role in its file.
+pub async fn take_seat(
+    broker: &Broker,
+    journal: &mut Journal,
+    was_master: bool,
+) -> io::Result<Seat> {
+    let controllers = Controllers::new(broker.registration.tls());
+    let identity = match journal.pair() {
+        Some(known) => {
+            check_identity(broker, &controllers, known).await?;
+            known.clone()
+        }
+        None if !journal.is_vote_lost() => return Err(io::Error::other(OF_DLEDGER)),
+        None => {
+            let newcomer = Newcomer::new(broker, journal.is_new()?, was_master)?;
+            newcomer.enrol(&controllers, journal).await?
+        }
+    };
+    Ok(Seat { identity, controllers })
+}
+
+/// Fails if the store belongs to another group than the one that has the name.
+async fn check_identity(
+    broker: &Broker,
+    controllers: &Controllers,
+    known: &PairIdentity,
+) -> io::Result<()> {
+    let name = broker.config().broker_name.clone();
+    if known.broker_name != name {
+        return Err(io::Error::other(format!(
+            "the store belongs to {}, not to {name}: correct brokerName or storePathRootDir",
+            known.broker_name
+        )));
+    }
+    let asking = announcement(broker, Standing::New { rank: None, supports: None });
+    let keys = Arc::clone(&broker.live_config.added());
+    let mut other = None;
+    for answer in controllers.announce(&keys, &asking).await {
+        match answer.bulletin.witness {
+            Some(witness) if witness.group == known.group => return Ok(()),
+            Some(_) => other = Some(answer.controller),
+            None => {}
+        }
+    }
+    other.map_or(Ok(()), |controller| {
+        Err(io::Error::other(format!(
+            "the store belongs to another group than the {name} of the controller {controller}: give this broker its own store or an empty one. If that group is gone, run `{}`",
+            forgetting(&controller, &name)
+        )))
+    })
+}
+
+fn forgetting(controller: &str, name: &str) -> String {
+    format!("mqadmin cleanBrokerMetadata -a {controller} -bn {name} -l")
+}
+
+/// A broker that belongs to no group yet.
+struct Newcomer<'b> {
+    broker: &'b Broker,
+    log: Arc<GroupLog>,
+    epochs: Vec<Epoch>,
+    former_number: Option<u64>,
+    candidate: Candidate,
+}
+
+impl<'b> Newcomer<'b> {
+    fn new(broker: &'b Broker, has_new_journal: bool, was_master: bool) -> io::Result<Self> {
+        let (config, keys) = (broker.config(), broker.live_config.added());
+        let log = broker.store.group_log().ok_or(io::ErrorKind::Unsupported)?;
+        let epochs = apache_epochs::read(&keys.epoch_file(&config), log.end())?;
+        let offsets = broker.offsets.to_table().offset_table;
+        let offsets = offsets.values().flat_map(|queues| queues.values());
+        let rank = Rank {
+            epoch: epochs.last().map_or(0, |last| last.epoch),
+            log_end: log.end().0,
+            was_master,
+            table_entries: broker.topics.snapshot().entries.len()
+                + broker.groups.snapshot().entries.len(),
+            consumed: offsets.fold(0, |sum: i64, offset| sum.saturating_add(offset.0)),
+            priority: -i64::from(keys.broker_election_priority),
+        };
+        // No slave of an ordinary master has messages that the master lacks.
+        let is_ordinary_master = was_master && epochs.is_empty() && rank.log_end > 0;
+        let candidate = Candidate {
+            address: config.ha_address(),
+            rank: (has_new_journal && !keys.async_learner).then_some(rank),
+            supports: None,
+            awaited: if is_ordinary_master { 1 } else { config.wanted_copies() },
+        };
+        let former_number = apache_epochs::former_number(&keys.identity_file(&config))
+            .filter(|number| *number < 100 * MOST_MEMBERS as u64);
+        Ok(Self { broker, log, epochs, former_number, candidate })
+    }
+
+    async fn enrol(
+        mut self,
+        controllers: &Controllers,
+        journal: &mut Journal,
+    ) -> io::Result<PairIdentity> {
+        let Welcome { group, member, members, epochs, term } = self.wait(controllers).await?;
+        if let Some(from) = apache_epochs::foreign_tail(&self.epochs, &epochs) {
+            tracing::warn!(%from, "this store ends in messages of a master that Apache has replaced");
+            self.log.cut(from).map_err(io::Error::other)?;
+        }
+        let config = self.broker.config();
+        let broker_name = config.broker_name.clone();
+        let identity = PairIdentity { broker_name, group, member, first_members: members, epochs };
+        journal.enrol(identity.clone(), term, self.log.end() > self.log.start())?;
+        apache_epochs::retire(&self.broker.live_config.added().epoch_file(&config))?;
+        Ok(identity)
+    }
+
+    async fn wait(&mut self, controllers: &Controllers) -> io::Result<Welcome> {
+        let broker = self.broker;
+        let dir = broker.config().root().join(GROUP_DIR);
+        let client =
+            MemberKeys::open(broker.acl.clone(), broker.registration.tls(), &dir)?.client();
+        let keys = Arc::clone(&broker.live_config.added());
+        let began = Instant::now();
+        let mut reminder = began + FIRST_REMINDER;
+        loop {
+            let Candidate { rank, supports, .. } = &self.candidate;
+            let own =
+                announcement(broker, Standing::New { rank: *rank, supports: supports.clone() });
+            let answers = controllers.announce(&keys, &own).await;
+            let mut reason = String::new();
+            match next_step(&self.candidate, &answers) {
+                Step::Found => return Ok(self.found()),
+                Step::Support(founder) => {
+                    reason = format!("the broker at {founder} has yet to found the group");
+                    self.candidate.supports = Some(founder);
+                }
+                Step::Wait(wait) => reason = self.explain(&wait),
+                Step::Join(members) => {
+                    for member in members {
+                        match introduce(broker, &client, &member, self.as_caller()).await {
+                            Ok(welcome) => return Ok(welcome),
+                            Err(Unwelcome::Refused(why)) => return Err(io::Error::other(why)),
+                            Err(Unwelcome::NotNow(why)) => reason = why,
+                        }
+                        client.disconnect(&member).await;
+                    }
+                }
+            }
+            if Instant::now() >= reminder {
+                tracing::warn!(reason, "this broker waits for its group, and serves no client yet");
+                reminder += REMINDER;
+            }
+            tokio::time::sleep((began.elapsed() / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
+        }
+    }
+
+    fn as_caller(&self) -> Caller {
+        Caller::New {
+            former_number: self.former_number,
+            epoch: self.epochs.last().map_or(0, |last| last.epoch),
+            log_end: self.log.end().0,
+        }
+    }
+
+    /// The founder is the only member at first. The others join it.
+    fn found(&self) -> Welcome {
+        tracing::info!("this broker founds its group");
+        let member = self.former_number.unwrap_or(0);
+        Welcome {
+            group: rand::random(),
+            member,
+            members: BTreeMap::from([(member, self.candidate.address.clone())]),
+            epochs: self.epochs.clone(),
+            term: None,
+        }
+    }
+
+    fn explain(&self, wait: &Wait) -> String {
+        let name = self.broker.config().broker_name.clone();
+        match wait {
+            Wait::ForController => "no controller in controllerAddr answers".to_owned(),
+            Wait::ForMembers(controller) => format!(
+                "the controller {controller} knows a group {name} whose brokers are not running: start one of them. If their stores are gone, run `{}`",
+                forgetting(controller, &name)
+            ),
+            Wait::ForSecondBroker => format!(
+                "the first start needs {} brokers with brokerName={name} that name the same controller. To start with one broker, set totalReplicas=1",
+                self.candidate.awaited.max(2)
+            ),
+        }
+    }
+}

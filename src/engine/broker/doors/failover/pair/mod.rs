@@ -1,0 +1,69 @@
+//! Controller mode: a failover group whose members find each other through controllers.
+//!
+//! A new broker founds its group or is let in before it opens its ports (`meeting.rs`). From then on, its
+//! journal says who it is, and it is a member like those of `dLegerPeers`.
+
+mod founding;
+pub(super) mod introductions;
+pub(super) mod keeper;
+pub(in crate::engine::broker) mod meeting;
+pub(in crate::engine::broker) mod reports;
+
+use std::time::Duration;
+
+use crate::engine::broker::Broker;
+use crate::engine::protocol::bodies::pair::{
+    self, Announcement, Caller, INTRODUCE, Introduction, Standing, Welcome,
+};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::client::Client;
+use crate::engine::remoting::frame::Request;
+
+/// Timeout for an introduction, which can change the members.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Why another member has not welcomed this broker.
+enum Unwelcome {
+    /// Another attempt or another member may succeed.
+    NotNow(String),
+    Refused(String),
+}
+
+fn announcement(broker: &Broker, standing: Standing) -> Announcement {
+    let config = broker.config();
+    Announcement {
+        broker_name: config.broker_name.clone(),
+        address: config.ha_address(),
+        client_address: config.broker_address(),
+        standing,
+    }
+}
+
+async fn introduce(
+    broker: &Broker,
+    client: &Client,
+    to: &str,
+    caller: Caller,
+) -> Result<Welcome, Unwelcome> {
+    let config = broker.config();
+    let votes = !broker.live_config.added().async_learner;
+    let own = Introduction {
+        broker_name: config.broker_name.clone(),
+        address: config.ha_address(),
+        most_voters: votes.then(|| config.wanted_copies().max(2)),
+        caller,
+    };
+    drop(config);
+    let request = Request::bare(RequestCode::Unknown(INTRODUCE)).with_body(pair::encode(&own));
+    let answer = client.call(to, &request, TIMEOUT).await;
+    let answer = answer.map_err(|error| Unwelcome::NotNow(error.to_string()))?;
+    let remark = format!("{to}: {}", answer.remark.as_deref().unwrap_or_default());
+    match answer.response_code() {
+        ResponseCode::Success => {
+            pair::decode(answer.body()).map_err(|error| Unwelcome::NotNow(error.to_string()))
+        }
+        ResponseCode::SystemError | ResponseCode::NoPermission => Err(Unwelcome::Refused(remark)),
+        _ => Err(Unwelcome::NotNow(remark)),
+    }
+}

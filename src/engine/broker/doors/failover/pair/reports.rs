@@ -1,0 +1,81 @@
+//! Tells operators about a group in controller mode: its health, and its epochs (request code 1007).
+
+use std::sync::Arc;
+
+use crate::engine::broker::Broker;
+use crate::engine::consensus::pair::Contact;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::five::controller::{Epoch, Epochs};
+use crate::engine::protocol::bodies::health::{Alone, PairHealth};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::util::monitor::Metrics;
+
+/// Most terms in the answer with the epochs.
+const MOST_TERMS: usize = 100;
+
+/// `None` unless `broker` is in controller mode.
+pub fn health(broker: &Broker) -> Option<PairHealth> {
+    let place = broker.group.get()?;
+    let other_controllers = place.pair.as_ref()?.other_controllers.lock().clone();
+    let witness = place.member.witness().map(|witness| witness.address);
+    let mut health = PairHealth { witness, other_controllers, ..PairHealth::default() };
+    let config = broker.config();
+    let Some(known) = place.member.redundancy().filter(|_| !config.is_slave()) else {
+        return Some(health);
+    };
+    let voters = place.member.voters().len();
+    health.copies_in_sync = Some(known.in_sync.len() + 1);
+    health.lacks_witness = voters == 2 && known.witness != Contact::Answers;
+    if known.in_sync.is_empty() {
+        health.alone = match broker.live_config.added().needs_two_copies(&config) {
+            true => Some(Alone::RefusesSends),
+            false => (config.wanted_copies().max(voters) > 1).then_some(Alone::Serves),
+        };
+    }
+    Some(health)
+}
+
+/// Only the leader of a group in controller mode has these.
+pub fn metrics(broker: &Broker, metrics: &mut Metrics) {
+    let Some(PairHealth { copies_in_sync: Some(copies), lacks_witness, .. }) = health(broker)
+    else {
+        return;
+    };
+    let help = "Brokers that have each acknowledged message";
+    metrics.gauge("rmq_group_copies_in_sync", help, copies as f64);
+    let help = "1 if no witness answers, so that the pair cannot fail over";
+    metrics.gauge("rmq_group_witness_missing", help, u8::from(lacks_witness).into());
+}
+
+/// GET_BROKER_EPOCH_CACHE (1007). Each term of the group is an epoch, after those of Apache.
+pub fn epochs(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+    let place = broker.group.get();
+    let Some((place, pair)) = place.and_then(|place| Some((place, place.pair.as_ref()?))) else {
+        return Err(Reply::not_supported(request.code));
+    };
+    let terms = place.member.storage.journal.lock().term_starts(MOST_TERMS);
+    let terms =
+        terms.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
+    let max_offset = broker.store.max_physical_offset().0;
+    let mut epoch_list = pair.identity.epochs.clone();
+    let mut own: Vec<Epoch> = Vec::new();
+    // Term 0 has only the entry that founds the group.
+    for (term, start) in terms.into_iter().filter(|(term, _)| *term > 0) {
+        if let Some(earlier) = own.last_mut() {
+            earlier.end_offset = start.0;
+        }
+        own.push(Epoch { epoch: pair.epoch(term), start_offset: start.0, end_offset: max_offset });
+    }
+    epoch_list.append(&mut own);
+    let config = broker.config();
+    let epochs = Epochs {
+        broker_id: config.broker_id,
+        broker_name: config.broker_name.as_str().into(),
+        cluster_name: config.broker_cluster_name.as_str().into(),
+        epoch_list,
+        max_offset,
+    };
+    Ok(Reply::with_body(epochs.encode()))
+}

@@ -1,0 +1,100 @@
+//! Sends the announcements of a broker in controller mode to all of its controllers.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::engine::broker::config::added::AddedKeys;
+use crate::engine::broker::parts::registration::name_lookup::{look_up, one_for_each_server};
+use crate::engine::protocol::bodies::pair::{self, ANNOUNCE, Announcement, Bulletin};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::client::Client;
+use crate::engine::remoting::frame::Request;
+use crate::engine::remoting::tls::ClientTls;
+use crate::engine::util::generics::join_all;
+
+/// Timeout for a controller, and for the lookup of its name.
+const TIMEOUT: Duration = Duration::from_millis(700);
+
+pub struct Controllers {
+    /// Signs nothing, because controllers know no accounts.
+    client: Arc<Client>,
+    /// Why each controller has failed to answer the last announcement.
+    failures: Mutex<BTreeMap<String, String>>,
+}
+
+/// The answer of one controller.
+pub struct Answer {
+    pub controller: String,
+    pub ip: IpAddr,
+    pub bulletin: Bulletin,
+}
+
+impl Controllers {
+    pub fn new(tls: Option<Arc<ClientTls>>) -> Self {
+        Self { client: Client::between_nodes(None, tls), failures: Mutex::default() }
+    }
+
+    /// Returns the answers that came in time. Logs each new kind of failure once.
+    pub async fn announce(&self, keys: &AddedKeys, own: &Announcement) -> Vec<Answer> {
+        let request = Request::bare(RequestCode::Unknown(ANNOUNCE)).with_body(pair::encode(own));
+        let controllers = addresses(keys).await;
+        let results = join_all(controllers.iter().map(|address| self.ask(address, &request))).await;
+        let mut failures = self.failures.lock();
+        let earlier = std::mem::take(&mut *failures);
+        let mut answers = Vec::new();
+        for (controller, result) in controllers.into_iter().zip(results) {
+            match result {
+                Ok(answer) => answers.push(answer),
+                Err(problem) => {
+                    if !earlier.contains_key(&controller) {
+                        tracing::warn!(controller, problem, "a controller does not answer");
+                    }
+                    failures.insert(controller, problem);
+                }
+            }
+        }
+        answers
+    }
+
+    async fn ask(&self, controller: &str, request: &Request) -> Result<Answer, String> {
+        // A controller that has just started should be found at once, without the growing pauses.
+        if self.failures.lock().contains_key(controller) {
+            self.client.disconnect(controller).await;
+        }
+        let connection = self.client.connection(controller, TIMEOUT).await;
+        let ip = connection.map_err(|error| error.to_string())?.peer().ip().to_canonical();
+        let answer = self.client.call(controller, request, TIMEOUT).await;
+        let answer = answer.map_err(|error| error.to_string())?;
+        match answer.response_code() {
+            ResponseCode::Success => {
+                let bulletin = pair::decode(answer.body()).map_err(|error| error.to_string())?;
+                Ok(Answer { controller: controller.to_owned(), ip, bulletin })
+            }
+            ResponseCode::RequestCodeNotSupported => {
+                Err("it is no controller of rmq; replace Apache's controllers first".to_owned())
+            }
+            _ => Err(answer.remark.as_deref().unwrap_or_default().to_owned()),
+        }
+    }
+}
+
+async fn addresses(keys: &AddedKeys) -> Vec<String> {
+    let names = keys.controllers();
+    if !keys.fetch_controller_addr_by_dns_lookup {
+        return names;
+    }
+    let mut all = Vec::new();
+    for name in names {
+        match tokio::time::timeout(TIMEOUT, look_up(&name)).await {
+            Ok(Ok(found)) => all.extend(one_for_each_server(found)),
+            // The announcement to this name then reports the failure.
+            _ => all.push(name),
+        }
+    }
+    all
+}

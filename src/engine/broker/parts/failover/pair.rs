@@ -1,0 +1,90 @@
+//! What a member in controller mode has beyond the members of other groups. It is kept in memory.
+
+use std::net::IpAddr;
+
+use parking_lot::Mutex;
+
+use crate::engine::consensus::journal::PairIdentity;
+use crate::engine::consensus::pair::WitnessAt;
+
+pub struct Pair {
+    pub identity: PairIdentity,
+    /// The witnesses that the controllers have offered in their last answers.
+    pub offers: Mutex<Vec<Offer>>,
+    /// The `controllerAddr` of another member, if it has no controller in common with this one.
+    pub other_controllers: Mutex<Option<String>>,
+    /// Held while this member changes the members of the group by itself.
+    pub changing: tokio::sync::Mutex<()>,
+}
+
+#[derive(Clone)]
+pub struct Offer {
+    pub witness: WitnessAt,
+    pub ip: IpAddr,
+}
+
+/// The witness of a group.
+pub struct Present {
+    pub witness: WitnessAt,
+    pub answers: bool,
+}
+
+impl Pair {
+    pub fn new(identity: PairIdentity) -> Self {
+        let (offers, other_controllers, changing) = Default::default();
+        Self { identity, offers, other_controllers, changing }
+    }
+
+    /// The number under which tools know `term`. It continues the epochs of Apache.
+    pub fn epoch(&self, term: u64) -> i32 {
+        let inherited = self.identity.epochs.last().map_or(0, |last| last.epoch);
+        inherited.saturating_add(i32::try_from(term).unwrap_or(i32::MAX))
+    }
+}
+
+/// The witness that should replace the `present` one; `None` if there is no better one. A witness on the
+/// machine of a broker fails together with that broker.
+pub fn better_witness(
+    present: Option<&Present>,
+    offers: &[Offer],
+    has_broker: impl Fn(IpAddr) -> bool,
+) -> Option<WitnessAt> {
+    let is_present = |offer: &&Offer| {
+        present.is_some_and(|present| present.witness.member == offer.witness.member)
+    };
+    let others = offers.iter().filter(|offer| !is_present(offer));
+    // The numbers are random, so groups spread over the controllers.
+    let best = others.min_by_key(|offer| (has_broker(offer.ip), offer.witness.member))?;
+    let is_better = match present {
+        None | Some(Present { answers: false, .. }) => true,
+        Some(_) => {
+            let shares_machine = offers.iter().filter(is_present).any(|own| has_broker(own.ip));
+            shares_machine && !has_broker(best.ip)
+        }
+    };
+    is_better.then(|| best.witness.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{IpAddr, Offer, Present, WitnessAt, better_witness};
+
+    #[test]
+    fn a_witness_is_replaced_if_it_is_silent_or_shares_a_machine() {
+        let witness = |number: u8| WitnessAt::new(number.into(), String::new());
+        let ip = |number: u8| IpAddr::from([10, 0, 0, number]);
+        let choice = |present: Option<(u8, bool)>, offered: &[u8]| {
+            let present = present.map(|(id, answers)| Present { witness: witness(id), answers });
+            let offers = offered.iter().map(|id| Offer { witness: witness(*id), ip: ip(*id) });
+            let has_broker = |machine| machine <= ip(2);
+            better_witness(present.as_ref(), &Vec::from_iter(offers), has_broker)
+                .map(|better| better.member)
+        };
+        assert_eq!(choice(None, &[1, 4, 3]), Some(3));
+        assert_eq!(choice(Some((4, true)), &[1, 4, 3]), None);
+        assert_eq!(choice(Some((1, true)), &[1, 2, 3]), Some(3));
+        assert_eq!(choice(Some((2, true)), &[1, 2]), None);
+        assert_eq!(choice(Some((3, false)), &[1, 3]), Some(1));
+        assert_eq!(choice(Some((3, false)), &[3]), None);
+    }
+}

@@ -1,0 +1,23 @@
+//! Checks before the store is opened whether Apache has used it in controller mode.
+
+use std::io;
+
+use crate::engine::broker::config::added::BrokerSettings;
+use crate::engine::broker::config::start_error::StartError;
+use crate::engine::broker::doors::failover;
+use crate::engine::broker::parts::failover::apache_epochs;
+
+const OF_CONTROLLER_MODE: &str = "Apache has used this store in controller mode, so another store may \
+    be newer. Set enableControllerMode=true; or, for the last master, move this file and its .bak away";
+
+pub(super) fn check_store(config: &BrokerSettings) -> Result<(), StartError> {
+    let path = config.added.epoch_file(config);
+    match (apache_epochs::exist(&path), config.added.enable_controller_mode) {
+        (false, _) => Ok(()),
+        // A journal is from before the return to Apache.
+        (true, true) => failover::forget(config).map_err(StartError::FormerGroup),
+        (true, false) => {
+            Err(StartError::Table { path, source: io::Error::other(OF_CONTROLLER_MODE) })
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Turns the masters and slaves of a local cluster into pairs that fail over. Each name server is then a
+//! controller too.
+
+use std::time::Duration;
+
+use super::seats::Seat;
+use super::shape::invalid;
+use super::spec::{PlanError, Spec, Topology};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::five::controller::SyncStates;
+use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::request::controller::GET_SYNC_STATES;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::client::Client;
+use crate::engine::remoting::frame::Request;
+
+/// The setting of the cluster that `--failover` stands for.
+pub(crate) const CONTROLLER_MODE: &str = "enableControllerMode";
+
+pub(super) fn is_on(value: Option<&str>) -> bool {
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+impl Spec {
+    /// Whether any broker is in controller mode.
+    pub(super) fn has_controllers(&self) -> bool {
+        let mut keys = self.conf.iter().flat_map(|file| &file.keys).chain(&self.settings);
+        keys.any(|(key, value)| key == CONTROLLER_MODE && is_on(Some(value)))
+    }
+
+    /// The port of the controller in the name server with this index. One name server on 9876 has
+    /// Apache's 9878.
+    pub(super) fn controller_port(&self, index: usize) -> Option<u16> {
+        u16::try_from(usize::from(self.namesrv_port) + self.namesrvs + 1 + index).ok()
+    }
+
+    /// With `--failover`, lets the groups give the ids. Roles and ids stay in the files of brokers that
+    /// had them, where they tell the newer store.
+    pub(super) fn pair_up(&self, seats: &mut [Seat]) -> Result<(), PlanError> {
+        if !is_on(self.setting(CONTROLLER_MODE)) {
+            return Ok(());
+        }
+        if self.topology == Topology::Group {
+            return Err(invalid("the topology", "one with slaves for --failover", "dledger"));
+        }
+        for at in 0..seats.len() {
+            let name = &seats[at].broker_name;
+            let copies = seats.iter().filter(|seat| seat.broker_name == *name).count();
+            if copies < 2 {
+                return Err(invalid("--copies", "at least 2 with --failover", "1"));
+            }
+            // The master of the topology leads first.
+            let priority = seats[at].broker_id.take().unwrap_or(0);
+            seats[at].keys.push(("brokerElectionPriority".to_owned(), priority.to_string()));
+            if copies > 2 {
+                seats[at].keys.push(("totalReplicas".to_owned(), copies.to_string()));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns why the broker at `address` could not take over in its group `name`, or `None` if it could.
+pub(super) async fn sync_gap(
+    client: &Client,
+    controller: &str,
+    name: &str,
+    address: &str,
+    timeout: Duration,
+) -> Option<String> {
+    let names = vec![BrokerName::from(name)];
+    let request = Request::bare(RequestCode::Unknown(GET_SYNC_STATES)).with_body(names.encode());
+    let states = match client.call(controller, &request, timeout).await {
+        Ok(answer) => SyncStates::decode(answer.body()),
+        Err(error) => return Some(error.to_string()),
+    };
+    let states = match states {
+        Ok(states) => states.replicas_info_table,
+        Err(error) => return Some(format!("{controller} answers {error}")),
+    };
+    let mut in_sync = states.values().flat_map(|state| &state.in_sync_replicas);
+    let is_in_sync = in_sync.any(|replica| replica.broker_address == address);
+    (!is_in_sync).then(|| format!("it has not caught up with the master of {name}"))
+}

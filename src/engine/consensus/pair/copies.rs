@@ -1,0 +1,379 @@
+//! Tracks, on the leader, which other copies keep up, and holds entries back from the witness meanwhile.
+//!
+//! The state is kept in memory, and begins anew with each term. It decides only how many copies an
+//! acknowledged message has and how long senders wait; elections are safe whatever it says.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use openraft::raft::AppendEntriesResponse;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::{Contact, is_witness};
+use crate::engine::consensus::peers::Response;
+use crate::engine::consensus::storage::Storage;
+use crate::engine::consensus::types::timing::Timing;
+use crate::engine::consensus::types::{LogId, MemberId, Vote};
+
+/// Default for the time that sends wait for a copy that is silent or slow.
+const LONGEST_WAIT: Duration = Duration::from_secs(1);
+/// Heartbeats within which a copy must answer a new leader. Its predecessor has been silent for long.
+const FIRST_ANSWER: u32 = 3;
+/// Number of refused or failed requests in a row after which nobody waits for a copy.
+const MOST_FAILURES: u8 = 2;
+/// Pause between two reports to the witness while the other copy keeps up.
+const REPORT_PAUSE: Duration = Duration::from_secs(1);
+/// A witness that has not answered for this long counts as gone.
+const WITNESS_SILENCE: Duration = Duration::from_secs(2);
+
+/// What the configuration says about a leader that lacks its other copies.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct AloneRules {
+    /// Replaces [`LONGEST_WAIT`].
+    pub longest_wait: Option<Duration>,
+    pub refuses_messages: bool,
+}
+
+pub(crate) struct Copies {
+    storage: Arc<Storage>,
+    timing: Timing,
+    pub(crate) rules: Mutex<AloneRules>,
+    /// Whether an operator has given up all other copies. The witness then votes for this one.
+    pub(crate) is_last_copy: AtomicBool,
+    term: Mutex<Term>,
+    /// Wakes the requests to the witness when a copy is away.
+    lost_copy: Notify,
+}
+
+/// What the leader of a term knows.
+#[derive(Default)]
+struct Term {
+    number: u64,
+    copies: BTreeMap<MemberId, OtherCopy>,
+    witnesses: BTreeMap<MemberId, KnownWitness>,
+    /// The newest entry that a witness may know. It votes for no copy that lacks this entry.
+    reported: Option<LogId>,
+}
+
+struct OtherCopy {
+    confirmed: Option<LogId>,
+    /// Whether entries are committed without this copy.
+    is_away: bool,
+    /// When the copy counts as silent, unless it answers before.
+    silent_at: Instant,
+    failures: u8,
+    owed: Option<Owed>,
+}
+
+/// An entry that a copy has not confirmed yet.
+#[derive(Clone, Copy)]
+struct Owed {
+    entry: LogId,
+    since: Instant,
+}
+
+struct KnownWitness {
+    /// The newest entry that it has on its disk.
+    recorded: Option<LogId>,
+    next_report: Instant,
+    has_answered: bool,
+    /// Its last answer, or the first request to it.
+    silent_since: Instant,
+}
+
+/// A request with entries or a heartbeat on its way to a copy.
+pub(crate) struct Sent {
+    copy: MemberId,
+    term: u64,
+    /// The copy has the log up to this entry if it accepts the request.
+    end: Option<LogId>,
+    /// Whether the copy has then caught up.
+    is_all: bool,
+    at: Instant,
+}
+
+/// The voters besides this member.
+struct Others {
+    copies: Vec<MemberId>,
+    has_witness: bool,
+    /// Whether every entry that the other copy confirms is committed without the witness.
+    is_plain_pair: bool,
+}
+
+/// What the witness may be told now.
+enum Clearance {
+    Wait,
+    /// Nothing after this entry, which another copy has.
+    UpTo(LogId),
+    Everything,
+}
+
+impl Copies {
+    pub(crate) fn new(storage: Arc<Storage>, timing: Timing) -> Self {
+        Self {
+            storage,
+            timing,
+            rules: Mutex::default(),
+            is_last_copy: false.into(),
+            term: Mutex::default(),
+            lost_copy: Notify::new(),
+        }
+    }
+
+    /// `None` if a later term has begun.
+    fn term(&self, number: u64) -> Option<MappedMutexGuard<'_, Term>> {
+        let mut term = self.term.lock();
+        if term.number < number {
+            *term = Term { number, ..Term::default() };
+        }
+        MutexGuard::try_map(term, |term| (term.number == number).then_some(term)).ok()
+    }
+
+    fn longest_wait(&self) -> Duration {
+        self.rules.lock().longest_wait.unwrap_or(self.timing.scaled(LONGEST_WAIT))
+    }
+
+    fn copy<'t>(&self, term: &'t mut Term, id: MemberId) -> &'t mut OtherCopy {
+        term.copies.entry(id).or_insert_with(|| OtherCopy {
+            confirmed: None,
+            is_away: false,
+            silent_at: Instant::now() + self.timing.heartbeat * FIRST_ANSWER,
+            failures: 0,
+            owed: None,
+        })
+    }
+
+    fn others(&self) -> Others {
+        let stored = self.storage.journal.lock().latest_membership();
+        let members = stored.membership();
+        let is_other = |id: &MemberId| !is_witness(*id) && *id != self.storage.member;
+        let copies = Vec::from_iter(members.voter_ids().filter(is_other));
+        Others {
+            has_witness: members.voter_ids().any(is_witness),
+            is_plain_pair: copies.len() == 1 && members.get_joint_config().len() == 1,
+            copies,
+        }
+    }
+
+    pub(crate) fn sending(&self, copy: MemberId, vote: Vote, end: Option<LogId>) -> Sent {
+        let number = vote.leader_id.term;
+        let needed = self.term(number).and_then(|mut term| {
+            let owed = self.copy(&mut term, copy).owed.map(|owed| owed.entry);
+            owed.max(term.reported)
+        });
+        Sent { copy, term: number, end, is_all: end >= needed, at: Instant::now() }
+    }
+
+    pub(crate) fn note_answer(&self, sent: &Sent, answer: &io::Result<Response>) {
+        let longest_wait = self.longest_wait();
+        let Some(mut term) = self.term(sent.term) else { return };
+        let copy = self.copy(&mut term, sent.copy);
+        match answer {
+            Ok(Response::Append(answer)) => {
+                copy.failures = 0;
+                copy.silent_at = Instant::now() + longest_wait;
+                match answer {
+                    AppendEntriesResponse::Success => copy.confirm(sent, longest_wait),
+                    _ => copy.confirmed = None,
+                }
+            }
+            // A busy machine misses the short timeout of a heartbeat.
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {}
+            Ok(_) | Err(_) => {
+                copy.failures = copy.failures.saturating_add(1);
+                if copy.failures >= MOST_FAILURES && !std::mem::replace(&mut copy.is_away, true) {
+                    self.lost_copy.notify_waiters();
+                }
+            }
+        }
+    }
+
+    /// The newest entry that `witness` has recorded for the leader with this `vote`.
+    pub(crate) fn recorded_by(&self, witness: MemberId, vote: Vote) -> Option<LogId> {
+        self.term(vote.leader_id.term)?.witness(witness).recorded
+    }
+
+    /// Notes that `witness` has answered, and knows the log up to `last`.
+    pub(crate) fn note_recorded(&self, witness: MemberId, vote: Vote, last: Option<LogId>) {
+        let Some(mut term) = self.term(vote.leader_id.term) else { return };
+        let witness = term.witness(witness);
+        witness.has_answered = true;
+        witness.silent_since = Instant::now();
+        if last > witness.recorded {
+            witness.recorded = last;
+            witness.next_report = Instant::now() + self.timing.scaled(REPORT_PAUSE);
+        }
+    }
+
+    /// Waits until `witness` may be told of the entry `least`. Returns the newest entry that it may know.
+    pub(crate) async fn next_report(
+        &self,
+        witness: MemberId,
+        vote: Vote,
+        least: LogId,
+    ) -> io::Result<LogId> {
+        loop {
+            let lost_copy = self.lost_copy.notified();
+            let entry = match self.clearance(witness, vote, least)? {
+                Clearance::Wait => {
+                    _ = tokio::time::timeout(self.timing.heartbeat, lost_copy).await;
+                    continue;
+                }
+                Clearance::UpTo(confirmed) => {
+                    self.storage.flushed_entry(vote, least, false).await?.min(confirmed)
+                }
+                Clearance::Everything => {
+                    let flushed = self.storage.flushed_entry(vote, least, true).await?;
+                    self.apply_rules(vote.leader_id.term);
+                    // The other copy may have returned during the flush.
+                    if !matches!(self.clearance(witness, vote, least)?, Clearance::Everything) {
+                        continue;
+                    }
+                    flushed
+                }
+            };
+            let mut term = self.term(vote.leader_id.term).ok_or_else(replaced)?;
+            term.reported = term.reported.max(Some(entry));
+            return Ok(entry);
+        }
+    }
+
+    fn clearance(&self, witness: MemberId, vote: Vote, least: LogId) -> io::Result<Clearance> {
+        let leads = self.storage.journal.lock().vote() == Some(vote);
+        if !leads || self.storage.closing.load(Ordering::Acquire) {
+            return Err(replaced());
+        }
+        let others = self.others();
+        let mut term = self.term(vote.leader_id.term).ok_or_else(replaced)?;
+        let is_early = others.is_plain_pair && Instant::now() < term.witness(witness).next_report;
+        let present = self.present(&mut term, &others);
+        Ok(match present.into_iter().max() {
+            None => Clearance::Everything,
+            Some(Some(confirmed)) if confirmed >= least && !is_early => Clearance::UpTo(confirmed),
+            Some(_) => Clearance::Wait,
+        })
+    }
+
+    /// For each copy that is not away, the last entry that it has confirmed.
+    fn present(&self, term: &mut Term, others: &Others) -> Vec<Option<LogId>> {
+        let mut confirmed = Vec::new();
+        for id in &others.copies {
+            let copy = self.copy(term, *id);
+            confirmed.extend((!copy.is_away).then_some(copy.confirmed));
+        }
+        confirmed
+    }
+
+    /// Makes the log refuse messages while they would have one copy, if the rules forbid that.
+    pub(crate) fn apply_rules(&self, number: u64) {
+        let is_forbidden = self.rules.lock().refuses_messages && {
+            let others = self.others();
+            // Without a witness, no entry is committed unless another copy has it.
+            let can_be_alone = others.has_witness || others.copies.is_empty();
+            let is_alone =
+                |mut term: MappedMutexGuard<'_, Term>| self.present(&mut term, &others).is_empty();
+            can_be_alone && self.term(number).is_none_or(is_alone)
+        };
+        self.storage.log.set_too_few_copies(is_forbidden);
+    }
+
+    /// The other copies that have everything that is committed, and for which new entries wait.
+    pub(super) fn in_sync(&self, number: u64) -> Vec<MemberId> {
+        let mut copies = self.others().copies;
+        let Some(term) = self.term(number) else { return Vec::new() };
+        copies.retain(|id| {
+            let Some(copy) = term.copies.get(id) else { return false };
+            !copy.is_away && copy.confirmed.is_some() && copy.confirmed >= term.reported
+        });
+        copies
+    }
+
+    pub(super) fn contact(&self, number: u64, witness: MemberId) -> Contact {
+        let Some(mut term) = self.term(number) else { return Contact::Awaited };
+        let witness = term.witness(witness);
+        if witness.silent_since.elapsed() > self.timing.scaled(WITNESS_SILENCE) {
+            return Contact::Missing;
+        }
+        if witness.has_answered { Contact::Answers } else { Contact::Awaited }
+    }
+
+    /// Gives up on copies that are silent or slow, and ends the flushes of a member that was alone.
+    pub(crate) async fn watch(&self) -> Infallible {
+        let mut was_alone = false;
+        loop {
+            tokio::time::sleep(self.timing.heartbeat).await;
+            let journal = self.storage.journal.lock();
+            let (vote, last, flushes_all) = (journal.vote(), journal.last(), journal.is_alone());
+            drop(journal);
+            let Some(leader) = vote.filter(|vote| vote.committed).map(|vote| vote.leader_id) else {
+                continue;
+            };
+            let mut needs_flushes = false;
+            if leader.voted_for == self.storage.member {
+                let others = self.others();
+                self.check(leader.term, &others, last);
+                self.apply_rules(leader.term);
+                needs_flushes = others.has_witness && self.in_sync(leader.term).is_empty();
+            }
+            let is_alone = flushes_all && needs_flushes;
+            if flushes_all && !needs_flushes {
+                self.storage.end_alone();
+            }
+            match (std::mem::replace(&mut was_alone, is_alone), is_alone) {
+                (false, true) => tracing::warn!("the other copy is away: this member is alone"),
+                (true, false) => tracing::info!("this member is no longer alone"),
+                _ => {}
+            }
+        }
+    }
+
+    /// `last` is the last entry of this member.
+    fn check(&self, number: u64, others: &Others, last: Option<LogId>) {
+        let (now, longest_wait) = (Instant::now(), self.longest_wait());
+        let Some(mut term) = self.term(number) else { return };
+        for id in &others.copies {
+            let copy = self.copy(&mut term, *id);
+            if copy.owed.is_none() && copy.confirmed < last {
+                copy.owed = last.map(|entry| Owed { entry, since: now });
+            }
+            let is_slow = copy.owed.is_some_and(|owed| now - owed.since > longest_wait);
+            if (is_slow || now > copy.silent_at) && !std::mem::replace(&mut copy.is_away, true) {
+                self.lost_copy.notify_waiters();
+            }
+        }
+    }
+}
+
+impl Term {
+    fn witness(&mut self, id: MemberId) -> &mut KnownWitness {
+        let now = Instant::now();
+        let new = KnownWitness {
+            recorded: None,
+            next_report: now,
+            has_answered: false,
+            silent_since: now,
+        };
+        self.witnesses.entry(id).or_insert(new)
+    }
+}
+
+impl OtherCopy {
+    fn confirm(&mut self, sent: &Sent, longest_wait: Duration) {
+        self.confirmed = self.confirmed.max(sent.end);
+        self.owed.take_if(|owed| Some(owed.entry) <= sent.end);
+        // A copy that answers just in time would make the senders wait again and again.
+        if sent.is_all && sent.at.elapsed() < longest_wait / 2 {
+            self.is_away = false;
+        }
+    }
+}
+
+fn replaced() -> io::Error {
+    io::Error::other("this member no longer leads")
+}

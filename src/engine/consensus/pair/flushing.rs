@@ -1,0 +1,69 @@
+//! Puts entries on the disk of the leader before its witness learns of them.
+//!
+//! A leader that is alone flushes every entry, whatever `flushDiskType` says, and has noted that in its
+//! journal. After a power cut it therefore knows that it has lost nothing, and leads again by itself.
+
+use std::io;
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use crate::engine::consensus::storage::Storage;
+use crate::engine::consensus::types::{LogId, Vote};
+use crate::engine::store::FlushMode;
+
+impl Storage {
+    /// Returns an entry from `least` on that is on disk, if this member still leads with `vote`.
+    pub(super) async fn flushed_entry(
+        self: &Arc<Self>,
+        vote: Vote,
+        least: LogId,
+        is_alone: bool,
+    ) -> io::Result<LogId> {
+        let (sender, result) = oneshot::channel();
+        let storage = self.clone();
+        self.flusher.run(Box::new(move || {
+            let prepared = if is_alone { storage.begin_alone() } else { Ok(()) };
+            drop(sender.send(prepared.and_then(|()| storage.flush_from(vote, least))));
+        }));
+        result.await.map_err(io::Error::other)?
+    }
+
+    /// Blocks.
+    fn flush_from(&self, vote: Vote, least: LogId) -> io::Result<LogId> {
+        let journal = self.journal.lock();
+        let last = journal.last().filter(|_| journal.vote() == Some(vote));
+        let last = last.ok_or_else(|| io::Error::other("this member no longer leads"))?;
+        if self.flush_mode(&journal) == FlushMode::Sync
+            && let Some(flushed) = journal.confirmed().filter(|flushed| *flushed >= least)
+        {
+            return Ok(flushed);
+        }
+        let file = journal.last_file();
+        drop(journal);
+        self.flush_to(Some(last), file.as_deref())?;
+        Ok(last)
+    }
+
+    /// Blocks.
+    fn begin_alone(&self) -> io::Result<()> {
+        if self.journal.lock().is_alone() {
+            return Ok(());
+        }
+        // Most of the work is done without the lock, for which heartbeats wait.
+        self.log.flush()?;
+        let mut journal = self.journal.lock();
+        self.log.flush()?;
+        journal.set_alone(true)
+    }
+
+    /// Returns to the configured flushes, without waiting for the disk.
+    pub(super) fn end_alone(self: &Arc<Self>) {
+        let storage = self.clone();
+        self.flusher.run(Box::new(move || {
+            if let Err(error) = storage.journal.lock().set_alone(false) {
+                tracing::warn!(%error, "this member goes on flushing each entry");
+            }
+        }));
+    }
+}

@@ -1,0 +1,117 @@
+//! Keeps the voters of a group right without an operator: two copies have a witness, and other numbers of
+//! copies have none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::{BasicNode, ChangeMembers};
+
+use super::is_witness;
+use crate::engine::consensus::member::Member;
+use crate::engine::consensus::types::MemberId;
+use crate::engine::util::generics::CollectSorted;
+
+/// A witness, with the address of the controller that runs it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WitnessAt {
+    pub member: MemberId,
+    pub address: String,
+}
+
+impl WitnessAt {
+    pub fn new(member: MemberId, address: String) -> Self {
+        Self { member, address }
+    }
+}
+
+/// What a leader knows about the failures that its group survives.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Redundancy {
+    /// The other members that have every acknowledged message, and get each new one before its sender
+    /// is answered.
+    pub in_sync: Vec<MemberId>,
+    pub witness: Contact,
+}
+
+/// What a leader hears of its witness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Contact {
+    Answers,
+    /// The leader or the witness is new, and the first answer is not overdue yet.
+    Awaited,
+    /// There is no witness, or it has been silent for long.
+    Missing,
+}
+
+impl Member {
+    pub fn witness(&self) -> Option<WitnessAt> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let members = metrics.membership_config.membership();
+        let member = *members.get_joint_config().last()?.iter().find(|id| is_witness(**id))?;
+        let address = self.addresses.current(member, members.get_node(&member)?.addr.clone());
+        Some(WitnessAt { member, address })
+    }
+
+    /// `None` unless this member leads.
+    pub fn redundancy(&self) -> Option<Redundancy> {
+        let term = self.raft.as_leader().ok()?.term();
+        let contact = |witness: WitnessAt| self.copies.contact(term, witness.member);
+        Some(Redundancy {
+            in_sync: self.copies.in_sync(term),
+            witness: self.witness().map_or(Contact::Missing, contact),
+        })
+    }
+
+    /// Lets `caught_up` vote, makes `wanted` the witness if the group then has two copies, and records
+    /// the addresses of members that have moved. Without `wanted`, the present witness stays. Only the
+    /// leader can do this.
+    pub async fn keep_voters(
+        &self,
+        caught_up: Option<MemberId>,
+        wanted: Option<WitnessAt>,
+    ) -> io::Result<()> {
+        let stored = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let [voters] = &stored.membership().get_joint_config()[..] else {
+            // An earlier leader has begun a change.
+            return self.change(ChangeMembers::Batch(Vec::new())).await;
+        };
+        let mut copies: BTreeSet<MemberId> =
+            voters.iter().copied().filter(|id| !is_witness(*id)).collect_sorted();
+        copies.extend(caught_up);
+        let mut next = copies.clone();
+        let mut addresses = self.members();
+        if let Some(witness) = wanted.or_else(|| self.witness()).filter(|_| copies.len() == 2) {
+            next.insert(witness.member);
+            addresses.insert(witness.member, witness.address);
+        }
+        let recorded = self.recorded_members();
+        addresses.retain(|id, address| recorded.get(id) != Some(address));
+        if next == *voters && addresses.is_empty() {
+            return Ok(());
+        }
+        // The change could be neither finished nor undone.
+        let in_sync = self.redundancy().map(|known| known.in_sync).unwrap_or_default();
+        if in_sync.is_empty() && copies.len() > 1 && caught_up.is_none() {
+            return Ok(());
+        }
+        tracing::info!(?next, ?addresses, "the voters of the group change");
+        let nodes: BTreeMap<MemberId, BasicNode> =
+            addresses.into_iter().map(|(id, addr)| (id, BasicNode { addr })).collect_sorted();
+        self.change(ChangeMembers::Batch(vec![
+            ChangeMembers::SetNodes(nodes),
+            ChangeMembers::AddVoterIds(next.difference(voters).copied().collect_sorted()),
+            ChangeMembers::RemoveVoters(voters.difference(&next).copied().collect_sorted()),
+        ]))
+        .await
+    }
+
+    /// Lets a new member copy the log. It does not vote before [`Member::keep_voters`] is told to let it.
+    pub(crate) async fn add_learner(&self, id: MemberId, address: &str) -> io::Result<()> {
+        self.change(ChangeMembers::AddNodes(BTreeMap::from([(id, BasicNode::new(address))]))).await
+    }
+}

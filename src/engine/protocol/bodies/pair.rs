@@ -1,0 +1,153 @@
+//! What brokers of rmq in controller mode tell their controllers and each other, as JSON.
+//!
+//! Controllers check no signatures. A broker therefore takes the addresses in a [`Bulletin`] only as hints
+//! where to send its [`Introduction`], which it signs.
+
+use std::collections::BTreeMap;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::BodyError;
+use super::five::controller::Epoch;
+
+/// Request code at a controller: an [`Announcement`], answered with a [`Bulletin`].
+pub const ANNOUNCE: i32 = 51_150;
+/// Request code at the port of a member: an [`Introduction`], answered with a [`Welcome`].
+pub const INTRODUCE: i32 = 51_151;
+
+/// Fields of a request of consensus in controller mode. The first two name its receiver.
+pub const GROUP_FIELD: &str = "group";
+pub const MEMBER_FIELD: &str = "member";
+/// Only for a witness.
+pub const NAME_FIELD: &str = "brokerName";
+/// Only for a witness: milliseconds after a heartbeat in which it votes for nobody.
+pub const LEASE_FIELD: &str = "leaseMillis";
+
+/// Most bytes in one of these bodies.
+const LONGEST: usize = 256 << 10;
+/// Most members of a group, including those that do not vote.
+pub const MOST_MEMBERS: usize = 8;
+
+pub fn encode(body: &impl Serialize) -> Vec<u8> {
+    // These types have no value that JSON lacks.
+    serde_json::to_vec(body).unwrap_or_default()
+}
+
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BodyError> {
+    if bytes.len() > LONGEST {
+        return Err(BodyError::new::<T>(format!("it is longer than {LONGEST} bytes")));
+    }
+    serde_json::from_slice(bytes).map_err(|error| BodyError::new::<T>(error.to_string()))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Announcement {
+    pub broker_name: String,
+    /// Where other members reach this broker. It identifies the broker at the controller.
+    pub address: String,
+    pub client_address: String,
+    pub standing: Standing,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Standing {
+    /// The broker belongs to no group yet.
+    New {
+        /// `None` if it must not found the group.
+        rank: Option<Rank>,
+        /// The address of the broker that this one wants to found the group.
+        supports: Option<String>,
+    },
+    Member {
+        group: u64,
+        member: u64,
+        leading: Option<Leading>,
+    },
+}
+
+/// The new broker with the highest rank founds the group. Earlier fields count more.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Rank {
+    /// The last epoch of Apache's controller mode in its store; 0 for none.
+    pub epoch: i32,
+    pub log_end: i64,
+    /// Whether its configuration file has the role of a master.
+    pub was_master: bool,
+    /// A slave has an older copy of the tables, so the number of topics and consumer groups tells it
+    /// from its master, and so does the sum of the offsets of consumers.
+    pub table_entries: usize,
+    pub consumed: i64,
+    /// The opposite of `brokerElectionPriority`.
+    pub priority: i64,
+}
+
+/// What the leader knows about its group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leading {
+    pub epoch: i32,
+    pub members: BTreeMap<u64, String>,
+    /// Includes the leader.
+    pub in_sync: Vec<u64>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Bulletin {
+    /// The other brokers of the name that are running.
+    pub others: Vec<Announcement>,
+    /// The witness that the controller keeps for the name.
+    pub witness: Option<WitnessOf>,
+    /// Only for the leader.
+    pub wish: Option<Wish>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WitnessOf {
+    pub group: u64,
+    pub member: u64,
+}
+
+/// What an operator has asked of a controller.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Wish {
+    HandOver(u64),
+    /// Applies only to members that do not answer their leader.
+    Remove(Vec<u64>),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Introduction {
+    pub broker_name: String,
+    pub address: String,
+    /// The number of voters that the group may have with this broker; `None` if it never votes.
+    pub most_voters: Option<usize>,
+    pub caller: Caller,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Caller {
+    New {
+        /// The number that matches its id in Apache's controller mode.
+        former_number: Option<u64>,
+        epoch: i32,
+        log_end: i64,
+    },
+    Member {
+        group: u64,
+        member: u64,
+        has_caught_up: bool,
+        /// Its `controllerAddr`.
+        controllers: String,
+    },
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Welcome {
+    pub group: u64,
+    pub member: u64,
+    pub members: BTreeMap<u64, String>,
+    /// The epochs of Apache's controller mode in the log with which the group was founded.
+    pub epochs: Vec<Epoch>,
+    /// The current term, if no broker has been this member before.
+    pub term: Option<u64>,
+}

@@ -1,0 +1,191 @@
+//! What two copies and a witness promise, each in a short history.
+
+use std::time::Duration;
+
+use rmq::engine::consensus::local::LocalLog;
+use rmq::engine::store::FlushMode;
+use tokio::time::{Instant, sleep};
+
+use super::controllers::{CONTROLLERS, controller_at};
+use super::group::{Group, Machine, simulate};
+use crate::store::disk::{Crash, MemDisk};
+use crate::support::runs::sized;
+
+struct Pair {
+    group: Group,
+    leader: u64,
+    follower: u64,
+    /// The controller that is the witness.
+    witness: u64,
+}
+
+/// Runs `history` for several seeds, with a whole pair that does not flush each message.
+fn with_pair(history: impl AsyncFn(Pair)) {
+    for seed in 0..sized(1, 3) {
+        simulate(seed, 2, async |mut group| {
+            group.flush = FlushMode::Async;
+            group.start(0..2).await.unwrap();
+            group.start_controllers();
+            group.until_whole().await.unwrap();
+            let member = group.leader().unwrap().member.clone();
+            let leader = member.storage.member;
+            let witness = controller_at(&member.witness().unwrap().address).unwrap();
+            history(Pair { group, leader, follower: 1 - leader, witness }).await;
+        });
+    }
+}
+
+async fn acknowledge(group: &mut Group) {
+    group.acknowledge("an acknowledgement").await.unwrap();
+}
+
+async fn assert_nobody_leads(group: &Group) {
+    sleep(Duration::from_secs(20)).await;
+    assert!(group.leader().is_none());
+}
+
+/// Lets the leader acknowledge a message without the follower.
+async fn leave_alone(pair: &mut Pair) {
+    pair.group.stop(pair.follower, Some(Crash::Kill)).await;
+    acknowledge(&mut pair.group).await;
+    assert_eq!(pair.group.leader().unwrap().member.redundancy().unwrap().in_sync, [0; 0]);
+}
+
+#[test]
+fn the_follower_takes_over_from_a_busy_leader_at_once() {
+    with_pair(async |Pair { mut group, leader, .. }| {
+        for number in 1000..1500 {
+            group.nodes[&leader].log.send(number, 100);
+            sleep(Duration::from_millis(3)).await;
+        }
+        group.stop(leader, Some(Crash::Kill)).await;
+        sleep(group.heartbeat * 3).await;
+        assert!(group.leader().is_some());
+        group.settle().await.unwrap();
+    });
+}
+
+#[test]
+fn a_frozen_broker_holds_the_other_up_for_a_moment() {
+    for is_leader in [true, false] {
+        with_pair(async |Pair { mut group, leader, follower, witness }| {
+            let frozen = if is_leader { leader } else { follower };
+            for other in [1 - frozen, witness] {
+                group.net.lock().cut.extend([(frozen, other), (other, frozen)]);
+            }
+            let began = Instant::now();
+            acknowledge(&mut group).await;
+            assert!(began.elapsed() < Duration::from_millis(1500), "{:?}", began.elapsed());
+            group.net.lock().cut.clear();
+            group.until_whole().await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn a_cut_between_the_brokers_keeps_the_leader() {
+    with_pair(async |Pair { mut group, leader, follower, .. }| {
+        let before = *group.nodes[&leader].leadership.borrow();
+        group.net.lock().cut.extend([(leader, follower), (follower, leader)]);
+        group.net.lock().refused.insert((follower, leader));
+        sleep(Duration::from_secs(10)).await;
+        acknowledge(&mut group).await;
+        assert_eq!(*group.nodes[&leader].leadership.borrow(), before);
+    });
+}
+
+#[test]
+fn a_leader_goes_on_if_the_follower_dies_during_a_hand_over() {
+    with_pair(async |Pair { mut group, leader, follower, .. }| {
+        group.stop(follower, Some(Crash::Kill)).await;
+        group.nodes[&leader].member.raft.trigger().transfer_leader(follower).await.unwrap();
+        acknowledge(&mut group).await;
+    });
+}
+
+#[test]
+fn a_stale_copy_leads_only_when_the_operator_gives_the_other_up() {
+    with_pair(async |mut pair| {
+        leave_alone(&mut pair).await;
+        let Pair { mut group, leader, follower, .. } = pair;
+        group.stop(leader, Some(Crash::Kill)).await;
+        group.start([follower]).await.unwrap();
+        assert_nobody_leads(&group).await;
+        group.nodes[&follower].member.recover_without([leader].into());
+        group.until("a leader", async |group| group.leader().is_some()).await.unwrap();
+    });
+}
+
+#[test]
+fn a_lone_leader_that_has_lost_its_disk_elects_nobody() {
+    with_pair(async |mut pair| {
+        leave_alone(&mut pair).await;
+        let Pair { mut group, leader, .. } = pair;
+        group.stop(leader, Some(Crash::Kill)).await;
+        group.machines.insert(leader, Machine::new());
+        group.start(0..2).await.unwrap();
+        assert_nobody_leads(&group).await;
+        group.nodes.values().for_each(|node| node.member.recover_without([].into()));
+        group.until("a leader", async |group| group.leader().is_some()).await.unwrap();
+    });
+}
+
+#[test]
+fn a_lone_leader_returns_from_a_power_cut_by_itself() {
+    with_pair(async |mut pair| {
+        leave_alone(&mut pair).await;
+        let Pair { mut group, leader, .. } = pair;
+        for crash in [Crash::PowerCut, Crash::Kill, Crash::PowerCut] {
+            group.stop(leader, Some(crash)).await;
+            group.start([leader]).await.unwrap();
+            group.settle().await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_leader_stops_flushing_each_entry_when_the_other_copy_is_back() {
+    with_pair(async |mut pair| {
+        let member = pair.group.leader().unwrap().member.clone();
+        leave_alone(&mut pair).await;
+        assert!(member.storage.journal.lock().is_alone());
+        pair.group.start([pair.follower]).await.unwrap();
+        pair.group.until_whole().await.unwrap();
+        sleep(pair.group.heartbeat * 3).await;
+        assert!(!member.storage.journal.lock().is_alone());
+    });
+}
+
+#[test]
+fn a_whole_pair_needs_no_controller_even_after_a_power_cut() {
+    with_pair(async |Pair { mut group, .. }| {
+        CONTROLLERS.into_iter().for_each(|id| group.stop_controller(id, Crash::Kill));
+        acknowledge(&mut group).await;
+        for id in 0..2 {
+            let node = &group.nodes[&id];
+            node.log.flush().unwrap();
+            node.member.storage.journal.lock().flush().unwrap();
+            group.stop(id, Some(Crash::PowerCut)).await;
+        }
+        group.start(0..2).await.unwrap();
+        group.settle().await.unwrap();
+    });
+}
+
+#[test]
+fn a_witness_that_is_gone_or_empty_is_replaced() {
+    for returns_empty in [false, true] {
+        with_pair(async |Pair { mut group, leader, witness, .. }| {
+            let before = group.nodes[&leader].member.witness();
+            group.stop_controller(witness, Crash::Kill);
+            if returns_empty {
+                group.net.lock().controllers[&witness].lock().disk = MemDisk::new(false);
+                group.start_controllers();
+            }
+            sleep(Duration::from_secs(5)).await;
+            assert_ne!(group.nodes[&leader].member.witness(), before);
+            group.stop(leader, Some(Crash::Kill)).await;
+            group.settle().await.unwrap();
+        });
+    }
+}

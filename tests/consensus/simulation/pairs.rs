@@ -1,0 +1,147 @@
+//! The part of a history that only a pair has: the faults of its controllers, and its promises.
+
+use std::path::Path;
+
+use openraft::async_runtime::WatchReceiver;
+use rand::RngExt;
+use rand::seq::{IndexedRandom, IteratorRandom};
+use rmq::engine::consensus::doubt::Doubt;
+use rmq::engine::consensus::local::LocalLog;
+use rmq::engine::consensus::pair::WitnessAt;
+use tokio::time::sleep;
+
+use super::Fault::*;
+use super::{History, run_with};
+use crate::consensus::controllers::{Bug, CONTROLLERS, FILE, controller_at};
+use crate::consensus::group::Node;
+use crate::consensus::logs::offset;
+use crate::store::disk::faults::Calls;
+use crate::store::disk::{Crash, MemDisk};
+use crate::support::damage::Damage;
+
+impl History {
+    /// A copy that its leader calls in sync has all that the leader has committed.
+    pub(super) fn check_copies(&self) -> Result<(), String> {
+        let Some(leader) = self.group.leader() else { return Ok(()) };
+        let in_sync = leader.member.redundancy().map(|known| known.in_sync).unwrap_or_default();
+        let committed = offset(leader.log.state.lock().committed);
+        // Of three copies, a majority is enough.
+        let has_witness = leader.member.witness().is_some() && leader.member.voters().len() == 2;
+        let lacks = |id: &&u64| {
+            let is_behind = self.group.nodes.get(id).is_some_and(|copy| copy.log.end() < committed);
+            has_witness && is_behind && !self.hurt.contains_key(id)
+        };
+        in_sync.iter().find(lacks).map_or(Ok(()), |id| Err(format!("member {id} is not in sync")))
+    }
+
+    pub(super) fn step_of_controller(&mut self) {
+        let Self { group, controller_backups: backups, .. } = self;
+        let id = *CONTROLLERS.choose(&mut group.random).unwrap();
+        let member = group.random.random_range(0..group.size);
+        let fault = self.faults.choose(&mut group.random).copied();
+        match (group.random.random_range(0..30), fault) {
+            (0, _) => group.stop_controller(id, Crash::Kill),
+            (1, _) => group.stop_controller(id, Crash::PowerCut),
+            (2..7, _) => group.start_controllers(),
+            (7, _) => group.net.lock().cut.extend([(member, id), (id, member)]),
+            (8, _) => {
+                let net = group.net.lock();
+                backups.insert(
+                    id,
+                    net.controllers[&id].lock().disk.image(Crash::Kill, &mut group.random),
+                );
+            }
+            (9, Some(OneWayCut)) => _ = group.net.lock().cut.insert((id, member)),
+            (9, Some(DeadConnections)) => _ = group.net.lock().dead.insert((member, id)),
+            (9, Some(FailingCalls)) => {
+                let calls = *Calls::ALL.choose(&mut group.random).unwrap();
+                let failing = group.net.lock().controllers[&id].lock().failing.clone();
+                failing.begin(calls, 0.5, group.random.random());
+            }
+            (9..11, Some(fault @ (NewDisk | OldDisk | DamagedJournal))) => {
+                tracing::info!(id, ?fault, "fault");
+                group.stop_controller(id, Crash::Kill);
+                let net = group.net.lock();
+                let controller = &mut *net.controllers[&id].lock();
+                match (fault, backups.get(&id)) {
+                    (OldDisk, Some(old)) => {
+                        controller.disk = MemDisk::from_image(old);
+                        controller.identity += 1;
+                    }
+                    (DamagedJournal, Some(old)) => {
+                        // Old content in the same file cannot be noticed.
+                        let kinds = Damage::ALL.into_iter().filter(|kind| *kind != Damage::OldCopy);
+                        let damage = kinds.choose(&mut group.random).unwrap();
+                        controller.disk.damage(Path::new(FILE), damage, old, &mut group.random);
+                    }
+                    _ => controller.disk = MemDisk::new(false),
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Both copies, or one copy and its witness if the other is dead and has not been ahead.
+    pub(super) async fn majority_of_pair(&mut self) -> Vec<u64> {
+        let everyone = self.group.machines.keys().copied().chain(CONTROLLERS).collect();
+        let Self { group, hurt, .. } = self;
+        let id = group.random.random_range(0..2);
+        let is_whole = |id| {
+            let can_lead = |node: &Node| node.member.abstention().is_none();
+            !hurt.contains_key(&id) && group.nodes.get(&id).is_some_and(can_lead)
+        };
+        if group.machines.len() > 2 || !is_whole(id) {
+            return everyone;
+        }
+        if is_whole(1 - id) && group.random.random() {
+            return vec![0, 1];
+        }
+        group.stop(1 - id, Some(Crash::Kill)).await;
+        group.start_controllers();
+        sleep(group.heartbeat * 2).await;
+        let member = &group.nodes[&id].member;
+        let voters = member.raft.metrics().borrow_watched().membership_config.clone();
+        let is_changing = voters.membership().get_joint_config().len() > 1;
+        let Some(witness) = member.witness().filter(|_| !is_changing) else { return everyone };
+        let number = controller_at(&witness.address).unwrap();
+        let net = group.net.lock();
+        let mut controller = net.controllers[&number].lock();
+        let may_vote = controller.offer(number) == Some(witness)
+            && controller.last() <= member.progress().last;
+        if may_vote { vec![id, number] } else { everyone }
+    }
+
+    /// A member that has lost entries waits for its witness. If that is lost too, the operator must act.
+    pub(super) async fn recover_without_witness(&self) {
+        let group = &self.group;
+        // A member that has just started does not know its witness yet.
+        sleep(group.heartbeat).await;
+        let is_lost = |witness: WitnessAt| {
+            let number = controller_at(&witness.address).unwrap();
+            group.net.lock().controllers[&number].lock().offer(number) != Some(witness)
+        };
+        if group.nodes.values().filter_map(|node| node.member.witness()).any(is_lost) {
+            let in_doubt = group.nodes.values().filter(|node| node.member.doubt() != Doubt::None);
+            in_doubt.for_each(|node| node.member.recover_without([].into()));
+        }
+    }
+}
+
+#[test]
+fn planted_bugs_of_a_witness_are_noticed() {
+    for (bug, known_seed) in
+        [(Bug::VotesForStaleCopy, 2), (Bug::ForgetsAtRestart, 0), (Bug::RecordsNoEntries, 2)]
+    {
+        let fails = |seed: &u64| {
+            let outcome = std::panic::catch_unwind(|| run_with(*seed, 2, Some(bug)));
+            let problem = outcome.unwrap_or_else(|_| Err("a panic".to_owned())).err();
+            let Some(problem) = problem else { return false };
+            println!("{bug:?}: seed {seed}: {problem}");
+            run_with(*seed, 2, None).expect("the same history without the bug");
+            true
+        };
+        // A change of the code can change what a seed does.
+        let mut seeds = known_seed..known_seed + 1000;
+        assert!(seeds.any(|seed| fails(&seed)), "{bug:?} goes unnoticed");
+    }
+}
