@@ -14,6 +14,7 @@ import yaml
 
 CHART = Path(__file__).parents[2] / "deploy/helm/rmq"
 SLAVES = "brokers.mode=slaves"
+PAIRS = "brokers.mode=pairs"
 GROUPS = "brokers.mode=failover"
 TLS = "tls.existingSecret=server,tls.enforcing=true"
 READY = {"conditions": [{"type": "Ready", "status": "True"}]}
@@ -61,7 +62,7 @@ class Changes(unittest.TestCase):
             release(*values, over=over)
 
     def test_harmless_changes_pass(self) -> None:
-        for mode in "brokers.mode=masters", SLAVES, GROUPS:
+        for mode in "brokers.mode=masters", SLAVES, PAIRS, GROUPS:
             release(mode, "image.tag=next,brokers.replicas=3,namesrv.replicas=1", over=release(mode))
         release(over=release(SLAVES, over=release()))
 
@@ -89,6 +90,19 @@ class Changes(unittest.TestCase):
     def test_a_mode_with_other_volumes_is_refused(self) -> None:
         self.refused("other volumes", GROUPS, over=release())
         self.refused("other volumes", SLAVES, over=release(GROUPS))
+
+    def test_pairs_and_groups_of_three_do_not_share_volumes(self) -> None:
+        self.refused("cannot use the present volumes", PAIRS, over=release(GROUPS))
+        self.refused("cannot use the present volumes", GROUPS, over=release(PAIRS))
+        self.refused("other volumes", PAIRS, over=release(SLAVES))
+
+    def test_witnesses_keep_their_votes(self) -> None:
+        self.assertIn("volumeClaimTemplates", release(PAIRS)["StatefulSet"]["rmq-namesrv"]["spec"])
+
+    def test_the_last_broker_of_a_pair_keeps_running(self) -> None:
+        old = release(PAIRS)
+        old["Pod"]["rmq-broker-1-0"]["status"] = {}
+        self.refused("rmq-broker-1 would lose its majority", PAIRS, over=old)
 
     def test_more_copies_become_members(self) -> None:
         jobs = release(GROUPS, "brokers.copies=5", over=release(GROUPS))["Job"]

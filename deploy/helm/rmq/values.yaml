@@ -9,7 +9,7 @@ namesrv:
   replicas: 2
   config: {}             # settings of the name servers, such as {orderMessageEnable: true}
   persistence:
-    enabled: false       # keep the key-value configuration (`rmq kv`, `rmq topic order`) when a pod is replaced
+    enabled: false       # keep the key-value configuration (`rmq kv`, `rmq topic order`) when a pod is replaced; always on with pairs
     size: 1Gi
     storageClass: ""
   resources:
@@ -20,9 +20,10 @@ brokers:
   replicas: 2
   # masters:  each message is on one broker
   # slaves:   slaves copy each master; consumers read from them while the master is down
+  # pairs:    two brokers, of which one takes over when the other fails; the name servers are their witnesses
   # failover: groups of brokers, which elect a new leader when theirs fails
   mode: masters
-  copies: null           # brokers that have each message; default: 2 with slaves, 3 with failover
+  copies: null           # brokers that have each message; default: 2 with slaves or pairs, 3 with failover
   config: {}             # settings of the brokers, such as {flushDiskType: SYNC_FLUSH, fileReservedTime: 48}
   # Before a broker stops, it accepts no new messages for this time, and serves clients until they know.
   # Clients ask for routes every 30 s.

@@ -36,23 +36,42 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- range $i := until (int .Values.namesrv.replicas) }}{{ if $i }};{{ end }}{{ $name }}-namesrv-{{ $i }}.$(POD_NAMESPACE).svc:9876{{ end -}}
 {{- end }}
 
+{{/* Not empty if each broker name is a group that elects its leader. */}}
+{{- define "rmq.hasGroups" -}}
+{{- if has .Values.brokers.mode (list "failover" "pairs") }}true{{ end -}}
+{{- end }}
+
+{{/* The persistence of the name servers, as a map. As witnesses of pairs, they must remember their votes. */}}
+{{- define "rmq.namesrvPersistence" -}}
+{{- $persistence := deepCopy .Values.namesrv.persistence -}}
+{{- if eq .Values.brokers.mode "pairs" }}{{ $_ := set $persistence "enabled" true }}{{ end -}}
+{{- toYaml $persistence -}}
+{{- end }}
+
 {{/* The StatefulSets of the brokers: name, number of pods, whether they are slaves, settings, and digits of the external port before the pod's number. */}}
 {{- define "rmq.brokerSets" -}}
 {{- $name := printf "%s-broker" (include "rmq.name" .) -}}
 {{- $brokers := .Values.brokers -}}
 {{- $replicas := int $brokers.replicas -}}
 {{- $tens := div (int .Values.external.ports.brokers) 10 -}}
-{{- $copies := int ($brokers.copies | default (get (dict "masters" 1 "slaves" 2 "failover" 3) $brokers.mode)) -}}
-{{- if and (eq $brokers.mode "masters") (ne $copies 1) }}{{ fail "brokers.copies: with more than one copy, set brokers.mode to slaves or failover" }}{{ end -}}
+{{- $copies := int ($brokers.copies | default (get (dict "masters" 1 "slaves" 2 "pairs" 2 "failover" 3) $brokers.mode)) -}}
+{{- if and (eq $brokers.mode "masters") (ne $copies 1) }}{{ fail "brokers.copies: with more than one copy, set brokers.mode to slaves, pairs or failover" }}{{ end -}}
 {{- if and (eq $brokers.mode "slaves") (lt $copies 2) }}{{ fail "brokers.copies: brokers.mode=slaves needs at least 2" }}{{ end -}}
-{{- if and (eq $brokers.mode "failover") (not (has $copies (list 3 5))) }}{{ fail "brokers.copies: brokers.mode=failover needs 3 or 5" }}{{ end -}}
+{{- if and (eq $brokers.mode "failover") (not (has $copies (list 3 5))) }}{{ fail "brokers.copies: brokers.mode=failover needs 3 or 5; brokers.mode=pairs fails over with 2" }}{{ end -}}
+{{- if and (eq $brokers.mode "pairs") (ne $copies 2) }}{{ fail "brokers.copies: brokers.mode=pairs needs 2" }}{{ end -}}
 {{- $sets := list -}}
-{{- if eq $brokers.mode "failover" -}}
+{{- if include "rmq.hasGroups" . -}}
+  {{- $controllers := include "rmq.nameServers" . | replace ":9876" ":9878" -}}
   {{- range $group := until $replicas -}}
     {{- $set := printf "%s-%d" $name $group -}}
-    {{- $peers := list -}}
-    {{- range $i := until $copies }}{{ $peers = append $peers (printf "n%d-%s-%d.%s:40911" $i $set $i $name) }}{{ end -}}
-    {{- $settings := dict "brokerName" (printf "broker-%d" $group) "enableDLegerCommitLog" true "dLegerSelfId" "n$(POD_INDEX)" "dLegerPeers" (join ";" $peers) -}}
+    {{- $settings := dict "brokerName" (printf "broker-%d" $group) -}}
+    {{- if eq $brokers.mode "pairs" -}}
+      {{- $settings = merge $settings (dict "enableControllerMode" true "controllerAddr" $controllers "brokerElectionPriority" "$(POD_INDEX)") -}}
+    {{- else -}}
+      {{- $peers := list -}}
+      {{- range $i := until $copies }}{{ $peers = append $peers (printf "n%d-%s-%d.%s:40911" $i $set $i $name) }}{{ end -}}
+      {{- $settings = merge $settings (dict "enableDLegerCommitLog" true "dLegerSelfId" "n$(POD_INDEX)" "dLegerPeers" (join ";" $peers)) -}}
+    {{- end -}}
     {{- $settings = merge $settings (dict "groupAddress" (printf "%s.$(POD_NAMESPACE).svc:10911" $set) "groupListenPort" 10913) -}}
     {{- $sets = append $sets (dict "name" $set "replicas" $copies "services" $copies "settings" $settings "port" (add $tens $group)) -}}
   {{- end -}}
@@ -347,7 +366,7 @@ spec:
 {{- $all := merge (dict "app.kubernetes.io/component" "broker") (include "rmq.selector" .root | fromYaml) -}}
 {{- $everyone := merge (dict "labelSelector" (dict "matchLabels" $all)) $term -}}
 {{- $copies := deepCopy $everyone -}}
-{{- if eq .root.Values.brokers.mode "failover" -}}
+{{- if include "rmq.hasGroups" .root -}}
   {{- $_ := set $copies.labelSelector.matchLabels "set" .set.name -}}
 {{- else if and (eq .root.Values.brokers.mode "slaves") (semverCompare ">=1.31-0" .root.Capabilities.KubeVersion.Version) -}}
   {{- $_ := set $copies "matchLabelKeys" (list "apps.kubernetes.io/pod-index") -}}

@@ -2,7 +2,7 @@
 {{- $external := .Values.external }}
 {{- if and $external.enabled (not $external.host) }}{{ fail "external.host: set the address under which clients outside the cluster reach the brokers" }}{{ end }}
 {{- $sets := include "rmq.brokerSets" . | fromYamlArray }}
-{{- $hasGroups := eq .Values.brokers.mode "failover" }}
+{{- $hasGroups := include "rmq.hasGroups" . }}
 # Names of the pods, also before they are ready; endpoint for gRPC clients of RocketMQ 5
 apiVersion: v1
 kind: Service

@@ -26,7 +26,7 @@ value, this consent cannot outlast the pod, whose replacement also undoes `rmq b
     {{- $removed = append $removed $pod -}}
     {{- $numbers := splitList "-" $suffix -}}
     {{- $broker := int (first $numbers) -}}
-    {{- if ne (contains "-" $suffix) (eq $brokers.mode "failover") -}}
+    {{- if ne (contains "-" $suffix) (not (empty (include "rmq.hasGroups" $.root))) -}}
       {{- $changesMode = true -}}
     {{- else if ge $broker (int $brokers.replicas) -}}
       {{- $replicas = max $replicas (add1 $broker) -}}
@@ -57,6 +57,21 @@ To remove the pods, run this and repeat the upgrade:
 {{- end }}
 {{- end }}
 
+{{- /* Pairs and groups of three have pods and volumes of the same names, but refuse each other's stores. */}}
+{{- define "rmq.guardKindOfGroup" -}}
+{{- $changed := list -}}
+{{- range $set := .sets }}{{ with get $.StatefulSet $set.name -}}
+  {{- $wasPair := has "enableControllerMode=true" (first .spec.template.spec.containers).args -}}
+  {{- if and (include "rmq.hasGroups" $.root) (ne $wasPair (eq $.root.Values.brokers.mode "pairs")) -}}
+    {{- $changed = append $changed $set.name -}}
+  {{- end -}}
+{{- end }}{{ end -}}
+
+{{- if $changed }}
+With brokers.mode={{ .root.Values.brokers.mode }}, {{ join ", " $changed }} cannot use the present volumes. To keep the messages, install a second release and copy them with `rmq mirror`.
+{{- end }}
+{{- end }}
+
 {{- /* A quantity in bytes. Kubernetes rewrites quantities: 1.5Gi becomes 1536Mi, and 0.1Gi becomes 107374182400m. */}}
 {{- define "rmq.bytes" -}}
 {{- $number := regexFind "^[0-9.]+" . -}}
@@ -66,7 +81,7 @@ To remove the pods, run this and repeat the upgrade:
 
 {{- /* Kubernetes lets nobody change the volumeClaimTemplates of a StatefulSet, so the user deletes it and keeps its pods. */}}
 {{- define "rmq.guardVolumes" -}}
-{{- $wanted := (get .root.Values .key).persistence -}}
+{{- $wanted := .persistence -}}
 {{- $kubectl := printf "kubectl -n %s" .root.Release.Namespace -}}
 {{- $sets := list }}{{ $claims := list }}{{ $reason := "" -}}
 {{- range $set := .sets }}{{ with get $.StatefulSet $set.name -}}
@@ -119,7 +134,7 @@ only for those that it has replaced: a member that is down does not keep it from
 */}}
 {{- define "rmq.guardMajority" -}}
 {{- $kubectl := printf "kubectl -n %s" .root.Release.Namespace -}}
-{{- range $set := .sets }}{{ if $set.settings.enableDLegerCommitLog -}}
+{{- range $set := .sets }}{{ if include "rmq.hasGroups" $.root -}}
   {{- $live := (get $.StatefulSet $set.name | default dict).spec | default dict -}}
   {{- $members := min $set.replicas ($live.replicas | default $set.replicas) -}}
   {{- $down := list }}{{ $isAtRisk := false -}}
@@ -145,10 +160,10 @@ After that upgrade, this replaces that member first, and then the others:
 {{- end }}{{ end -}}
 {{- end }}
 
-{{- $brokers := dict "root" . "key" "brokers" "sets" (include "rmq.brokerSets" . | fromYamlArray) }}
-{{- $namesrv := dict "root" . "key" "namesrv" "sets" (list (dict "name" (printf "%s-namesrv" (include "rmq.name" .)))) }}
+{{- $brokers := dict "root" . "key" "brokers" "persistence" .Values.brokers.persistence "sets" (include "rmq.brokerSets" . | fromYamlArray) }}
+{{- $namesrv := dict "root" . "key" "namesrv" "persistence" (include "rmq.namesrvPersistence" . | fromYaml) "sets" (list (dict "name" (printf "%s-namesrv" (include "rmq.name" .)))) }}
 {{- $installed := include "rmq.installed" . | fromJson }}
 {{- range list $brokers $namesrv }}{{ include "rmq.overlay" (list . $installed) }}{{ end }}
-{{- with print (include "rmq.guardBrokers" $brokers) (include "rmq.guardMajority" $brokers) (include "rmq.guardSlaves" $brokers) (include "rmq.guardVolumes" $brokers) (include "rmq.guardVolumes" $namesrv) }}
+{{- with include "rmq.guardKindOfGroup" $brokers | default (print (include "rmq.guardBrokers" $brokers) (include "rmq.guardMajority" $brokers) (include "rmq.guardSlaves" $brokers) (include "rmq.guardVolumes" $brokers) (include "rmq.guardVolumes" $namesrv)) }}
 {{- fail (print "nothing was changed." .) }}
 {{- end }}

@@ -1,6 +1,12 @@
 {{- $name := printf "%s-namesrv" (include "rmq.name" .) }}
 {{- $settings := dict }}
 {{- if .Values.external.enabled }}{{ $_ := set $settings "otherListenPorts" 9877 }}{{ end }}
+{{- $ports := dict "client" 9876 }}
+{{- if eq .Values.brokers.mode "pairs" }}
+{{- $_ := merge $settings (dict "enableControllerInNamesrv" true "controllerStorePath" "/home/rocketmq/namesrv/witnesses") }}
+{{- $_ := set $ports "controller" 9878 }}
+{{- end }}
+{{- $persistence := include "rmq.namesrvPersistence" . | fromYaml }}
 {{- $config := dict }}
 {{- include "rmq.overlay" (list $config (include "rmq.tlsSettings" . | fromYaml) $settings .Values.namesrv.config) }}
 # For clients: any name server that is ready
@@ -19,7 +25,7 @@ spec:
   ports:
     - {name: client, port: 9876, targetPort: client}
 {{ range $i := until (int .Values.namesrv.replicas) }}
-{{- include "rmq.podService" (dict "root" $ "component" "namesrv" "pod" (printf "%s-%d" $name $i) "ports" (dict "client" 9876)) }}
+{{- include "rmq.podService" (dict "root" $ "component" "namesrv" "pod" (printf "%s-%d" $name $i) "ports" $ports) }}
 {{- end }}
 {{- if .Values.external.enabled }}
 {{- include "rmq.externalService" (dict "root" . "name" $name "port" .Values.external.ports.namesrv "targetPort" "external" "selector" (dict "app.kubernetes.io/component" "namesrv")) }}
@@ -67,6 +73,9 @@ spec:
             - {name: XDG_STATE_HOME, value: /tmp}
           ports:
             - {name: client, containerPort: 9876}
+            {{- with $ports.controller }}
+            - {name: controller, containerPort: {{ . }}}
+            {{- end }}
             {{- if .Values.external.enabled }}
             - {name: external, containerPort: 9877}
             {{- end }}
@@ -79,12 +88,12 @@ spec:
               mountPath: /home/rocketmq/namesrv
             {{- include "rmq.mounts" . | nindent 12 }}
       volumes:
-        {{- if not .Values.namesrv.persistence.enabled }}
+        {{- if not $persistence.enabled }}
         - name: store
           emptyDir: {}
         {{- end }}
         {{- include "rmq.volumes" . | nindent 8 }}
-  {{- with include "rmq.claim" (dict "root" . "persistence" .Values.namesrv.persistence) | trim }}
+  {{- with include "rmq.claim" (dict "root" . "persistence" $persistence) | trim }}
   {{- . | nindent 2 }}
   {{- end }}
 {{- include "rmq.budget" (dict "root" . "name" $name "selector" (dict "app.kubernetes.io/component" "namesrv")) }}

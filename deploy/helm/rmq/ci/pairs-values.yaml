@@ -1,0 +1,3 @@
+# Two pairs, with the name servers as their witnesses
+brokers:
+  mode: pairs
