@@ -15,7 +15,8 @@ CACHE = Path(os.environ["APACHE_CACHE"])
 RMQ = os.path.abspath(os.environ["RMQ"])
 FOUR, FIVE = "4.9.7", "5.5.1"
 JARS = {FOUR: CACHE / f"broker-{FOUR}", FIVE: CACHE / f"proxy-{FIVE}"}
-MAIN = {"mqnamesrv": "namesrv.NamesrvStartup", "mqbroker": "broker.BrokerStartup", "mqproxy": "proxy.ProxyStartup"}
+MAIN = {"mqnamesrv": "namesrv.NamesrvStartup", "mqbroker": "broker.BrokerStartup", "mqproxy": "proxy.ProxyStartup",
+        "mqcontroller": "controller.ControllerStartup"}
 
 WORK = Path(tempfile.mkdtemp(prefix="rmq-apache."))
 if os.environ.get("KEEP"):
@@ -64,13 +65,15 @@ class Node:
         self.options += [option, self.folder / name]
         return self
 
-    def start(self, program, attempts=5):
+    def start(self, program, attempts=5, waits=True):
         command = [*java(JARS[program], self.folder), f"org.apache.rocketmq.{MAIN[self.script]}"] if program in JARS else [program, "sh", self.script]
         with open(self.folder / "log", "a") as out:
             earlier = out.tell()
             self.process = subprocess.Popen([*self.machine, *command, *self.options], stdin=subprocess.DEVNULL, stdout=out, stderr=out,
                                             env=os.environ | {"HOME": str(self.folder)})
         atexit.register(self.process.kill)
+        if not waits:
+            return self
         until(180, lambda: self.process.poll() is not None or self.listens(), 0.1)
         # Apache's proxy ends if no broker creates its topic within 3 s, which a new broker can miss.
         if program in JARS and attempts > 1 and self.process.poll() is not None and "create system broadcast topic" in self.log(earlier):

@@ -44,8 +44,8 @@ def sized(layout, data):
 
 
 class Connection:
-    def __init__(self, address, client=None):
-        self.socket, self.client, self.opaque = socket.create_connection(address, 40), client or Client(), 0
+    def __init__(self, address, client=None, timeout=40):
+        self.socket, self.client, self.opaque = socket.create_connection(address, timeout), client or Client(), 0
         self.stream = self.socket.makefile("rb")
 
     def close(self):

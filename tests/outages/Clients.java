@@ -17,7 +17,7 @@ import org.apache.rocketmq.common.message.MessageExt;
 
 /**
  * Producers and push consumers of both Java clients with default settings, each with a plain and an ordered topic.
- * Arguments: NAMESRV GRPC_ENDPOINTS. tests/outages/run describes the output.
+ * Arguments: NAMESRV [GRPC_ENDPOINTS]. tests/outages/run describes the output.
  */
 public class Clients {
     interface Sender {
@@ -28,7 +28,9 @@ public class Clients {
         try {
             for (String order : List.of("plain", "ordered")) {
                 remoting(args[0], "java4-" + order);
-                grpc(args[1], "java5-" + order);
+                if (args.length > 1) {
+                    grpc(args[1], "java5-" + order);
+                }
             }
         } catch (Exception error) {
             error.printStackTrace();

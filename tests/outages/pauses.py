@@ -6,6 +6,7 @@ import collections
 import itertools
 import statistics
 import sys
+import time
 from pathlib import Path
 
 HEAD = "| topic | fault | send pause, median / longest (s) | delivery | failed | lost | repeated | reordered |"
@@ -20,6 +21,16 @@ def read_events(files):
                 _, kind, topic, number, at = line.split()
                 events[topic, kind].append((int(number), int(at) / 1000))
     return events
+
+
+def is_flowing(topics, events):
+    """Whether each topic gets messages now, and has delivered all earlier ones."""
+    now = time.time()
+
+    def flows(topic):
+        sent, received = events[topic, "sent"], dict(events[topic, "received"])
+        return len(sent) > 10 and sent[-10][1] > now - 3 and all(number in received for number, at in sent if at < now - 2)
+    return all(map(flows, topics))
 
 
 def measure(events, topic, began, ended):

@@ -20,9 +20,10 @@ from .processes import Failure, Process, free_port, listens, wait_until
 
 # one: one node. sync-flush: one node that flushes before it answers. old: one node for which all messages are old.
 # pair: a SYNC_MASTER with a slave. three: three replicas with an elected leader.
+# witness: two replicas with an elected leader, and the name server as their witness.
 # defaults: one node that rejects sends as early as it does by default. secured: the same with access control.
 # cleaning: the same, but it deletes each log file soon after it is full.
-Setup = Literal["one", "sync-flush", "old", "pair", "three", "defaults", "secured", "cleaning"]
+Setup = Literal["one", "sync-flush", "old", "pair", "witness", "three", "defaults", "secured", "cleaning"]
 REJECTING_SETUPS = ("defaults", "secured", "cleaning")
 
 # The accounts of the setup `secured`. The secret of each is its name.
@@ -181,6 +182,8 @@ def broker_settings(cluster: Cluster, ports: list[int], number: int) -> dict[str
     elif cluster.setup == "pair":
         settings |= {"brokerId": number, "brokerRole": "SLAVE" if number else "SYNC_MASTER"}
         settings["haMasterAddress"] = f"127.0.0.1:{ports[0] + 1}"
+    elif cluster.setup == "witness":
+        settings |= {"enableControllerMode": "true", "controllerAddr": f"127.0.0.1:{cluster.namesrv_port + 1}"}
     elif cluster.setup == "three":
         peers = ";".join(f"n{peer}-127.0.0.1:{port + 4}" for peer, port in enumerate(ports))
         settings |= {"enableDLegerCommitLog": "true", "dLegerPeers": peers, "dLegerSelfId": f"n{number}"}
@@ -204,10 +207,12 @@ def rocketmq_command(cluster: Cluster, role: str, name: str, config: Path) -> li
 def start_rocketmq(cluster: Cluster) -> None:
     cluster.namesrv_port = free_port()
     settings = {"listenPort": cluster.namesrv_port, "bindAddress": "127.0.0.1"}
+    if cluster.setup == "witness":
+        settings |= {"enableControllerInNamesrv": "true", "controllerDLegerPeers": f"n0-127.0.0.1:{cluster.namesrv_port + 1}"}
     config = write_properties(cluster.home / "namesrv.properties", settings)
     cluster.spawn("namesrv", rocketmq_command(cluster, "namesrv", "namesrv", config), is_server=False)
     cluster.wait_for_ports(cluster.namesrv_port)
-    ports = [free_port() for _ in range({"pair": 2, "three": 3}.get(cluster.setup, 1))]
+    ports = [free_port() for _ in range({"pair": 2, "witness": 2, "three": 3}.get(cluster.setup, 1))]
     for number in range(len(ports)):
         name = f"broker{number}"
         if cluster.setup == "secured":
@@ -215,6 +220,10 @@ def start_rocketmq(cluster: Cluster) -> None:
             (cluster.home / name / "conf/plain_acl.yml").write_text(ACCOUNTS)
         config = write_properties(cluster.home / f"{name}.properties", broker_settings(cluster, ports, number))
         cluster.spawn(name, rocketmq_command(cluster, "broker", name, config))
+    if cluster.setup == "witness":
+        # The leader accepts messages before the second copy has joined.
+        health = ["cluster", "health", "--wait=60s", "--brokers=2", f"-n127.0.0.1:{cluster.namesrv_port}"]
+        subprocess.run([cluster.system.binary, *health], capture_output=True, check=True)
     cluster.wait_for_route("TBW102")
     cluster.ports = [cluster.master_port("TBW102")]
     cluster.grpc_port = cluster.grpc_port or cluster.ports[0]
