@@ -443,11 +443,14 @@ impl Group {
     }
 }
 
-/// Does what the leader of a pair does with the answers of its controllers.
+/// Does what a member of a pair does with the answers of its controllers.
 async fn keep_witness(member: Arc<Member>, net: Arc<Mutex<Net>>, heartbeat: Duration) {
     let own = member.storage.member;
     loop {
         tokio::time::sleep(heartbeat * 5).await;
+        for (address, other) in &net.lock().members {
+            member.note_address(other.storage.member, address.clone());
+        }
         let Some(known) = member.redundancy() else { continue };
         let wanted = {
             let net = net.lock();

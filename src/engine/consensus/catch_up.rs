@@ -86,7 +86,10 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
         let sure = count_sure(&answers, expects_election);
         let result = if member.doubt() == Doubt::LostVote {
             // So many that each majority with this member contains one of them.
-            let are_enough = answers.len() >= members.len().div_ceil(2) || is_everyone;
+            // While a witness is replaced, the new one cannot speak for the old one.
+            let lacks_witness = peers.keys().any(|id| is_witness(*id) && !has_answered(id));
+            let are_many = answers.len() >= members.len().div_ceil(2) && !lacks_witness;
+            let are_enough = are_many || is_everyone;
             let is_new_group = is_everyone && answers.iter().all(|a| a.doubt != Doubt::None);
             match is_new_group || (are_enough && began.elapsed() > member.timing.scaled(OLD_VOTES))
             {

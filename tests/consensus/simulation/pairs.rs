@@ -116,11 +116,12 @@ impl History {
         let group = &self.group;
         // A member that has just started does not know its witness yet.
         sleep(group.heartbeat).await;
-        let is_lost = |witness: WitnessAt| {
-            let number = controller_at(&witness.address).unwrap();
-            group.net.lock().controllers[&number].lock().offer(number) != Some(witness)
+        let is_lost = |(member, address): (u64, String)| {
+            let Some(number) = controller_at(&address) else { return false };
+            let offer = group.net.lock().controllers[&number].lock().offer(number);
+            offer != Some(WitnessAt::new(member, address))
         };
-        if group.nodes.values().filter_map(|node| node.member.witness()).any(is_lost) {
+        if group.nodes.values().flat_map(|node| node.member.progress().members).any(is_lost) {
             let in_doubt = group.nodes.values().filter(|node| node.member.doubt() != Doubt::None);
             in_doubt.for_each(|node| node.member.recover_without([].into()));
         }

@@ -190,7 +190,8 @@ impl Member {
     }
 
     /// Notes that the member `id` is now at `address`.
-    pub(crate) fn note_address(&self, id: MemberId, address: String) {
+    #[doc(hidden)]
+    pub fn note_address(&self, id: MemberId, address: String) {
         self.addresses.announced.lock().insert(id, address);
     }
 

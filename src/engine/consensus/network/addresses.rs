@@ -87,11 +87,12 @@ impl<D: Dial> Dial for Locating<D> {
 impl<D: Dial> Located<D> {
     async fn locate(&mut self, timeout: Duration) -> io::Result<&mut D::Peer> {
         let Self { dial, addresses, member, recorded, configured } = self;
-        if let Some(announced) = addresses.announced.lock().get(&member.0)
-            && *announced != member.1
-        {
-            member.1.clone_from(announced);
-            *recorded = dial.dial(member.0, announced);
+        if let Some(announced) = addresses.announced.lock().get(&member.0) {
+            if *announced != member.1 {
+                member.1.clone_from(announced);
+                *recorded = dial.dial(member.0, announced);
+            }
+            return Ok(recorded);
         }
         let Some(configured) = configured else { return Ok(recorded) };
         if let Some(has_moved) = addresses.has_moved.lock().get(member) {
