@@ -102,7 +102,8 @@ pub(super) async fn start(
     let settings = settings(config, keys, port).map_err(StartError::UnknownKeys)?;
     let tls = config.tls.clone().with_file().and_then(ServerTls::open);
     let tls = tls.map_err(|error| StartError::Role(error.into()))?;
-    let (address, path) = (settings.listen, settings.dir.clone());
+    let address = settings.listen;
+    let path = settings.dir.clone();
     Controller::start(settings, tls).await.map_err(|error| match error {
         controller::StartError::Folder(source) => StartError::File { path, source },
         controller::StartError::Listen(source) => StartError::listen("controller", address, source),

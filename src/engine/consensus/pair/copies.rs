@@ -309,7 +309,9 @@ impl Copies {
         loop {
             tokio::time::sleep(self.timing.heartbeat).await;
             let journal = self.storage.journal.lock();
-            let (vote, last, flushes_all) = (journal.vote(), journal.last(), journal.is_alone());
+            let vote = journal.vote();
+            let last = journal.last();
+            let flushes_all = journal.is_alone();
             drop(journal);
             let Some(leader) = vote.filter(|vote| vote.committed).map(|vote| vote.leader_id) else {
                 continue;
@@ -335,7 +337,8 @@ impl Copies {
 
     /// `last` is the last entry of this member.
     fn check(&self, number: u64, others: &Others, last: Option<LogId>) {
-        let (now, longest_wait) = (Instant::now(), self.longest_wait());
+        let now = Instant::now();
+        let longest_wait = self.longest_wait();
         let Some(mut term) = self.term(number) else { return };
         for id in &others.copies {
             let copy = self.copy(&mut term, *id);

@@ -105,7 +105,8 @@ impl Host<'_> {
         epoch: i32,
         log_end: i64,
     ) -> Result<Welcome, Reply> {
-        let (member, address) = (&self.place.member, &self.introduction.address);
+        let member = &self.place.member;
+        let address = &self.introduction.address;
         let founded = self.pair.identity.epochs.last().map(|last| (last.epoch, last.end_offset));
         if founded.is_some_and(|founded| (epoch, log_end) > founded) {
             return Err(refused(
@@ -154,7 +155,8 @@ impl Host<'_> {
 
     /// Uses the address of the caller for the member `id`, unless that still runs elsewhere.
     async fn follow(&self, id: MemberId) -> Result<(), Reply> {
-        let (member, address) = (&self.place.member, &self.introduction.address);
+        let member = &self.place.member;
+        let address = &self.introduction.address;
         let known = match member.members().remove(&id) {
             Some(known) if known == *address => return Ok(()),
             Some(known) => known,

@@ -82,7 +82,8 @@ impl Keeper {
 
     fn note(&self, answers: &[Answer]) {
         let group = self.pair.identity.group;
-        let (mut offers, mut hints) = (Vec::new(), BTreeSet::new());
+        let mut offers = Vec::new();
+        let mut hints = BTreeSet::new();
         for Answer { controller, ip, bulletin } in answers {
             if let Some(witness) = bulletin.witness.filter(|witness| witness.group == group) {
                 self.place.member.note_address(witness.member, controller.clone());

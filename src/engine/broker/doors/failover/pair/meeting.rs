@@ -112,7 +112,8 @@ struct Newcomer<'b> {
 
 impl<'b> Newcomer<'b> {
     fn new(broker: &'b Broker, has_new_journal: bool, was_master: bool) -> io::Result<Self> {
-        let (config, keys) = (broker.config(), broker.live_config.added());
+        let config = broker.config();
+        let keys = broker.live_config.added();
         let log = broker.store.group_log().ok_or(io::ErrorKind::Unsupported)?;
         let epochs = apache_epochs::read(&keys.epoch_file(&config), log.end())?;
         let offsets = broker.offsets.to_table().offset_table;
