@@ -28,7 +28,7 @@ pub(crate) struct LayoutArgs {
     #[arg(long, conflicts_with = "replication")]
     failover: bool,
     /// Members with dledger: 1, 3, 5 or 7 [default: 3]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", hide_short_help = true)]
     nodes: Option<u16>,
     /// Folder with a .properties file for each broker
     #[arg(long, value_name = "DIR", conflicts_with = "topology")]

@@ -405,8 +405,12 @@ fn groups_that_are_offline_or_whose_members_report_something() {
 
 #[test]
 fn every_rule_is_tried_here() {
-    let source =
-        concat!(include_str!("mod.rs"), include_str!("groups.rs"), include_str!("masters.rs"));
+    let source = concat!(
+        include_str!("mod.rs"),
+        include_str!("groups.rs"),
+        include_str!("masters.rs"),
+        include_str!("pairs.rs"),
+    );
     let untried: Vec<&str> = RULES
         .iter()
         .map(|rule| rule.code)
