@@ -277,6 +277,12 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
         ("maxUserPropertySize", "16384"),
         ("minInvisibleTimeMillsForRecv", "10000"),
         ("userPropertyMaxNum", "128"),
+        ("enableControllerMode", "false"),
+        ("fetchControllerAddrByDnsLookup", "false"),
+        ("allAckInSyncStateSet", "false"),
+        ("asyncLearner", "false"),
+        ("brokerElectionPriority", "2147483647"),
+        ("brokerHeartbeatInterval", "1000"),
     ] {
         assert_eq!(ours.remove(key).as_deref(), Some(default), "{key}");
     }

@@ -30,6 +30,8 @@ const SEEN_ELSEWHERE: &[(&str, &str)] = &[
     ("drainSeconds", include_str!("registration.rs")),
     ("enableTopicMessageTypeCheck", include_str!("five/grpc.rs")),
     ("filterSupportRetry", include_str!("filters.rs")),
+    ("inSyncReplicas", include_str!("../processes/pairs/mod.rs")),
+    ("minInSyncReplicas", include_str!("../processes/pairs/mod.rs")),
     ("metricsLabel", include_str!("monitor.rs")),
     ("namesrvAddr", include_str!("five/consumers.rs")),
     ("fetchNamesrvAddrByAddressServer", include_str!("five/consumers.rs")),

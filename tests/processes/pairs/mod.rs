@@ -6,6 +6,9 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::Request;
+
 use self::cluster::{Cluster, QUEUE};
 use crate::support::damage::Files;
 use crate::support::requests::{create_topic, send};
@@ -77,6 +80,24 @@ fn no_message_is_acknowledged_with_one_copy_if_two_are_demanded() {
     cluster.start(1, "minInSyncReplicas=2");
     cluster.send(0, "again");
     cluster.until_serves(1, &["both", "again"]);
+}
+
+#[test]
+fn a_running_master_follows_the_number_of_copies_that_is_demanded() {
+    let mut cluster = Cluster::with_pair("");
+    cluster.kill(1);
+    for (setting, accepts) in
+        [("minInSyncReplicas=2", false), ("minInSyncReplicas=1", true), ("inSyncReplicas=2", false)]
+    {
+        cluster.confirmed(0, &Request::bare(RequestCode::UpdateBrokerConfig).with_body(setting));
+        until_ok(|| {
+            let answer = cluster.try_ask(0, &send(QUEUE, 0, "alone".to_owned())).unwrap();
+            let remark = answer.remark.unwrap_or_default();
+            let is_refused = remark.contains("in-sync replicas not enough");
+            let is_expected = if accepts { answer.code == 0 } else { is_refused };
+            if is_expected { Ok(()) } else { Err(format!("{setting}: {} {remark}", answer.code)) }
+        });
+    }
 }
 
 #[test]

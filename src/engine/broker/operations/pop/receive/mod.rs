@@ -324,10 +324,8 @@ impl Request {
                 continue;
             }
             // A group that got only retries would begin in the topic after the messages of this time.
-            if self.lacks_offsets()
-                && let Ok(receipt) = self.look_in(&self.own).await
-            {
-                return Ok(receipt);
+            if self.lacks_offsets() {
+                self.begin().await;
             }
             match self.look_in(retries).await {
                 Ok(receipt) => {
@@ -357,6 +355,20 @@ impl Request {
             committed < broker.store.max_offset(&retries.topic, id)
         };
         retries.topic != self.own.topic && self.queues(retries).any(is_behind)
+    }
+
+    /// Gives the group its offsets in the topic, and takes no message.
+    async fn begin(self: &Arc<Self>) {
+        let turn = self.own.turn.clone().lock_owned().await;
+        if *self.broker.pops.is_ready.borrow() {
+            let this = self.clone();
+            let subscribing = spawn_blocking(move || {
+                let _turn = turn;
+                this.subscribe(&this.own);
+            });
+            // A panic is already reported.
+            drop(subscribing.await);
+        }
     }
 
     async fn look_in(self: &Arc<Self>, progress: &Arc<Progress>) -> Looked<Receipt> {
