@@ -292,7 +292,9 @@ impl History {
         }
         let name = self.any_broker();
         // The groups that never consume are only marked, and do not show how they would read.
-        let moves = Vec::from_iter(self.groups[2..].iter().map(|group| format!("--move {group}")));
+        // The others are offline, and only a stopped master may have seen how they read.
+        let doubtful = &self.groups[if self.stopped.is_some() { 0 } else { 2 }..];
+        let moves = Vec::from_iter(doubtful.iter().map(|group| format!("--move {group}")));
         let line = format!("broker retire {name} --idle 1ms --patience 30s {}", moves.join(" "));
         if self.random.random_ratio(1, 3) {
             let interrupted = NodeProcess::spawn(&mut self.cluster.command(&line));
