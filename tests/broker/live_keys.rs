@@ -32,6 +32,7 @@ const SEEN_ELSEWHERE: &[(&str, &str)] = &[
     ("filterSupportRetry", include_str!("filters.rs")),
     ("inSyncReplicas", include_str!("../processes/pairs/mod.rs")),
     ("minInSyncReplicas", include_str!("../processes/pairs/mod.rs")),
+    ("maxLmqConsumeQueueNum", include_str!("lite/mod.rs")),
     ("metricsLabel", include_str!("monitor.rs")),
     ("namesrvAddr", include_str!("five/consumers.rs")),
     ("fetchNamesrvAddrByAddressServer", include_str!("five/consumers.rs")),

@@ -31,6 +31,7 @@ mod java_store;
 mod keeping;
 mod laptop;
 mod limits;
+mod lite;
 mod live_keys;
 mod losses;
 mod member_filters;

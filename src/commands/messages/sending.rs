@@ -31,8 +31,8 @@ const SHOWN_ON_TERMINAL: u64 = 20;
 pub struct Sending<'c> {
     cli: &'c Cli,
     template: Template,
-    /// `--message-group`, which only [`Sending::pipelined`] supports.
-    pub(super) message_group: Option<String>,
+    /// Only [`Sending::pipelined`] supports it.
+    pub(super) sequence: Option<Sequence>,
     input: Input,
     stopping: Stopping,
     /// Whether the user has stopped the command.
@@ -49,6 +49,12 @@ pub struct Sending<'c> {
     is_unread: bool,
     bar: Bar<'c>,
     began: Instant,
+}
+
+/// The name by which messages keep their order, with `%i` for the number of the message.
+pub(super) enum Sequence {
+    MessageGroup(String),
+    LiteTopic(String),
 }
 
 /// The broker and the queue from which a message of the input was read.
@@ -70,7 +76,7 @@ struct Ended {
     failure: Option<CommandError>,
 }
 
-/// The queue that Apache's proxy gives a message group.
+/// The queue that Apache's proxy gives a message group or a lite topic.
 fn queue_of_group(route: &TopicRoute, topic: &TopicName, group: &str) -> QueueChoice {
     // Without a writable queue, any choice fails.
     route.data.queue_for(group).map_or(QueueChoice::Any, |(broker, id)| {
@@ -96,7 +102,7 @@ impl<'c> Sending<'c> {
         Ok(Self {
             cli,
             template,
-            message_group: None,
+            sequence: None,
             input: Input::of(source),
             stopping: Stopping::listen()?,
             stopped: false,
@@ -208,11 +214,15 @@ impl<'c> Sending<'c> {
         let mut next = Some(first);
         while let Some(Numbered { mut message, number, origin }) = next {
             let mut choice = self.template.choice(number);
-            if let Some(group) = &self.message_group {
-                let group = numbered(group, number);
-                choice = queue_of_group(&route, &self.template.topic, &group);
+            if let Some(sequence) = &self.sequence {
+                let (property, name) = match sequence {
+                    Sequence::MessageGroup(name) => (property::SHARDING_KEY, name),
+                    Sequence::LiteTopic(name) => (property::LITE_TOPIC, name),
+                };
+                let name = numbered(name, number);
+                choice = queue_of_group(&route, &self.template.topic, &name);
                 message = message
-                    .with_property(property::SHARDING_KEY, &group)?
+                    .with_property(property, &name)?
                     .with_system(property::PRODUCER_GROUP, PLACED_BY_TOOL);
             }
             message.check()?;

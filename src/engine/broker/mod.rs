@@ -6,7 +6,7 @@
 //! - `operations` combines several parts, once for all kinds of client.
 //! - `parts`, `acl`, `config`, `filter` and `stats` own the state, and know no [`Broker`].
 //!
-//! `timers`, `transactions`, `pop` and `failover` have the same name on each floor that they use.
+//! `timers`, `transactions`, `pop`, `lite` and `failover` have the same name on each floor that they use.
 
 pub mod acl;
 pub mod config;
@@ -39,6 +39,7 @@ use self::parts::catalog::groups::Groups;
 use self::parts::catalog::new_topics::NewTopics;
 use self::parts::catalog::offsets::Offsets;
 use self::parts::failover::GroupPlace;
+use self::parts::lite::Lite;
 use self::parts::marks::Marks;
 use self::parts::online::consumers::Consumers;
 use self::parts::online::order_locks::OrderLocks;
@@ -85,6 +86,8 @@ pub struct Broker {
     pops: Arc<Pops>,
     /// What of that progress is in the commit log.
     journal: Journal,
+    /// Progress and members of the groups that consume lite topics.
+    lite: Lite,
     /// Decided transactions, and copies of open ones.
     transactions: Transactions,
     /// Online consumer groups.

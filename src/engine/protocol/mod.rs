@@ -1,6 +1,8 @@
 //! Encodes and decodes everything that is sent or stored: headers, bodies and messages. Performs no
 //! I/O.
 
+pub(crate) mod light;
+pub(crate) mod lite_calls;
 pub mod message;
 pub mod names;
 pub mod request;

@@ -110,6 +110,10 @@ pub(super) enum Fault {
     QueuesBehind,
     #[error("the message index is incomplete, and is being rebuilt")]
     IndexBehind,
+    #[error("the index of the light queues is catching up with the commit log")]
+    LightBehind,
+    #[error("the index of the light queues is damaged, and is being rebuilt")]
+    LightUnit,
     #[error("another program has removed the file")]
     Removed,
 }
@@ -126,6 +130,11 @@ impl StoreError {
     pub(super) fn is_damaged_file(&self) -> bool {
         use io::ErrorKind::{NotFound, UnexpectedEof};
         matches!(self, Self::Io { source, .. } if matches!(source.kind(), NotFound | UnexpectedEof) || source.raw_os_error() == Some(nix::libc::EIO))
+    }
+
+    pub(super) fn is_light_unit(&self) -> bool {
+        let Self::Io { source, .. } = self else { return false };
+        matches!(source.get_ref().and_then(|fault| fault.downcast_ref()), Some(Fault::LightUnit))
     }
 
     /// Whether a flush to disk failed. If a folder could not even be opened for it, nothing is lost.

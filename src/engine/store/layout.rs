@@ -16,6 +16,8 @@ pub const CONSUME_QUEUE_DIR: &str = "consumequeue";
 pub const CONSUME_QUEUE_EXT_DIR: &str = "consumequeue_ext";
 /// Folder of the index files, below the store root.
 pub const INDEX_DIR: &str = "index";
+/// The index of the light queues.
+pub const LIGHT_DIR: &str = "light";
 /// Folder with the journal of a broker that belongs to a group with automatic failover.
 pub const GROUP_DIR: &str = "group";
 /// Folder with a copy of the vote and the id of the last confirmed entry. They show whether

@@ -11,6 +11,7 @@
 //! - `append::next_file` creates the next commit log file in advance.
 //! - `cleaning` deletes expired files.
 //! - `mending` checks the store for damage, and mends it.
+//! - `light` adds messages to light queues, if the store has any.
 //! - `threads::periodic` reports timeouts to senders that wait for a flush, checks disk space,
 //!   flushes queues and saves the checkpoint.
 
@@ -23,6 +24,7 @@ mod error;
 mod index;
 pub mod inspect;
 mod layout;
+mod light;
 mod log;
 mod mending;
 mod purge_reach;
@@ -62,6 +64,7 @@ pub(crate) use self::disk::{
 pub use self::dispatch::dispatcher::{Arrival, ArrivalListener, Arrivals, unit_tag};
 pub(crate) use self::layout::{AUDIT_DIR, GROUP_MARKS_DIR, timer_code};
 pub use self::layout::{GROUP_DIR, RECALL_NOTE};
+pub(crate) use self::light::{Head, LightIndex, LightMessage, LightQueue};
 pub(crate) use self::log::records::has_lost_records;
 pub use self::log::scan::EndCause;
 pub(crate) use self::log::scan::resembles_lost_sector;
@@ -118,6 +121,7 @@ pub struct Store {
     log: Arc<CommitLog>,
     queues: Arc<Queues>,
     index: Option<Arc<Index>>,
+    light: Arc<LightIndex>,
     refusals: Arc<Refusals>,
     appender: Arc<Appender>,
     next_file: Arc<NextFile>,
@@ -234,6 +238,7 @@ impl Store {
             flusher,
             next_file,
             group: None,
+            light: Arc::new(LightIndex::new(disk.clone(), &config.load().root_dir, log.clone())),
             rescued: Rescued::load(disk.clone(), &config.load().root_dir)?,
             disk: disk.clone(),
             config,

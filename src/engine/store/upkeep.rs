@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::error::{Fault, IoContext};
 use super::mending::Mender;
-use super::{AppendStatus, Rescued, Store, StoreError, UNIT_LEN, Unit};
+use super::{Rescued, Store, StoreError, UNIT_LEN, Unit};
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 
 /// Largest end of a queue that another broker may report. Its position in the files must not overflow.
@@ -45,7 +45,7 @@ impl Store {
 
     /// Flushes the commit log on the calling thread. Returns whether all of it is on disk.
     pub(crate) fn flush_log(&self) -> bool {
-        self.refusals.poisoned().is_none() && self.flusher.flush_log() == AppendStatus::Stored
+        self.flusher.flush_whole_log()
     }
 
     /// Blocks until everything now in the log is dispatched, also what a group has yet to commit, or

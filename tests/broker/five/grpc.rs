@@ -128,18 +128,16 @@ async fn a_body_with_the_label_gzip_can_be_zlib_and_only_its_compressed_size_cou
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn priorities_need_their_type_of_topic_and_lite_topics_are_refused() {
+async fn priorities_need_their_type_of_topic() {
     let root = tempfile::tempdir().unwrap();
     let (broker, client) = start(root.path(), "").await;
     let attributes = [("message.type".to_owned(), "PRIORITY".to_owned())].into();
     broker.broker.topics.put(TopicConfig { attributes, ..TopicConfig::new("P", 4) });
     let urgent = |topic, priority| message_with(topic, |system| system.priority = Some(priority));
-    let lite = message_with("T", |system| system.lite_topic = Some("x".to_owned()));
     for (message, expected) in [
         (urgent("T", 1), Code::MessagePropertyConflictWithType),
         (message("P"), Code::MessagePropertyConflictWithType),
         (urgent("P", -1), Code::BadRequest),
-        (lite, Code::BadRequest),
         (urgent("P", 0), Code::Ok),
         (urgent("P", 2), Code::Ok),
     ] {
@@ -208,15 +206,10 @@ async fn a_receive_without_a_polling_time_leaves_half_of_the_timeout_of_the_clie
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lite_consumer_is_refused() {
-    const LITE_PUSH_CONSUMER: i32 = 5;
+async fn an_unknown_type_of_client_is_refused() {
     let root = tempfile::tempdir().unwrap();
     let (broker, client) = start(root.path(), "").await;
-    let answer = introduce(
-        &client,
-        Settings { client_type: Some(LITE_PUSH_CONSUMER), ..Settings::default() },
-    )
-    .await;
-    assert!(answer.is_err_and(|status| status.message().contains("lite topics")));
+    let answer = introduce(&client, Settings { client_type: Some(7), ..Settings::default() }).await;
+    assert!(answer.is_err_and(|status| status.message().contains("type of client 7")));
     broker.broker.stop().await;
 }

@@ -126,7 +126,7 @@ async fn all_settings_of_a_group_are_kept() {
     // A tool of RocketMQ 4 knows none of these settings.
     assert_eq!(peer.call(with_json(200, &json!({"groupName": "G"}))).await.code, 0);
     for wrong in [
-        json!({"groupName": "G", "attributes": {"+lite.bind.topic": "T"}}),
+        json!({"groupName": "G", "attributes": {"+lite.sub.model": "Random"}}),
         json!({"groupName": "G", "attributes": {"+priority.factor": "101"}}),
         json!({"groupName": "G", "groupRetryPolicy": {"customizedRetryPolicy": {"next": [-1]}}}),
         json!({"groupName": "G", "groupRetryPolicy": {"type": "RANDOM"}}),
@@ -159,7 +159,7 @@ async fn a_list_of_topics_is_created_whole_or_not_at_all() {
         let typed = json!({"topicName": "B", "attributes": {"+message.type": kind}});
         with_json(18, &json!({"topicConfigList": [{"topicName": "A", "readQueueNums": 3}, typed]}))
     };
-    assert_eq!(peer.call(list("LITE")).await.code, 1);
+    assert_eq!(peer.call(list("HEAVY")).await.code, 1);
     assert!(broker.broker.topics.get("A").is_none());
     assert_eq!(peer.call(list("MIXED")).await.code, 0);
     assert_eq!(broker.broker.topics.get("A").unwrap().read_queue_nums, 3);

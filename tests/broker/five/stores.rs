@@ -131,7 +131,6 @@ async fn a_store_with_a_missing_feature_is_refused_and_stays_as_it_is() {
         ("consumequeue/%LMQ%x/0/00000000000000000000", String::new(), "%LMQ%"),
         ("config/topics.json", topic(r#""queue.type":"BatchCQ""#), "deleteTopic"),
         ("config/topics.json", topic(r#""cleanup.policy":"COMPACTION""#), "deleteTopic"),
-        ("config/topics.json", topic(r#""message.type":"LITE""#), "deleteTopic"),
         ("config/topicQueueMapping.json", mapping.to_owned(), "deleteTopic"),
     ] {
         let root = tempfile::tempdir().unwrap();

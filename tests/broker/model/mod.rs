@@ -1,6 +1,6 @@
 //! Runs random histories on a whole broker and its slave, or on a group, with simulated disks and clock, and
 //! compares the master with a model after every step. In `concurrent/`, clients act at the same time instead,
-//! while disks and networks fail.
+//! while disks and networks fail. `lite/` has histories with lite topics.
 //!
 //! The seeds are fixed, but `RMQ_MODEL_SECONDS=600` draws new ones for ten minutes. A failure prints its
 //! seed and the shortest list of steps that still fails. `RMQ_MODEL_SEED=<seed>` repeats the steps, and
@@ -10,10 +10,12 @@
 mod concurrent;
 mod expected;
 mod history;
+mod lite;
 pub mod machine;
 mod members;
 pub mod steps;
 
+use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
 use self::history::History;
@@ -44,17 +46,32 @@ fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
 }
 
-fn run(steps: &[Step], ports: Ports, patience: Duration) -> Result<(), Finding> {
-    runtime().block_on(async {
+/// The step of a kind of history.
+trait Playable: Copy + Debug {
+    async fn play(steps: &[Self], ports: Ports, patience: Duration) -> Result<(), Finding>;
+}
+
+impl Playable for Step {
+    async fn play(steps: &[Self], ports: Ports, patience: Duration) -> Result<(), Finding> {
         let mut history = History::begin(steps, ports, patience).await;
         let result = history.play(steps, ports[1]).await;
         history.end().await;
         result
-    })
+    }
+}
+
+impl Playable for lite::steps::Step {
+    async fn play(steps: &[Self], ports: Ports, patience: Duration) -> Result<(), Finding> {
+        lite::play(steps, ports, patience).await
+    }
+}
+
+fn run<S: Playable>(steps: &[S], ports: Ports, patience: Duration) -> Result<(), Finding> {
+    runtime().block_on(S::play(steps, ports, patience))
 }
 
 /// Leaves out ever smaller parts of a history as long as it still fails.
-fn shrink(mut steps: Vec<Step>, mut finding: Finding, ports: Ports) -> (Vec<Step>, Finding) {
+fn shrink<S: Playable>(mut steps: Vec<S>, mut finding: Finding, ports: Ports) -> (Vec<S>, Finding) {
     let (began, mut part) = (Instant::now(), steps.len() / 2);
     while part > 0 {
         let mut end = steps.len();
@@ -92,6 +109,16 @@ fn no_failover_of_a_pair_loses_a_message() {
 }
 
 #[test]
+fn no_history_loses_or_reorders_a_lite_message() {
+    check(lite::steps::for_single, &[1, 2]);
+}
+
+#[test]
+fn no_failover_loses_or_reorders_a_lite_message() {
+    check(lite::steps::for_group, &[2]);
+}
+
+#[test]
 fn a_retention_moves_no_abandoned_message_that_another_group_keeps_in_its_queue() {
     let receive = |group| Step::Receive { group, topic: "T", max: 32, member: 0 };
     let steps = [
@@ -122,7 +149,7 @@ fn a_planned_leader_that_has_cleaned_its_log_repeats_nothing() {
 }
 
 /// Checks the histories of the `usual` seeds, unless the environment asks for others.
-fn check(steps_of: fn(u64) -> Vec<Step>, usual: &[u64]) {
+fn check<S: Playable>(steps_of: fn(u64) -> Vec<S>, usual: &[u64]) {
     show_logs();
     let began = Instant::now();
     let seeds: Box<dyn Iterator<Item = u64>> =

@@ -1,5 +1,7 @@
 //! `rmq group create`: create or change a consumer group.
 
+use std::collections::BTreeMap;
+
 use super::state;
 use crate::commands::administration::reach::Reach;
 use crate::commands::cli::command::{Command, JsonForm};
@@ -10,6 +12,9 @@ use crate::commands::output::changes::{ChangeRow, UNCHANGED, Way, carry_out};
 use crate::engine::admin::servers::Target;
 use crate::engine::admin::toolkit::masters::missed::Missed;
 use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
+use crate::engine::protocol::bodies::five::lite_settings::{
+    BIND_TOPIC, EXCLUSIVE, MODEL, SHARED, WILDCARD,
+};
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::names::GroupName;
 
@@ -39,6 +44,12 @@ pub struct GroupCreate {
     /// Whether clients of RocketMQ 5 get the messages of each message group in order [default: false]
     #[arg(long, value_name = "BOOL")]
     in_order: Option<bool>,
+    /// Topic whose lite topics the members consume; a new group does so in order
+    #[arg(long, value_name = "PARENT")]
+    lite: Option<String>,
+    /// Which members get a lite topic [default: shared]
+    #[arg(long, value_name = "MODE", value_enum, requires = "lite", hide_short_help = true)]
+    lite_mode: Option<LiteMode>,
     /// Id of the broker that members read from; 0 is the master [default: 0]
     #[arg(long, value_name = "ID")]
     read_from: Option<i64>,
@@ -51,6 +62,17 @@ pub struct GroupCreate {
     /// Show the planned changes without applying them
     #[arg(long)]
     dry_run: bool,
+}
+
+/// How the members of a lite group share its lite topics.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum LiteMode {
+    /// Any member that has subscribed to it
+    Shared,
+    /// The member that has subscribed to it last
+    Exclusive,
+    /// Any member, without a subscription
+    Wildcard,
 }
 
 impl Command for GroupCreate {
@@ -108,7 +130,10 @@ impl Command for GroupCreate {
 impl GroupCreate {
     /// Returns the settings of the group after applying the options.
     fn applied(&self, before: Option<SubscriptionGroupConfig>) -> SubscriptionGroupConfig {
-        let old = before.unwrap_or_else(|| SubscriptionGroupConfig::new(self.group.as_str()));
+        let old = before.unwrap_or_else(|| SubscriptionGroupConfig {
+            consume_message_orderly: self.lite.is_some(),
+            ..SubscriptionGroupConfig::new(self.group.as_str())
+        });
         let slow = self.read_from_when_behind.unwrap_or(old.which_broker_when_consume_slowly);
         SubscriptionGroupConfig {
             retry_max_times: self.retries.unwrap_or(old.retry_max_times),
@@ -118,8 +143,27 @@ impl GroupCreate {
             consume_message_orderly: self.in_order.unwrap_or(old.consume_message_orderly),
             broker_id: self.read_from.unwrap_or(old.broker_id),
             which_broker_when_consume_slowly: slow,
+            attributes: self.with_lite(old.attributes.clone()),
             ..old
         }
+    }
+
+    /// Adds the options to `attributes`, each also as the change with `+` or `-` that a broker expects.
+    fn with_lite(&self, mut attributes: BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let parent = self.lite.as_deref().map(|parent| (BIND_TOPIC, parent));
+        let mode = self.lite_mode.map(|mode| match mode {
+            LiteMode::Shared => (MODEL, SHARED),
+            LiteMode::Exclusive => (MODEL, EXCLUSIVE),
+            LiteMode::Wildcard => (WILDCARD, "true"),
+        });
+        if mode.is_some_and(|(name, _)| name != WILDCARD) && attributes.remove(WILDCARD).is_some() {
+            attributes.insert(format!("-{WILDCARD}"), String::new());
+        }
+        for (name, value) in parent.into_iter().chain(mode) {
+            attributes.insert(name.to_owned(), value.to_owned());
+            attributes.insert(format!("+{name}"), value.to_owned());
+        }
+        attributes
     }
 }
 

@@ -12,6 +12,7 @@ pub mod progress;
 pub mod running_info;
 pub(crate) mod unblock;
 
+use crate::engine::protocol::bodies::five::lite_settings::Sharing;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 
 /// Describes the settings of a group on one broker in one line.
@@ -29,6 +30,14 @@ fn state(group: &SubscriptionGroupConfig) -> String {
     });
     if group.consume_message_orderly {
         text.push_str(", in order");
+    }
+    if let Some(parent) = group.lite_parent() {
+        let sharing = match group.lite_sharing() {
+            Sharing::Shared => "shared",
+            Sharing::Exclusive => "exclusive",
+            Sharing::Wildcard => "all",
+        };
+        text.push_str(&format!(", {sharing} lite topics of {parent}"));
     }
     if (group.broker_id, group.which_broker_when_consume_slowly) != (0, 1) {
         text.push_str(&format!(

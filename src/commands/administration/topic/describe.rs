@@ -67,7 +67,7 @@ pub(crate) fn fetch(cli: &Cli, topic: &str) -> CommandResult<Report<Description>
             if let Some(address) = broker.and_then(BrokerData::master_addr)
                 && let Some(settings) = admin.topic_config_at(address, &topic).await
             {
-                row.message_type = settings.message_type().map(|kind| kind.name());
+                row.message_type = settings.type_name();
                 row.policies = Some(policies_in(&settings.attributes));
             }
         }

@@ -20,7 +20,7 @@ use crate::commands::cli::invocation::Cli;
 use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::protocol::bodies::route::QueueData;
-use crate::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicType};
+use crate::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE};
 use crate::engine::protocol::names::TopicName;
 
 /// Warns of messages that would be stranded. Outside a preview, asks for a confirmation.
@@ -73,9 +73,9 @@ fn state_of(queues: &QueueData) -> String {
 }
 
 /// Adds the type of a topic, if it has one, to the text of [`state`].
-fn with_type(state: String, kind: Option<TopicType>) -> String {
+fn with_type(state: String, kind: Option<&str>) -> String {
     match kind {
-        Some(kind) => format!("{state} {}", kind.name()),
+        Some(kind) => format!("{state} {kind}"),
         None => state,
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::input::{InputFormat, Source};
 use super::message_format::{FORMAT_HELP, MessageFormat};
 use super::payload::Payload;
-use super::sending::Sending;
+use super::sending::{Sending, Sequence};
 use super::template::{Delivery, Template};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
@@ -116,6 +116,11 @@ pub struct Produce {
     #[arg(conflicts_with_all = ["queue", "hash_key", "delay", "at", "delay_level"])]
     #[arg(conflicts_with_all = ["batch", "oneway", "transaction", "request"])]
     message_group: Option<String>,
+    /// Lite topic below TOPIC, which must have the type lite; %i is replaced as in BODY
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["queue", "hash_key", "message_group", "delay", "at", "delay_level"])]
+    #[arg(conflicts_with_all = ["batch", "oneway", "transaction", "request"])]
+    lite: Option<String>,
     /// Delay before the delivery, such as 90s or 3d. Apache's brokers before version 5 support only
     /// their delay levels, by default 1s, 5s, 10s, 30s, 1m to 10m, 20m, 30m, 1h and 2h
     #[arg(long, value_name = "TIME", value_parser = duration)]
@@ -185,7 +190,8 @@ impl Command for Produce {
             let topic = with_namespace(self.namespace.as_deref(), &self.topic).into();
             let delivery = delay::supported(cli, &topic, self.delivery()).await?;
             let mut sending = Sending::of(cli, self.template(delivery), source)?;
-            sending.message_group.clone_from(&self.message_group);
+            let lite = self.lite.clone().map(Sequence::LiteTopic);
+            sending.sequence = self.message_group.clone().map(Sequence::MessageGroup).or(lite);
             if let Some(end) = self.transaction {
                 let state = LocalState::from(end);
                 let producer = TransactionProducer::start(config, move |_| async move { state });

@@ -9,13 +9,13 @@ use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::client::session::route::fetch_full_route;
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::lite::LIGHT_QUEUE_PREFIX;
 use crate::engine::protocol::bodies::five::reports::{
     FIELDS_OF_5, FullRoute, GroupStats, TopicStats,
 };
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
 use crate::engine::protocol::headers::topics::TopicHeader;
+use crate::engine::protocol::light::LIGHT_QUEUE_PREFIX;
 use crate::engine::protocol::name_rules::hides_messages;
 use crate::engine::protocol::names::{GroupName, TopicName};
 use crate::engine::protocol::request::table::RequestCode;

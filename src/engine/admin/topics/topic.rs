@@ -75,7 +75,8 @@ impl Admin {
         let route = self.topic_route(&row.topic).await?;
         row.clusters = clusters(&route);
         if let Some(address) = route.broker_datas.first().and_then(BrokerData::any_addr) {
-            row.message_type = self.topic_type(&row.topic, address).await.map(|kind| kind.name());
+            row.message_type =
+                self.topic_config_at(address, &row.topic).await.and_then(|own| own.type_name());
         }
         let mut groups: BTreeSet<GroupName> = BTreeSet::new();
         let mut failed = None;

@@ -38,6 +38,12 @@ config_keys! {
     "maxUserPropertySize" max_user_property_size: u64 = 16_384, Bytes, Live, "Most bytes in these properties (a key of Apache 5).";
     "maxMessageGroupSize" max_message_group_size: u64 = 64, Bytes, Live, "Names of message groups must be shorter; 0 for no limit (a key of Apache 5).";
     "enableMessageBodyEmptyCheck" enable_message_body_empty_check: bool = true, None, Live, "Refuse empty bodies from gRPC producers (a key of Apache 5).";
+    "maxLiteTopicSize" max_lite_topic_size: u64 = 64, Bytes, Live, "Longest name of a lite topic (a key of Apache 5).";
+    "maxLiteSubscriptionCount" max_lite_subscription_count: u64 = 100_000, Count, Live, "Most pairs of a client and a lite topic to which it has subscribed (a key of Apache 5).";
+    "minLiteTTl" min_lite_ttl: u64 = 900_000, Milliseconds, Live, "No lite topic expires sooner after its last message, or after the start of the broker (a key of Apache 5).";
+    "liteTtlCheckInterval" lite_ttl_check_interval: u64 = 120_000, Milliseconds, Live, "Pause between two searches for expired lite topics, at least 100 (a key of Apache 5).";
+    "enableLmqQuota" enable_lmq_quota: bool = false, None, Live, "maxLmqConsumeQueueNum limits the lite topics, in place of maxLightQueues (a key of Apache 5).";
+    "maxLightQueues" max_light_queues: u64 = 4_000_000, Count, Live, "Most lite topics of a broker. Each takes about 100 bytes of memory, and as much for each group that has not read it (rmq only).";
     "enableControllerMode" enable_controller_mode: bool = false, None, Start, "The brokers of this name form a failover group with a controller as their witness (a key of Apache 5).";
     "controllerAddr" controller_addr: Option<String> = None, None, Live, "Controller mode: the controllers, separated by `;` (a key of Apache 5).";
     "fetchControllerAddrByDnsLookup" fetch_controller_addr_by_dns_lookup: bool = false, None, Live, "Controller mode: each name in controllerAddr stands for all of its addresses (a key of Apache 5).";
@@ -51,6 +57,19 @@ config_keys! {
 }
 
 impl AddedKeys {
+    /// The key that limits the number of light queues, and its value.
+    pub(crate) fn light_queue_limit(&self, config: &BrokerConfig) -> (&'static str, usize) {
+        match self.enable_lmq_quota {
+            true => (
+                "maxLmqConsumeQueueNum",
+                usize::try_from(config.max_lmq_consume_queue_num).unwrap_or(0),
+            ),
+            false => {
+                ("maxLightQueues", usize::try_from(self.max_light_queues).unwrap_or(usize::MAX))
+            }
+        }
+    }
+
     /// The shortest and the longest time that a gRPC consumer waits for a message.
     pub(crate) fn polling_limits(&self) -> (Duration, Duration) {
         let longest = self.grpc_client_consumer_max_long_polling_timeout_millis.min(3_600_000);

@@ -7,10 +7,12 @@ use std::ops::Range;
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::lifecycle::loss_notes;
+use crate::engine::broker::operations::lite::standing::Standing;
 use crate::engine::broker::operations::policies::keeping::{kept_topics, readers_of};
 use crate::engine::broker::operations::progress::{is_of_users, oldest_unfinished};
 use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
+use crate::engine::broker::parts::lite::Reading;
 use crate::engine::broker::parts::pop::cursor::Cursor;
 use crate::engine::protocol::bodies::policy::retention_of;
 use crate::engine::protocol::bodies::survey::{Loss, LossCause};
@@ -97,9 +99,11 @@ impl<'b> Bookkeeper<'b> {
             return;
         }
         let cursor = self.inspect(place, Cursor::clone);
-        let unfinished = |part: Range<QueueOffset>| match &cursor {
-            Some(cursor) => cursor.unfinished_in(part),
-            None => part.end.since(part.start),
+        let lite = Standing::of(broker, place);
+        let unfinished = |part: Range<QueueOffset>| match (&cursor, lite) {
+            (_, Some(lite)) => lite.lost_in(part, cause),
+            (Some(cursor), None) => cursor.unfinished_in(part),
+            (None, None) => part.end.since(part.start),
         };
         let acknowledged = cause.is_asked_for() || broker.consumers.has_left(group, topic);
         let loss = Loss { cause, offsets, messages: 0, time: broker.store.now(), acknowledged };
@@ -240,6 +244,24 @@ impl<'b> Bookkeeper<'b> {
         }
     }
 
+    /// Counts messages of lite topics. Their offsets in the parent are unknown. Does not block, and locks
+    /// no backlog.
+    pub fn count_in_lite_topics(self, reading: &Reading, cause: LossCause, messages: u32) {
+        if messages > 0 {
+            let Reading { group, parent, .. } = reading;
+            let (offsets, time) = (Range::default(), self.0.store.now());
+            let acknowledged = cause.is_asked_for();
+            let loss = Loss { cause, offsets, messages: messages.into(), time, acknowledged };
+            // A million names can expire at once, so only the beginning is logged.
+            if !acknowledged
+                && !self.0.offsets.losses.has_unacknowledged((group, parent, QueueId(0)), cause)
+            {
+                tracing::warn!(%group, topic = %parent, cause = cause.name(), "a consumer group does not get messages");
+            }
+            self.0.offsets.losses.add_unqueued((group, parent), loss);
+        }
+    }
+
     /// For a new master, whose log can begin before or after that of the previous one.
     pub fn check_against_log(self) {
         let Broker { offsets, store, .. } = self.0;
@@ -302,6 +324,7 @@ impl<'b> Bookkeeper<'b> {
             self.count(place, LossCause::Skipped, min..to);
         }
         paces.moved(place);
+        self.0.lite.note_move(topic, group);
     }
 
     /// Call it before the offsets and the queues of `topic` are deleted.

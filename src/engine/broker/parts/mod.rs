@@ -9,6 +9,7 @@ pub mod tables;
 pub mod timers;
 
 pub mod limiters;
+pub mod lite;
 pub mod marks;
 pub mod online;
 pub mod registration;

@@ -42,16 +42,17 @@ use crate::engine::broker::doors::requests::http::BrokerHttp;
 use crate::engine::broker::doors::requests::router::{BrokerRouter, Port};
 use crate::engine::broker::doors::timers::delay;
 use crate::engine::broker::doors::{failover, grpc, pull};
-use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::operations::policies::keeping;
 use crate::engine::broker::operations::policies::mark_notes;
 use crate::engine::broker::operations::policies::purge;
+use crate::engine::broker::operations::{lifecycle, lite};
 use crate::engine::broker::operations::{pop::receive_modes, timers};
 use crate::engine::broker::parts::appends::Appender;
 use crate::engine::broker::parts::audit::Audit;
 use crate::engine::broker::parts::catalog::new_topics::NewTopics;
 use crate::engine::broker::parts::catalog::wake::Wake;
 use crate::engine::broker::parts::limiters::Limiters;
+use crate::engine::broker::parts::lite::Lite;
 use crate::engine::broker::parts::marks::Marks;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::order_locks::OrderLocks;
@@ -306,6 +307,7 @@ impl Broker {
             timers,
             pops,
             journal: Journal::default(),
+            lite: Lite::default(),
             transactions: Transactions::default(),
             new_topics,
             consumers: Consumers::new(config.group_address.is_some()),
@@ -436,6 +438,7 @@ impl Broker {
         let mut tasks = JoinSet::new();
         tasks.spawn(boxed(housekeeping::run(self.clone(), stop.subscribe())));
         tasks.spawn(boxed(housekeeping::purge_regularly(self.clone())));
+        tasks.spawn(boxed(lite::upkeep::expire_regularly(self.clone())));
         tasks.spawn(boxed(flow_control::run(self.clone(), stop.subscribe())));
         tasks.spawn(boxed(grpc::expire(sessions)));
         if let Some(acl) = &self.acl {

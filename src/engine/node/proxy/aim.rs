@@ -12,6 +12,7 @@ use crate::engine::protocol::grpc::service::{
     ForwardMessageToDeadLetterQueueRequest, QueryAssignmentRequest, QueryRouteRequest,
     RecallMessageRequest, ReceiveMessageRequest, SendMessageRequest,
 };
+use crate::engine::protocol::lite_calls::SyncLiteSubscriptionRequest;
 use crate::engine::protocol::message::recall_handle::RecallHandle;
 use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
 
@@ -19,7 +20,7 @@ use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
 pub struct Aim {
     topic: Option<Resource>,
     broker: Option<String>,
-    /// All messages of a message group go to one broker.
+    /// All messages of a message group or of a lite topic go to one broker.
     message_group: Option<String>,
     /// In a query for routes: the address that the client has used.
     pub endpoints: Option<Endpoints>,
@@ -44,7 +45,9 @@ impl Aim {
             "SendMessage" => {
                 let first = SendMessageRequest::decode(request)?.messages.into_iter().next();
                 let first = first.unwrap_or_default();
-                let group = first.system_properties.and_then(|system| system.message_group);
+                let group = first
+                    .system_properties
+                    .and_then(|system| system.message_group.or(system.lite_topic));
                 Self {
                     message_group: group.filter(|group| !group.is_empty()),
                     ..at(first.topic, None)
@@ -67,6 +70,7 @@ impl Aim {
                 let request = ForwardMessageToDeadLetterQueueRequest::decode(request)?;
                 by_handle(request.topic, &request.receipt_handle)
             }
+            "SyncLiteSubscription" => at(SyncLiteSubscriptionRequest::decode(request)?.topic, None),
             "RecallMessage" => {
                 let request = RecallMessageRequest::decode(request)?;
                 let handle = RecallHandle::parse(&request.recall_handle);

@@ -28,6 +28,7 @@ use crate::engine::protocol::grpc::definition::{
 use crate::engine::protocol::grpc::service::{
     Command, QueryAssignmentResponse, QueryRouteResponse, StatusResponse, TelemetryCommand,
 };
+use crate::engine::protocol::lite_calls::ServerCommand;
 use crate::engine::remoting::limits;
 use crate::engine::remoting::passing::link::{
     CLIENT_ID, Link, Links, MAX_LEN, Mirrored, SERVICE, Telemetry,
@@ -269,7 +270,7 @@ impl Call {
                 Ok::<_, tonic::Status>(tonic::Response::new(first.chain(rest)))
             }
         });
-        let codec = ProstCodec::<TelemetryCommand, TelemetryCommand>::default();
+        let codec = ProstCodec::<ServerCommand, TelemetryCommand>::default();
         Grpc::new(codec).max_decoding_message_size(MAX_LEN).streaming(service, request).await
     }
 

@@ -183,6 +183,9 @@ pub struct ConsumedQueue {
     /// The oldest message that exists and that the group has not finished.
     pub next: QueueOffset,
     pub end: QueueOffset,
+    /// In a lite group: the number of finished messages after `next`, which belong to other names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finished: Option<i64>,
     /// Age of the message at `next`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub behind_ms: Option<i64>,
@@ -208,7 +211,7 @@ pub struct ConsumedQueue {
 
 impl ConsumedQueue {
     pub fn lag(&self) -> i64 {
-        self.end.since(self.next).max(0)
+        self.end.since(self.next).saturating_sub(self.finished.unwrap_or(0)).max(0)
     }
 }
 

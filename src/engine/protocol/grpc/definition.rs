@@ -241,7 +241,7 @@ pub struct SystemProperties {
     /// Age at which the server asks for the result of an open transaction.
     #[prost(message, optional, tag = "19")]
     pub orphaned_transaction_recovery_duration: Option<Duration>,
-    /// Lite topics are not supported.
+    /// The name of the lite topic below the topic of the message.
     #[prost(string, optional, tag = "21")]
     pub lite_topic: Option<String>,
     /// From 0 on.

@@ -74,6 +74,8 @@ header! {
         lite_topic: Option<String> = "liteTopic",
         group: Option<GroupName> = "group",
         client_id: Option<ClientId> = "clientId",
+        /// Length of the list in the answer to 200077.
+        max_count: Option<i32> = "maxCount",
         /// Length of the lists in the answer to 200078.
         top: Option<i32> = "topK",
     }

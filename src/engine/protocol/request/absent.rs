@@ -15,7 +15,9 @@ pub(crate) fn way_out(code: i32) -> Option<&'static str> {
              maxTransferCountOnMessageInDisk limit each of their pulls"
         }
         2004 => "rmq chooses itself when it reads ahead",
-        200_070..=200_079 => "rmq has no lite topics; use an ordinary topic with tags",
+        200_070..=200_073 => {
+            "rmq serves lite consumers itself; connect them without Apache's proxy"
+        }
         _ => return None,
     })
 }

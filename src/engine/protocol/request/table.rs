@@ -172,7 +172,7 @@ macro_rules! and_added {
             51128 SurveyGroups "SURVEY_GROUPS" query namesrv [-] broker [admin::survey::groups] client [-];
             51121 SurveyTopics "SURVEY_TOPICS" query namesrv [-] broker [admin::survey::topics] client [-];
             51122 SurveyGroup "SURVEY_GROUP" query namesrv [-] broker [admin::survey::group] client [-];
-            51123 SurveyMessage "SURVEY_MESSAGE" now namesrv [-] broker [admin::survey::message] client [-];
+            51123 SurveyMessage "SURVEY_MESSAGE" query namesrv [-] broker [admin::survey::message] client [-];
             51124 AcknowledgeLosses "ACKNOWLEDGE_LOSSES" admin namesrv [-] broker [offsets::trouble::acknowledge] client [-];
             51125 UnblockQueue "UNBLOCK_QUEUE" admin namesrv [-] broker [offsets::trouble::unblock] client [-];
             51126 SurveyNamesrv "SURVEY_NAMESRV" admin namesrv [handlers::survey] broker [-] client [-];
@@ -185,6 +185,12 @@ macro_rules! and_added {
             51134 AddTopics "ADD_TOPICS" admin namesrv [-] broker [admin::topics::add_with_readers] client [-];
             51135 SurveyReader "SURVEY_READER" query namesrv [-] broker [admin::retiring::reader] client [-];
             51136 ReleaseMessages "RELEASE_MESSAGES" admin namesrv [-] broker [admin::retiring::release] client [-];
+            200074 GetBrokerLiteInfo "GET_BROKER_LITE_INFO" admin namesrv [-] broker [admin::lite::broker] client [-];
+            200075 GetParentTopicInfo "GET_PARENT_TOPIC_INFO" admin namesrv [-] broker [admin::lite::parent] client [-];
+            200076 GetLiteTopicInfo "GET_LITE_TOPIC_INFO" admin namesrv [-] broker [admin::lite::topic] client [-];
+            200077 GetLiteClientInfo "GET_LITE_CLIENT_INFO" admin namesrv [-] broker [admin::lite::client] client [-];
+            200078 GetLiteGroupInfo "GET_LITE_GROUP_INFO" admin namesrv [-] broker [admin::lite::group] client [-];
+            200079 TriggerLiteDispatch "TRIGGER_LITE_DISPATCH" admin namesrv [-] broker [admin::lite::dispatch] client [-];
         }
     };
 }

@@ -31,6 +31,7 @@ use tonic_prost::ProstCodec;
 use super::undecoded::Undecoded;
 use crate::engine::protocol::grpc::definition::Settings;
 use crate::engine::protocol::grpc::service::{Command, TelemetryCommand};
+use crate::engine::protocol::lite_calls::{Instruction, ServerCommand};
 use crate::engine::remoting::http;
 use crate::engine::remoting::tls::ClientTls;
 use crate::engine::util::generics::{boxed, spawn};
@@ -51,7 +52,7 @@ const MAX_ANSWERS: usize = 16;
 const ASKED_BY: char = '@';
 
 /// The sending end of the telemetry stream to a client.
-pub type Telemetry = mpsc::Sender<Result<TelemetryCommand, tonic::Status>>;
+pub type Telemetry = mpsc::Sender<Result<ServerCommand, tonic::Status>>;
 
 /// The telemetry stream of a client.
 pub struct Mirrored {
@@ -142,7 +143,7 @@ impl Links {
 
     /// Passes an answer of the client on if another broker has asked. Otherwise returns it.
     pub fn pass_answer(&self, mut answer: TelemetryCommand) -> Option<TelemetryCommand> {
-        let asked = nonce_of(&mut answer).and_then(|nonce| {
+        let asked = nonce_of_answer(&mut answer).and_then(|nonce| {
             let at = nonce.rfind(ASKED_BY)?;
             Some(nonce.split_off(at))
         });
@@ -248,14 +249,16 @@ impl Link {
         let command = Some(Command::Settings(client.settings.clone()));
         let first = stream::iter([TelemetryCommand { status: None, command }]);
         let sent = first.chain(stream::poll_fn(move |cx| waiting.poll_recv(cx))).boxed();
-        let mut questions: Streaming<TelemetryCommand> =
+        let mut questions: Streaming<ServerCommand> =
             self.begin("Telemetry", client.headers.clone(), sent, ProstCodec::default()).await?;
         while let Some(mut question) = questions.message().await? {
-            if let Some(nonce) = nonce_of(&mut question) {
+            if let Some(nonce) = nonce_of_question(&mut question) {
                 *nonce = format!("{nonce}{ASKED_BY}{broker}");
             }
             // Like a local question, one that the client does not read is dropped.
-            if !client.is_answered || !matches!(question.command, Some(Command::Settings(_))) {
+            if !client.is_answered
+                || !matches!(question.instruction, Some(Instruction::Settings(_)))
+            {
                 drop(client.commands.try_send(Ok(question)));
             }
         }
@@ -264,12 +267,20 @@ impl Link {
 }
 
 /// The text by which a question and its answer belong together.
-fn nonce_of(command: &mut TelemetryCommand) -> Option<&mut String> {
-    match command.command.as_mut()? {
-        Command::PrintThreadStackTrace(question) => Some(&mut question.nonce),
+fn nonce_of_question(question: &mut ServerCommand) -> Option<&mut String> {
+    match question.instruction.as_mut()? {
+        Instruction::PrintThreadStackTrace(question) => Some(&mut question.nonce),
+        Instruction::VerifyMessage(question) => Some(&mut question.nonce),
+        Instruction::Settings(_)
+        | Instruction::RecoverOrphanedTransaction(_)
+        | Instruction::Unsubscribe(_) => None,
+    }
+}
+
+fn nonce_of_answer(answer: &mut TelemetryCommand) -> Option<&mut String> {
+    match answer.command.as_mut()? {
         Command::ThreadStackTrace(answer) => Some(&mut answer.nonce),
-        Command::VerifyMessage(question) => Some(&mut question.nonce),
         Command::VerifyMessageResult(answer) => Some(&mut answer.nonce),
-        Command::Settings(_) | Command::RecoverOrphanedTransaction(_) => None,
+        _ => None,
     }
 }

@@ -207,9 +207,10 @@ fn place_group(
             true => Err(AppendStatus::QueueGone),
             false => room_for(writer, works, unwritten, len as u64, stored),
         };
-        match room {
+        let start = writer.position().plus(unwritten.len as i64);
+        let end = start.plus(len as i64);
+        match room.and_then(|()| works[at].number_in_light_queues(entry..behind, end)) {
             Ok(()) => {
-                let start = writer.position().plus(unwritten.len as i64);
                 works[at].stamp(entry..behind, byte, start, stored);
                 unwritten.push(Part { group: at, entries: entry..behind, bytes: byte..byte + len });
             }
@@ -283,7 +284,7 @@ fn write(
         }
         Err(status) => {
             for part in unwritten.parts.iter().rev() {
-                works[part.group].take_back(part.entries.clone(), status);
+                works[part.group].take_back(part.entries.clone(), start, status);
             }
         }
     }
@@ -339,6 +340,19 @@ impl Work {
         Some((first + 1 + joined, chunk.iter().map(|entry| entry.len as usize).sum()))
     }
 
+    fn number_in_light_queues(
+        &mut self,
+        entries: Range<usize>,
+        end: PhysicalOffset,
+    ) -> Result<(), AppendStatus> {
+        match self.group.entries.blanks() {
+            Some(blanks) if !blanks.fill(&mut self.group.records, &entries, end) => {
+                Err(AppendStatus::Failed)
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn stamp(
         &mut self,
         entries: Range<usize>,
@@ -371,8 +385,11 @@ impl Work {
         }
     }
 
-    /// Releases the queue offsets of entries that could not be written.
-    fn take_back(&mut self, entries: Range<usize>, status: AppendStatus) {
+    /// Releases the queue offsets of entries that could not be written. The log still ends at `end`.
+    fn take_back(&mut self, entries: Range<usize>, end: PhysicalOffset, status: AppendStatus) {
+        if let Some(blanks) = self.group.entries.blanks() {
+            blanks.take_back(&entries, end);
+        }
         for entry in &self.group.entries[entries.clone()] {
             if entry.kind.is_queued() {
                 self.group.entries.queue(entry).return_last();

@@ -201,4 +201,10 @@ impl Flusher {
             }
         }
     }
+
+    /// Flushes the log, and returns whether all of it is on disk. After a failed flush, the next one would
+    /// succeed without the lost pages.
+    pub fn flush_whole_log(&self) -> bool {
+        self.refusals.poisoned().is_none() && self.flush_log() == AppendStatus::Stored
+    }
 }

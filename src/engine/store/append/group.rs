@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use crate::engine::store::layout::{KeyHashes, Kind, UnitTag};
+use crate::engine::store::light::names::{Blanks, Names};
 use crate::engine::store::queues::consume_queue::queue::Queue;
 use crate::engine::util::clock::TimestampMs;
 
@@ -57,6 +58,8 @@ impl Ticket {
 pub struct Entries {
     entries: SmallVec<[Entry; 1]>,
     queues: SmallVec<[Arc<Queue>; 2]>,
+    /// `None` unless records are in light queues.
+    blanks: Option<Box<Blanks>>,
 }
 
 /// Index of a queue in the queue list of a group.
@@ -117,6 +120,17 @@ impl Entries {
     /// Removes all but the first `len` entries.
     pub fn truncate(&mut self, len: usize) {
         self.entries.truncate(len);
+        if let Some(blanks) = &mut self.blanks {
+            blanks.truncate(len);
+        }
+    }
+
+    pub(in crate::engine::store) fn blanks(&self) -> Option<&Blanks> {
+        self.blanks.as_deref()
+    }
+
+    pub(in crate::engine::store) fn blanks_mut(&mut self, names: &Arc<Names>) -> &mut Blanks {
+        self.blanks.get_or_insert_with(|| Box::new(Blanks::new(names.clone())))
     }
 
     /// The queue of an entry, which must belong to this group.

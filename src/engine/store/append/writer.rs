@@ -217,6 +217,7 @@ impl LogWriter {
         }
         let flushed = self.log.flushed().min(end);
         self.log.start_at(end, flushed, self.log.last_store_timestamp());
+        self.log.note_cut(end);
         self.log.damaged.remove(end..self.position);
         (self.position, self.reserved_to, self.current) = (end, end, None);
         Ok(())
@@ -232,6 +233,7 @@ impl LogWriter {
             AppendStatus::FileFailed
         })?;
         self.log.start_at(start, start, TimestampMs(0));
+        self.log.note_cut(PhysicalOffset(0));
         (self.position, self.reserved_to, self.current) = (start, start, None);
         Ok(())
     }

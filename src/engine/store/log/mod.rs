@@ -47,6 +47,8 @@ pub struct CommitLog {
     last_store_timestamp: AtomicI64,
     /// In a group: end of the committed records. Otherwise the largest number.
     committed: AtomicI64,
+    /// See [`CommitLog::take_lowest_cut`]. The largest number stands for none.
+    lowest_cut: AtomicI64,
     growth: OnceLock<(FlushMode, GrowthListener)>,
 }
 
@@ -63,6 +65,7 @@ impl CommitLog {
             written: AtomicI64::new(0),
             flushed: AtomicI64::new(0),
             last_store_timestamp: AtomicI64::new(0),
+            lowest_cut: AtomicI64::new(i64::MAX),
             committed: AtomicI64::new(i64::MAX),
             growth: OnceLock::new(),
         }
@@ -105,6 +108,17 @@ impl CommitLog {
     /// Sets the end of the committed records.
     pub fn commit(&self, end: PhysicalOffset) {
         self.committed.store(end.0, Ordering::Release);
+    }
+
+    /// Notes that the records from `end` on are removed.
+    pub fn note_cut(&self, end: PhysicalOffset) {
+        self.lowest_cut.fetch_min(end.0, Ordering::AcqRel);
+    }
+
+    /// The lowest offset from which records were removed since the last call.
+    pub fn take_lowest_cut(&self) -> Option<PhysicalOffset> {
+        let lowest = self.lowest_cut.swap(i64::MAX, Ordering::AcqRel);
+        (lowest < i64::MAX).then_some(PhysicalOffset(lowest))
     }
 
     /// End of the records that consumers can see.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::topic_config::{MESSAGE_TYPE, TopicConfigTable};
+use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout::CONSUME_QUEUE_DIR;
 use crate::engine::util::text_file;
@@ -24,8 +24,9 @@ const ROCKSDB_POP: &str = "unacknowledged POP messages are in RocksDB, which rmq
     this folder out of the store";
 const BATCH_QUEUES: &str = "the store has batch queues, which rmq lacks. With Apache, consume the \
     topics with queue.type=BatchCQ and delete them. Then move this folder out of the store";
-const LIGHT_QUEUES: &str = "this is a light or lite queue, which rmq lacks. With Apache, consume \
-    these queues to their end. Then move the folders that begin with %LMQ% out of the store";
+const LIGHT_QUEUES: &str = "rmq cannot take over the progress in Apache's light queues and lite topics. \
+    With Apache, consume them to their end. Then move the folders that begin with %LMQ% out of the \
+    store; lite groups begin again at the first message";
 const REPLACE_TOPIC: &str = "With Apache, move its producers and consumers to an ordinary topic, \
     and delete it with `mqadmin deleteTopic`";
 
@@ -41,8 +42,7 @@ const DATABASES: [(&str, &str); 8] = [
     ("kvStore", ROCKSDB_POP),
 ];
 /// Attributes of topics that rmq cannot serve.
-const ATTRIBUTES: [(&str, &str); 3] =
-    [("queue.type", "BatchCQ"), ("cleanup.policy", "COMPACTION"), (MESSAGE_TYPE, "LITE")];
+const ATTRIBUTES: [(&str, &str); 2] = [("queue.type", "BatchCQ"), ("cleanup.policy", "COMPACTION")];
 
 /// A file or folder that cannot be used, and why.
 type Obstacle = (PathBuf, String);

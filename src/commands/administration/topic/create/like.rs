@@ -40,8 +40,9 @@ pub(super) async fn create(
             });
         }
     }
-    for source in
-        sources.iter().filter(|own| own.order || own.message_type() == Some(TopicType::Fifo))
+    for source in sources
+        .iter()
+        .filter(|own| own.order || own.is_lite() || own.message_type() == Some(TopicType::Fifo))
     {
         if placements.iter().any(|own| own.source == source && own.existing.is_none()) {
             let topic = &source.topic_name;
@@ -92,8 +93,5 @@ async fn source_topics(
 }
 
 fn summary(topic: &TopicConfig) -> String {
-    with_type(
-        state(topic.read_queue_nums, topic.write_queue_nums, topic.perm),
-        topic.message_type(),
-    )
+    with_type(state(topic.read_queue_nums, topic.write_queue_nums, topic.perm), topic.type_name())
 }

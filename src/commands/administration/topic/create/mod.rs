@@ -13,6 +13,7 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
+use crate::commands::cli::values::duration;
 use crate::commands::output::changes::{ChangeRow, UNCHANGED, conclude_outcomes, with_outcomes};
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::{BrokerAt, Target, brokers_in};
@@ -21,6 +22,9 @@ use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
 use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::admin::topics::stranded::Stranding;
 use crate::engine::client::error::ClientError;
+use crate::engine::protocol::bodies::five::lite_settings::{
+    EXPIRATION, LITE, LONGEST_EXPIRY_MINUTES,
+};
 use crate::engine::protocol::bodies::policy::{OwnerKind, RETENTION, parse_retention};
 use crate::engine::protocol::bodies::route::{BrokerData, ClusterInfo, MASTER_ID, QueueData};
 use crate::engine::protocol::bodies::topic_config::{MESSAGE_TYPE, PERM_WRITE, TopicType};
@@ -53,15 +57,19 @@ pub struct TopicCreate {
     /// Permission: rw, r, w, or 6, 4, 2
     #[arg(short, long, default_value = "rw", value_parser = parse_perm)]
     perm: i32,
-    /// Only type of message for RocketMQ 5: normal, fifo, delay, transaction, priority
+    /// Only type of message for RocketMQ 5: normal, fifo, delay, transaction, priority, lite
     #[arg(long = "type", value_name = "TYPE", value_parser = parse_type)]
-    kind: Option<TopicType>,
+    kind: Option<&'static str>,
+    /// With --type lite: time after its last message at which a lite topic expires, in whole minutes up to
+    /// 30d, or `never` [default: never]
+    #[arg(long, value_name = "TIME", value_parser = lite_expiry, hide_short_help = true)]
+    lite_expiry: Option<i64>,
     /// Age at which messages expire, such as 6h
     #[arg(long, value_name = "TIME", value_parser = retention)]
     retention: Option<String>,
     /// Take all settings from the topic on this broker
     #[arg(long, value_name = "BROKER")]
-    #[arg(conflicts_with_all = ["queues", "read_queues", "write_queues", "perm", "kind", "retention", "update"])]
+    #[arg(conflicts_with_all = ["queues", "read_queues", "write_queues", "perm", "kind", "lite_expiry", "retention", "update"])]
     like: Option<String>,
     /// Change the topic if it exists
     #[arg(long)]
@@ -127,9 +135,10 @@ struct TopicPlan {
 
 impl TopicCreate {
     fn spec(&self, topic: TopicName) -> TopicSpec {
-        let kind = self.kind.map(|kind| format!("+{MESSAGE_TYPE}={}", kind.name()));
+        let kind = self.kind.map(|kind| format!("+{MESSAGE_TYPE}={kind}"));
+        let expiry = self.lite_expiry.map(|minutes| format!("+{EXPIRATION}={minutes}"));
         let retention = self.retention.as_ref().map(|time| format!("+{RETENTION}={time}"));
-        let attributes = Vec::from_iter(kind.into_iter().chain(retention));
+        let attributes = Vec::from_iter(kind.into_iter().chain(expiry).chain(retention));
         TopicSpec {
             read_queues: self.read_queues.unwrap_or(self.queues),
             write_queues: self.write_queues.unwrap_or(self.queues),
@@ -154,9 +163,17 @@ impl TopicCreate {
         let mut expires_sooner = false;
         for master in masters {
             let known = existing.get(&master.name);
-            let kind = self.kind.or(known.and_then(|(_, kind)| *kind));
-            let mut before = known.map(|(queues, kind)| with_type(state_of(queues), *kind));
-            let mut after = with_type(state(spec.read_queues, spec.write_queues, spec.perm), kind);
+            let old = known.map(|(_, old)| *old).unwrap_or_default();
+            let new = Typing {
+                kind: self.kind.or(old.kind),
+                lite_expiry: self.lite_expiry.or(old.lite_expiry),
+            };
+            if self.lite_expiry.is_some() && new.kind != Some(LITE) {
+                return Err(CommandError::usage("--lite-expiry needs --type lite"));
+            }
+            expires_sooner |= known.is_some() && new.idle_minutes() < old.idle_minutes();
+            let mut before = known.map(|(queues, _)| old.added_to(state_of(queues)));
+            let mut after = new.added_to(state(spec.read_queues, spec.write_queues, spec.perm));
             if let Some(new) = &self.retention {
                 let old = retention_on(admin, master, &spec.topic).await?;
                 expires_sooner |= known.is_some() && is_shorter(new, old.as_deref());
@@ -241,8 +258,41 @@ fn with_retention(state: String, retention: Option<&str>) -> String {
     }
 }
 
+/// The type of a topic, with the setting of a parent of lite topics.
+#[derive(Clone, Copy, Default)]
+struct Typing {
+    kind: Option<&'static str>,
+    /// Minutes; -1 for never.
+    lite_expiry: Option<i64>,
+}
+
+impl Typing {
+    fn idle_minutes(self) -> i64 {
+        self.lite_expiry.filter(|minutes| *minutes > 0).unwrap_or(i64::MAX)
+    }
+
+    fn added_to(self, state: String) -> String {
+        match (with_type(state, self.kind), self.idle_minutes()) {
+            (state, i64::MAX) => state,
+            (state, minutes) => format!("{state} idle {minutes}m"),
+        }
+    }
+}
+
+/// Parses the time after which a lite topic expires, to minutes.
+fn lite_expiry(text: &str) -> Result<i64, String> {
+    if text == "never" {
+        return Ok(-1);
+    }
+    let seconds = i64::try_from(duration(text)?.as_secs()).unwrap_or(i64::MAX);
+    match seconds / 60 {
+        minutes @ 1..=LONGEST_EXPIRY_MINUTES if seconds % 60 == 0 => Ok(minutes),
+        _ => Err("expected whole minutes from 1m to 30d, or never".to_owned()),
+    }
+}
+
 /// Queues, permission and type of the topic on each broker that has it.
-type Before = BTreeMap<BrokerName, (QueueData, Option<TopicType>)>;
+type Before = BTreeMap<BrokerName, (QueueData, Typing)>;
 
 async fn before(admin: &Admin, topic: &TopicName) -> CommandResult<Before> {
     let route = match admin.topic_route(topic).await {
@@ -253,19 +303,23 @@ async fn before(admin: &Admin, topic: &TopicName) -> CommandResult<Before> {
     let mut before = Before::new();
     for queues in &route.queue_datas {
         let broker = route.broker(&queues.broker_name);
-        let kind = match broker.and_then(BrokerData::master_addr) {
-            Some(address) => admin.topic_type(topic, address).await,
+        let settings = match broker.and_then(BrokerData::master_addr) {
+            Some(address) => admin.topic_config_at(address, topic).await,
             None => None,
         };
-        before.insert(queues.broker_name.clone(), (queues.clone(), kind));
+        let typing = settings
+            .map(|own| Typing { kind: own.type_name(), lite_expiry: own.lite_expiry_minutes() });
+        before.insert(queues.broker_name.clone(), (queues.clone(), typing.unwrap_or_default()));
     }
     Ok(before)
 }
 
 /// Parses the type of a topic.
-fn parse_type(text: &str) -> Result<TopicType, String> {
-    let known = TopicType::from_name(&text.to_ascii_uppercase());
-    known.ok_or_else(|| "expected normal, fifo, delay, transaction or priority".to_owned())
+fn parse_type(text: &str) -> Result<&'static str, String> {
+    let name = text.to_ascii_uppercase();
+    let known =
+        TopicType::from_name(&name).map(|kind| kind.name()).or((name == LITE).then_some(LITE));
+    known.ok_or_else(|| "expected normal, fifo, delay, transaction, priority or lite".to_owned())
 }
 
 /// Returns the selected masters.

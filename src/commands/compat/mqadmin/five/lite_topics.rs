@@ -13,10 +13,11 @@ use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::topics::lite::LiteReport;
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::five::lite::{
-    LIGHT_QUEUE_PREFIX, LiteBroker, LiteClient, LiteGroup, LiteLag, LiteTopic, ParentTopic,
+    LiteBroker, LiteClient, LiteGroup, LiteLag, LiteTopic, ParentTopic,
 };
 use crate::engine::protocol::bodies::stats::OffsetWrapper;
 use crate::engine::protocol::headers::five::LiteHeader;
+use crate::engine::protocol::light::lite_queue;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
@@ -131,7 +132,7 @@ pub fn topic(call: &Call<'_>) -> CommandResult {
         ));
     };
     let head = || {
-        let queue = format!("{LIGHT_QUEUE_PREFIX}${parent}${name}");
+        let queue = lite_queue(parent, name);
         call.line(format_args!("Lite Topic Info: [{parent}] [{name}] [{queue}]"));
         row([
             "#Broker Name",

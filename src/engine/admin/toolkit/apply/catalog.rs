@@ -14,7 +14,7 @@ use crate::engine::protocol::bodies::policy::{
     parse_retention,
 };
 use crate::engine::protocol::bodies::topic_config::{
-    MAX_QUEUES, MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig, TopicType,
+    MAX_QUEUES, MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig,
 };
 use crate::engine::protocol::name_rules::check_topic;
 
@@ -75,14 +75,16 @@ enum Type {
     Delay,
     Transaction,
     Priority,
+    Lite,
 }
 
-const TYPES: [(Type, TopicType); 5] = [
-    (Type::Normal, TopicType::Normal),
-    (Type::Fifo, TopicType::Fifo),
-    (Type::Delay, TopicType::Delay),
-    (Type::Transaction, TopicType::Transaction),
-    (Type::Priority, TopicType::Priority),
+const TYPES: [(Type, &str); 6] = [
+    (Type::Normal, "NORMAL"),
+    (Type::Fifo, "FIFO"),
+    (Type::Delay, "DELAY"),
+    (Type::Transaction, "TRANSACTION"),
+    (Type::Priority, "PRIORITY"),
+    (Type::Lite, "LITE"),
 ];
 
 impl Default for Topic {
@@ -95,7 +97,7 @@ impl Topic {
     /// Describes a topic on one broker.
     pub(crate) fn of(config: &TopicConfig) -> Self {
         let bits = config.perm & (PERM_READ | PERM_WRITE);
-        let kind = TYPES.iter().find(|(_, kind)| Some(*kind) == config.message_type());
+        let kind = TYPES.iter().find(|(_, kind)| Some(*kind) == config.type_name());
         let mut attributes = config.attributes.clone();
         attributes.retain(|name, value| {
             !DEFAULT_ATTRIBUTES.contains(&(name, value)) && (name != MESSAGE_TYPE || kind.is_none())
@@ -156,7 +158,7 @@ impl Topic {
                 .chain(self.retention.clone().map(|time| (RETENTION.to_owned(), time))),
         );
         let kind = TYPES.iter().find(|(kind, _)| Some(*kind) == self.kind);
-        attributes.extend(kind.map(|(_, kind)| (MESSAGE_TYPE.to_owned(), kind.name().to_owned())));
+        attributes.extend(kind.map(|(_, kind)| (MESSAGE_TYPE.to_owned(), (*kind).to_owned())));
         attributes
     }
 

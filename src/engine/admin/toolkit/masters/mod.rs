@@ -192,6 +192,7 @@ impl Masters {
     pub(crate) fn has_ordered_messages(&self, topic: &str) -> bool {
         let shows_order = |settings: &TopicConfig| {
             settings.order
+                || settings.is_lite()
                 || settings.message_type() == Some(TopicType::Fifo)
                 || settings.attributes.keys().any(|name| is_set_by_broker(name))
         };

@@ -156,7 +156,9 @@ impl Retirement {
             leaving.group(group).or_else(|| heirs.iter().find_map(|own| own.group(group)));
         let is_closed = leaving.topic(topic).is_some_and(|topic| topic.perm & PERM_READ == 0);
         Ok(Reading {
-            is_in_order: reader.has_lock || settings.is_some_and(|own| own.consume_message_orderly),
+            is_in_order: reader.has_lock
+                || settings
+                    .is_some_and(|own| own.consume_message_orderly || own.lite_parent().is_some()),
             is_forbidden: is_closed
                 || settings.is_some_and(|own| own.forbidden_topics.contains(topic)),
             reads_retries: match settings {

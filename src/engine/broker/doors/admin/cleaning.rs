@@ -5,13 +5,11 @@ use std::sync::Arc;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;
+use crate::engine::protocol::light::LIGHT_QUEUE_PREFIX;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::store::StoreError;
-
-/// Prefix of light message queues, which have no topic settings (`MixAll.LMQ_PREFIX`).
-const LIGHT_QUEUE_PREFIX: &str = "%LMQ%";
 
 /// CLEAN_EXPIRED_CONSUMEQUEUE (306): deletes queues that have no messages left.
 pub fn expired_queues(

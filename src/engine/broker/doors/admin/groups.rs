@@ -14,6 +14,7 @@ use crate::engine::broker::operations::policies::mark_notes;
 use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::five::lite_settings::check_group_attribute;
 use crate::engine::protocol::bodies::groups::retry_policy::GroupRetryPolicy;
 use crate::engine::protocol::bodies::groups::subscription_group::{
     GroupConfigList, PRIORITY_FACTOR, SubscriptionGroupConfig,
@@ -133,8 +134,13 @@ fn changed_attributes(
             continue;
         } else if is_policy(name) {
             attributes.insert(name.to_owned(), value.clone());
+        } else if let Some(checked) = check_group_attribute(name, value) {
+            checked?;
+            attributes.insert(name.to_owned(), value.clone());
         } else if name != PRIORITY_FACTOR {
-            return Err(format!("the attribute {name:?} is not supported, only {PRIORITY_FACTOR}"));
+            return Err(format!(
+                "the attribute {name:?} is not supported, only {PRIORITY_FACTOR} and those of lite groups"
+            ));
         } else if value.parse::<u8>().is_ok_and(|factor| factor <= 100) {
             attributes.insert(name.to_owned(), value.clone());
         } else {

@@ -9,6 +9,7 @@ pub mod config;
 
 pub mod groups;
 
+pub(super) mod lite;
 pub mod progress;
 
 pub(super) mod replication;

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::pull::query::await_dispatch;
+use crate::engine::broker::operations::lite::standing::{Standing, has_finished};
 use crate::engine::broker::operations::policies::limits::report;
 use crate::engine::broker::operations::progress::observer::{
     Circumstances, Evidence, Observation, Observer,
@@ -131,10 +132,13 @@ fn progress_in(broker: &Broker, group: &GroupName, topic: TopicName) -> Option<C
     for id in observer.queue_ids() {
         let Observation { waiting, mark, evidence, holder, puller, in_order } =
             observer.observe(id);
+        let lite = Standing::of(broker, (group, &topic, id));
         let mut queue = ConsumedQueue {
             id,
             next: waiting.start,
             end: waiting.end,
+            finished: lite
+                .map(|own| waiting.end.since(waiting.start) - own.unfinished_in(waiting.clone())),
             puller,
             ..ConsumedQueue::default()
         };
@@ -265,6 +269,7 @@ pub fn message(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
             });
             (
                 of_cursor
+                    .or_else(|| has_finished(broker, place, offset))
                     .or_else(|| Some(offset < oldest_unfinished(offsets, &broker.store, place))),
                 None,
             )

@@ -11,10 +11,11 @@ use super::{check_list_len, check_master, check_queues, not_saved};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::failover::settings::{confirm, share};
 use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::operations::{lifecycle, lite};
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::five::lite_settings::{EXPIRATION, LITE, check_expiration};
 use crate::engine::protocol::bodies::five::static_topic::Mapping;
 use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics};
 use crate::engine::protocol::bodies::lists::TopicList;
@@ -23,6 +24,7 @@ use crate::engine::protocol::bodies::topic_config::{
     MESSAGE_TYPE, TopicConfig, TopicConfigList, TopicFilterType, TopicType,
 };
 use crate::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
+use crate::engine::protocol::light::has_light_queues;
 use crate::engine::protocol::names::TopicName;
 use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
@@ -165,7 +167,13 @@ fn store(
         let claimed = topics.iter().try_for_each(|(name, _)| folders.claim(name));
         claimed.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
     }
-    broker.topics.table().try_put(topics).map_err(not_saved)
+    let has_parent = topics.iter().any(|(_, topic)| topic.is_lite());
+    let changed = broker.topics.table().try_put(topics).map_err(not_saved)?;
+    drop(folders);
+    if has_parent {
+        lite::index::keep_and_wait(broker);
+    }
+    Ok(changed)
 }
 
 /// Checks the settings in a request. The result has the current attributes with `changes`.
@@ -189,19 +197,27 @@ fn checked<'c>(
             .map_err(|remark| Reply::refuse(ResponseCode::SystemError, remark))?;
     }
     check_changes(broker, caller, OwnerKind::Topic, (&before, &attributes))?;
-    Ok(TopicConfig { attributes, ..topic })
+    let topic = TopicConfig { attributes, ..topic };
+    if topic.is_lite() && !has_light_queues(&topic.topic_name) {
+        let remark = format!("{} cannot be a parent of lite topics", topic.topic_name);
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    }
+    Ok(topic)
 }
 
 /// Applies a change such as `+message.type=FIFO` or `-reserve.time`.
 fn change_attribute(attributes: &mut BTreeMap<String, String>, change: &str) -> Result<(), String> {
     if let Some(name) = change.strip_prefix('-')
-        && (name == MESSAGE_TYPE || is_policy(name) || attributes.contains_key(name))
+        && ([MESSAGE_TYPE, EXPIRATION].contains(&name)
+            || is_policy(name)
+            || attributes.contains_key(name))
     {
         attributes.remove(name);
         return Ok(());
     }
-    let unsupported =
-        |name| format!("the attribute {name:?} is not supported, only {MESSAGE_TYPE}");
+    let unsupported = |name| {
+        format!("the attribute {name:?} is not supported, only {MESSAGE_TYPE} and {EXPIRATION}")
+    };
     let Some((name, value)) = change.strip_prefix('+').and_then(|set| set.split_once('=')) else {
         return Err(match change.strip_prefix('-') {
             Some(name) => unsupported(name),
@@ -211,12 +227,14 @@ fn change_attribute(attributes: &mut BTreeMap<String, String>, change: &str) -> 
     match (name, value) {
         _ if is_policy(name) || attributes.get(name).is_some_and(|known| known == value) => {}
         (MESSAGE_TYPE, _) if TopicType::from_name(value).is_some() => {}
+        (MESSAGE_TYPE, LITE) => {}
+        (EXPIRATION, _) => check_expiration(value)?,
         // Every topic without a type behaves like this.
         (MESSAGE_TYPE, "MIXED" | "UNSPECIFIED")
         | ("queue.type", "SimpleCQ")
         | ("cleanup.policy", "DELETE") => {}
         (MESSAGE_TYPE, _) => {
-            let known = "NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY or MIXED";
+            let known = "NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY, LITE or MIXED";
             return Err(format!("{MESSAGE_TYPE} must be {known}, found {value:?}"));
         }
         _ => return Err(unsupported(name)),
@@ -275,6 +293,7 @@ fn remove(broker: &Broker, connection: &Connection, topic: TopicName) -> Result<
         let remark = format!("the messages of the topic are not deleted; try again: {error}");
         Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
     })?;
+    lite::expiry::forget_deleted(broker, &topic);
     if broker.config().auto_delete_unused_stats {
         broker.stats.forget_topic(&topic);
     }

@@ -8,7 +8,11 @@ use super::forward::Passed;
 use super::receive::{LONGEST_INVISIBLE, duration, ms};
 use super::routes::names::topic_and_group;
 use super::status::{Answer, not_acknowledged, ok, overall, refused, status};
+use crate::engine::broker::Broker;
 use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::operations::lite;
+use crate::engine::broker::operations::lite::acknowledge::{Attempt, LiteDeliveries};
+use crate::engine::broker::operations::pop::acknowledge::Deliveries;
 use crate::engine::broker::operations::pop::receive::not_serving;
 use crate::engine::broker::operations::pop::save_progress::save;
 use crate::engine::broker::operations::retry::bury_at;
@@ -16,9 +20,9 @@ use crate::engine::broker::parts::pop::Progress;
 use crate::engine::protocol::grpc::definition::{Code, Resource, Status};
 use crate::engine::protocol::grpc::service::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry,
-    ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,
-    ForwardMessageToDeadLetterQueueRequest, StatusResponse,
+    ChangeInvisibleDurationResponse, ForwardMessageToDeadLetterQueueRequest, StatusResponse,
 };
+use crate::engine::protocol::lite_calls::HideRequest;
 use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
 use crate::engine::store::RefusedReason;
 
@@ -92,32 +96,102 @@ fn answer_with(entries: Vec<AckMessageResultEntry>) -> AckMessageResponse {
     AckMessageResponse { status: Some(overall(entries.iter().map(|entry| &entry.status))), entries }
 }
 
+/// The open messages of a group in a topic, of either kind.
+enum Open<'a> {
+    Shared(Deliveries<'a>),
+    Lite(LiteDeliveries<'a>),
+}
+
+/// Progress that the next leader must know.
+enum Noted {
+    Cursors(Arc<Progress>),
+    Backlogs,
+}
+
+impl<'a> Open<'a> {
+    fn of(broker: &'a Broker, topic: &'a str, group: &'a str) -> Self {
+        match broker.store.light().is_kept().then(|| broker.lite.get(topic, group)).flatten() {
+            Some(reading) => Self::Lite(LiteDeliveries { broker, reading }),
+            None => Self::Shared(broker.deliveries(topic, group)),
+        }
+    }
+
+    /// Acknowledges a message. Returns its progress if the notes may still list it as open.
+    fn acknowledge(&self, handle: &ReceiptHandle) -> Result<Option<Noted>, Status> {
+        let noted = match self {
+            Self::Shared(open) => open.acknowledge(handle).map(|own| own.map(Noted::Cursors)),
+            Self::Lite(open) => {
+                open.acknowledge(handle).map(|was_saved| was_saved.then_some(Noted::Backlogs))
+            }
+        };
+        noted.map_err(not_acknowledged)
+    }
+
+    /// Hides a message for `ms` milliseconds from now. Returns its new handle.
+    fn hide(
+        &self,
+        handle: &ReceiptHandle,
+        ms: i64,
+        attempt: Attempt,
+    ) -> Result<ReceiptHandle, Status> {
+        let hidden = match self {
+            Self::Shared(open) => open.hide(handle.clone(), ms),
+            Self::Lite(open) => open.hide(handle.clone(), ms, attempt),
+        };
+        hidden.map_err(not_acknowledged)
+    }
+
+    fn progress_of(&self, handle: &ReceiptHandle) -> Option<Noted> {
+        match self {
+            Self::Shared(open) => open.progress_of(handle).map(Noted::Cursors),
+            Self::Lite(_) => Some(Noted::Backlogs),
+        }
+    }
+}
+
+impl Noted {
+    fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Cursors(own), Self::Cursors(other)) => Arc::ptr_eq(own, other),
+            (Self::Backlogs, Self::Backlogs) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns whether the log has it. Blocks.
+    fn save(&self, broker: &Broker) -> bool {
+        match self {
+            Self::Cursors(progress) => save(broker, Some(progress)),
+            Self::Backlogs => lite::save::save(broker),
+        }
+    }
+}
+
 async fn acknowledge_here(
     call: &Call,
     (topic, group): (&str, &str),
     entries: &[AckMessageEntry],
 ) -> Result<AckMessageResponse, Status> {
     let (mut results, mut noted) = (Vec::with_capacity(entries.len()), Vec::new());
+    let open = Open::of(&call.broker, topic, group);
     for entry in entries {
-        let deliveries = call.broker.deliveries(topic, group);
-        let result = parse(&entry.receipt_handle)
-            .and_then(|handle| deliveries.acknowledge(&handle).map_err(not_acknowledged));
+        let result = parse(&entry.receipt_handle).and_then(|handle| open.acknowledge(&handle));
         let status = result.map(|progress| noted.extend(progress)).err().unwrap_or_else(ok);
         results.push(result_of(entry, Some(status)));
     }
-    noted.dedup_by(|a, b| Arc::ptr_eq(a, b));
+    noted.dedup_by(|a, b| a.is_same(b));
     save_in_group(call, noted).await?;
     Ok(answer_with(results))
 }
 
 /// In a group, waits until a majority has the acknowledgements of messages that it knows as open. The
 /// next leader would otherwise keep these messages invisible while their consumer is online.
-async fn save_in_group(call: &Call, noted: Vec<Arc<Progress>>) -> Result<(), Status> {
+async fn save_in_group(call: &Call, noted: Vec<Noted>) -> Result<(), Status> {
     if noted.is_empty() || call.broker.group.get().is_none() {
         return Ok(());
     }
     let saving = blocking(&call.broker, move |broker| {
-        let is_saved = noted.iter().all(|progress| save(broker, Some(progress)));
+        let is_saved = noted.iter().all(|progress| progress.save(broker));
         // Consumers must be able to drain a full disk.
         let is_full = broker.store.refusal() == Some(RefusedReason::DiskFull);
         if is_saved || is_full { Ok(()) } else { Err(not_serving().into()) }
@@ -128,7 +202,7 @@ async fn save_in_group(call: &Call, noted: Vec<Arc<Progress>>) -> Result<(), Sta
 /// ChangeInvisibleDuration.
 pub async fn change_invisible(
     call: Call,
-    request: ChangeInvisibleDurationRequest,
+    request: HideRequest,
 ) -> Result<ChangeInvisibleDurationResponse, Status> {
     let (topic, group) = allowed(&call, &request.topic, &request.group).await?;
     let time = request.invisible_duration.as_ref().map(duration).unwrap_or_default();
@@ -139,9 +213,10 @@ pub async fn change_invisible(
     let handle = parse(&request.receipt_handle)?;
     let (name, broker) = ("ChangeInvisibleDuration", &handle.broker_name);
     let here = || async {
-        let deliveries = call.broker.deliveries(&topic, &group);
-        let hidden = deliveries.hide(handle.clone(), ms(time)).map_err(not_acknowledged)?;
-        let noted = Vec::from_iter(deliveries.progress_of(&hidden));
+        let open = Open::of(&call.broker, &topic, &group);
+        let attempt = if request.suspend { Attempt::Suspended } else { Attempt::Counts };
+        let hidden = open.hide(&handle, ms(time), attempt)?;
+        let noted = Vec::from_iter(open.progress_of(&hidden));
         // The handle has changed, whether or not the next leader learns of it.
         drop(save_in_group(&call, noted).await);
         let receipt_handle = hidden.to_string();
@@ -161,14 +236,14 @@ pub async fn bury(
     let (name, broker) = ("ForwardMessageToDeadLetterQueue", &handle.broker_name);
     let here = || async {
         // Only the current delivery of a message may end it.
-        let deliveries = call.broker.deliveries(&topic, &group);
-        let hidden = deliveries.hide(handle.clone(), BURIAL_MS).map_err(not_acknowledged)?;
+        let open = Open::of(&call.broker, &topic, &group);
+        let hidden = open.hide(&handle, BURIAL_MS, Attempt::Counts)?;
         let (caller, group) = (call.caller.clone(), group.clone());
         let offset = hidden.physical_offset.unwrap_or_default();
         let burying =
             blocking(&call.broker, move |broker| bury_at(broker, &caller, &group, offset));
         burying.await.map_err(refused)?;
-        let noted = deliveries.acknowledge(&hidden).map_err(not_acknowledged)?;
+        let noted = open.acknowledge(&hidden)?;
         // The dead letter is stored, so the call must not be repeated.
         drop(save_in_group(&call, Vec::from_iter(noted)).await);
         Ok(StatusResponse { status: Some(ok()) })

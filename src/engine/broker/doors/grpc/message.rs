@@ -6,15 +6,18 @@ use prost_types::Timestamp;
 use crate::engine::protocol::grpc::definition::{
     Digest, DigestType, Encoding, Message, MessageType, Resource, SystemProperties,
 };
+use crate::engine::protocol::light::has_light_queues;
+use crate::engine::protocol::lite_calls::LITE_MESSAGE;
 use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::upper_hex;
 use crate::engine::util::clock::TimestampMs;
 
 /// Properties that the system sets, in addition to [`property::RESERVED`].
-const HIDDEN: [&str; 10] = [
+const HIDDEN: [&str; 11] = [
     property::PRIORITY,
     property::LITE_TOPIC,
+    property::INNER_MULTI_DISPATCH,
     property::BORN_HOST,
     property::BORN_TIMESTAMP,
     property::TIMER_DELIVER_MS,
@@ -74,6 +77,8 @@ pub fn translate(message: &ReceivedMessage, topic: Option<Resource>) -> Message 
         property::TRACE_CONTEXT,
         property::OLD_TRACE_CONTEXT,
         property::BORN_HOST,
+        property::LITE_TOPIC,
+        property::INNER_MULTI_QUEUE_OFFSET,
     ];
     let [
         tag,
@@ -84,7 +89,12 @@ pub fn translate(message: &ReceivedMessage, topic: Option<Resource>) -> Message 
         trace_context,
         old_trace_context,
         born_host,
+        lite_topic,
+        light_offset,
     ] = property_values(&message.properties, names);
+    // A subscription to a lite topic can start at this offset.
+    let lite_offset = lite_topic.and(light_offset).filter(|_| has_light_queues(&message.topic));
+    let lite_offset = lite_offset.and_then(|offset| offset.parse().ok());
     let due = asked.or(end_of_delay).and_then(|due| due.parse().ok()).map(TimestampMs);
     let checksum = upper_hex(&Md5::digest(&message.body));
     let properties = SystemProperties {
@@ -93,14 +103,16 @@ pub fn translate(message: &ReceivedMessage, topic: Option<Resource>) -> Message 
         message_id: message.message_id(),
         body_digest: Some(Digest { r#type: DigestType::Md5.into(), checksum }),
         body_encoding: Encoding::Identity.into(),
-        message_type: type_of(&message.properties).into(),
+        message_type: lite_topic
+            .map_or_else(|| type_of(&message.properties).into(), |_| LITE_MESSAGE),
+        lite_topic: lite_topic.map(str::to_owned),
         born_timestamp: Some(timestamp(message.born_timestamp)),
         born_host: born_host.map_or_else(|| message.born_host.ip().to_string(), str::to_owned),
         store_timestamp: Some(timestamp(message.store_timestamp)),
         store_host: message.store_host.to_string(),
         delivery_timestamp: due.map(timestamp),
         queue_id: message.queue_id.0,
-        queue_offset: Some(message.queue_offset.0),
+        queue_offset: lite_offset.or(Some(message.queue_offset.0)),
         delivery_attempt: Some(message.reconsume_times.saturating_add(1)),
         message_group: message_group.map(str::to_owned),
         priority: priority.and_then(|priority| priority.parse().ok()),

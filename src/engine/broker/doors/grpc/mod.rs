@@ -7,6 +7,7 @@ mod acknowledge;
 mod caller;
 mod calls;
 mod forward;
+mod lite;
 mod message;
 mod receive;
 mod routes;

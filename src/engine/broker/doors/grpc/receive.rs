@@ -5,16 +5,17 @@ use std::time::{Duration, Instant};
 use prost::Message as _;
 
 use super::caller::Call;
-use super::forward;
 use super::forward::Passed;
 use super::message::{timestamp, translate};
 use super::routes::names::topic_and_group;
 use super::status::{ok, refused, status};
+use super::{forward, lite};
 use crate::engine::broker::Phase;
+use crate::engine::broker::operations::lite::receive as lite_receive;
 use crate::engine::broker::operations::pop::receive;
-use crate::engine::broker::operations::pop::receive::{Receipt, Subscription, Wish};
+use crate::engine::broker::operations::pop::receive::{Subscription, Wish};
 use crate::engine::broker::parts::pop::cursor::{RENEWAL_MS, Recipient};
-use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_SQL92;
+use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SUBSCRIBE_ALL};
 use crate::engine::protocol::grpc::definition::{Code, FilterType, Resource, Status};
 use crate::engine::protocol::grpc::service::{
     ReceiveMessageRequest, ReceiveMessageResponse, Received,
@@ -144,24 +145,67 @@ async fn receive_here(
         deadline,
     };
     // When the client cancels its call, this future is dropped.
-    let received =
-        receive::receive(&call.broker, subscription, wish, call.session.connection()).await;
+    let is_lite = call.broker.groups.get(group).is_some_and(|own| own.lite_parent().is_some());
+    let received = match is_lite {
+        true => Box::pin(receive_lite(call, subscription, wish)).await,
+        false => receive_shared(call, subscription, wish).await,
+    };
     let topic = request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref());
     Ok(in_parts(match received {
-        Ok(Some(receipt)) => delivered(call, receipt, topic),
+        Ok(Some(batch)) => delivered(call, batch, topic),
         Ok(None) => nothing(),
-        Err(refusal) => vec![Received::Status(refused(refusal))],
+        Err(refusal) => vec![Received::Status(refusal)],
+    }))
+}
+
+/// Messages that are handed over, with what their receipt handles have in common.
+struct Batch {
+    delivery: PopMessageReply,
+    messages: Vec<receive::Message>,
+}
+
+async fn receive_shared(
+    call: &Call,
+    subscription: Subscription<'_>,
+    wish: Wish,
+) -> Result<Option<Batch>, Status> {
+    let received =
+        receive::receive(&call.broker, subscription, wish, call.session.connection()).await;
+    Ok(received.map_err(refused)?.map(|mut receipt| {
+        let (pop_time, invisible_time) = (receipt.popped, receipt.invisible_ms);
+        let revive_qid = receipt.source();
+        let delivery =
+            PopMessageReply { pop_time, invisible_time, revive_qid, ..PopMessageReply::default() };
+        Batch { delivery, messages: receipt.hand_over() }
+    }))
+}
+
+async fn receive_lite(
+    call: &Call,
+    subscription: Subscription<'_>,
+    wish: Wish,
+) -> Result<Option<Batch>, Status> {
+    lite::bound_group(call, subscription.topic, subscription.group)?;
+    if !matches!(subscription.filter, (None, None | Some("" | SUBSCRIBE_ALL))) {
+        return Err(status(Code::IllegalFilterExpression, "a lite consumer has no filter"));
+    }
+    let received =
+        lite_receive::receive(&call.broker, subscription, wish, lite::client(call)).await;
+    Ok(received.map_err(refused)?.map(|mut receipt| {
+        let (pop_time, invisible_time) = (receipt.popped, receipt.invisible_ms);
+        let delivery = PopMessageReply { pop_time, invisible_time, ..PopMessageReply::default() };
+        Batch { delivery, messages: receipt.hand_over() }
     }))
 }
 
 /// The status and the messages of an answer. `topic` is the name that the consumer uses.
-fn delivered(call: &Call, mut receipt: Receipt, topic: Option<&Resource>) -> Vec<Received> {
-    let (pop_time, invisible_time) = (receipt.popped, receipt.invisible_ms);
-    let revive_qid = receipt.source();
-    let delivery =
-        PopMessageReply { pop_time, invisible_time, revive_qid, ..PopMessageReply::default() };
+fn delivered(
+    call: &Call,
+    Batch { delivery, messages }: Batch,
+    topic: Option<&Resource>,
+) -> Vec<Received> {
     let mut parts = vec![Received::Status(ok())];
-    for taken in receipt.hand_over() {
+    for taken in messages {
         let message = match ReceivedMessage::decode(&taken.counted_record()) {
             Ok(message) => message,
             Err(error) => {
@@ -174,7 +218,7 @@ fn delivered(call: &Call, mut receipt: Receipt, topic: Option<&Resource>) -> Vec
         let mut translated = translate(&message, topic.cloned());
         if let Some(properties) = &mut translated.system_properties {
             properties.receipt_handle = Some(handle.to_string());
-            let (seconds, nanos) = (invisible_time / 1000, 0);
+            let (seconds, nanos) = (delivery.invisible_time / 1000, 0);
             properties.invisible_duration = Some(prost_types::Duration { seconds, nanos });
         }
         parts.push(Received::Message(Box::new(translated)));

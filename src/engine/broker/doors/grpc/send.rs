@@ -21,7 +21,8 @@ use super::transaction::transaction_id;
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::config::added::AddedKeys;
 use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::operations::send::checks::{NO_LITE_TOPICS, NotAccepted, Outgoing};
+use crate::engine::broker::operations::send::checks::{NotAccepted, Outgoing};
+use crate::engine::broker::operations::send::light::not_a_parent;
 use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
 use crate::engine::broker::operations::send::{Pace, Sends, Terms};
 use crate::engine::broker::operations::timers::recall;
@@ -36,6 +37,8 @@ use crate::engine::protocol::grpc::service::{
     SendResultEntry,
 };
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
+use crate::engine::protocol::light::check_lite_name;
+use crate::engine::protocol::lite_calls::LiteCode;
 use crate::engine::protocol::message::compression::{DEFLATED_FLAGS, MAX_PLAIN_LEN, deflate};
 use crate::engine::protocol::message::properties::{
     NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR, property, push_property,
@@ -69,7 +72,7 @@ pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessage
         let message_group = request
             .messages
             .iter()
-            .find_map(|message| message_group(message.system_properties.as_ref()?));
+            .find_map(|message| placing_key(message.system_properties.as_ref()?));
         let placement = Placement::of(&call, topic, message_group.is_some()).await?;
         let Some(other) = placement.other_broker(message_group) else {
             return store(&call, topic, &placement, &request.messages).await;
@@ -86,6 +89,15 @@ pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessage
 
 fn message_group(system: &SystemProperties) -> Option<&str> {
     system.message_group.as_deref().filter(|group| !group.is_empty())
+}
+
+fn lite_topic(system: &SystemProperties) -> Option<&str> {
+    system.lite_topic.as_deref().filter(|name| !name.is_empty())
+}
+
+/// What keeps a message in one queue with others.
+fn placing_key(system: &SystemProperties) -> Option<&str> {
+    message_group(system).or(lite_topic(system))
 }
 
 /// Receives the result of each message with its number: where the message is stored, or the refusal.
@@ -223,10 +235,11 @@ impl<'m> Prepared<'m> {
             None => None,
         };
         let kind = type_of(&properties);
+        check_lite(topic, system, kind)?;
         if room.checks_type {
             check_type(topic, kind)?;
         }
-        let group = message_group(system);
+        let group = placing_key(system);
         let queue = group.map_or(-1, |group| placement.queue(group, topic));
         let is_half = kind == MessageType::Transaction;
         if group.is_some() && !is_half {
@@ -374,8 +387,10 @@ fn push_system_properties(
         }
         push_property(text, property::SHARDING_KEY, group);
     }
-    if system.lite_topic.as_ref().is_some_and(|lite_topic| !lite_topic.is_empty()) {
-        return Err(status(Code::BadRequest, NO_LITE_TOPICS));
+    if let Some(name) = lite_topic(system) {
+        let checked = check_lite_name(name, keys.max_lite_topic_size);
+        checked.map_err(|error| LiteCode::IllegalName.status(error.to_string()))?;
+        push_property(text, property::LITE_TOPIC, name);
     }
     if let Some(priority) = system.priority {
         if priority < 0 {
@@ -400,6 +415,23 @@ fn push_system_properties(
         }
     }
     Ok(())
+}
+
+/// Lite messages and their parents belong together, whether or not types are checked.
+fn check_lite(
+    topic: &TopicConfig,
+    system: &SystemProperties,
+    kind: MessageType,
+) -> Result<(), Status> {
+    let reason = match (topic.is_lite(), lite_topic(system), kind) {
+        (false, None, _) | (true, Some(_), MessageType::Normal) => return Ok(()),
+        (false, Some(_), _) => not_a_parent(&topic.topic_name),
+        (true, None, _) => {
+            "the topic is a parent of lite topics, and the message names none".to_owned()
+        }
+        (true, Some(_), kind) => format!("a message for a lite topic cannot be a {kind:?} message"),
+    };
+    Err(status(Code::MessagePropertyConflictWithType, reason))
 }
 
 /// Refuses messages that the topic does not accept.

@@ -12,11 +12,12 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use super::forward::paths::Paths;
+use super::status::ok;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::presence;
 use crate::engine::broker::parts::online::members::Member;
 use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
-use crate::engine::protocol::grpc::service::TelemetryCommand;
+use crate::engine::protocol::lite_calls::{Instruction, ServerCommand};
 use crate::engine::protocol::names::ClientId;
 use crate::engine::protocol::version::Language;
 use crate::engine::remoting::connection::{Connection, NoRequests};
@@ -182,9 +183,9 @@ impl Session {
         }
     }
 
-    /// Sends `command` to the client. Drops it if the client has no telemetry stream or does not read
-    /// it.
-    pub fn command(&self, command: TelemetryCommand) {
+    /// Sends a command to the client. Drops it if the client has no telemetry stream or does not read it.
+    pub fn command(&self, instruction: Instruction) {
+        let command = ServerCommand { status: Some(ok()), instruction: Some(instruction) };
         let telemetry = self.telemetry.lock();
         if telemetry.as_ref().is_none_or(|open| open.try_send(Ok(command)).is_err()) {
             tracing::debug!(client = %self.client, "the client receives no commands");
@@ -193,7 +194,7 @@ impl Session {
 }
 
 /// A new telemetry stream.
-pub fn telemetry() -> (Telemetry, mpsc::Receiver<Result<TelemetryCommand, tonic::Status>>) {
+pub fn telemetry() -> (Telemetry, mpsc::Receiver<Result<ServerCommand, tonic::Status>>) {
     mpsc::channel(limits::MAX_COMMANDS)
 }
 

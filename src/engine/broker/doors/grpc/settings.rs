@@ -6,15 +6,14 @@ use std::sync::Arc;
 use prost_types::Duration;
 
 use super::caller::Call;
-use super::forward;
 use super::receive::{duration, ms};
 use super::routes::names::{full_name, plain_name, topic_and_group, topic_name};
 use super::status::{ok, refused, status};
+use super::{forward, lite};
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
 use crate::engine::broker::operations::presence::join;
-use crate::engine::broker::operations::send::checks::NO_LITE_TOPICS;
 use crate::engine::protocol::bodies::groups::heartbeat::{
     ConsumeType, ConsumerData, EXPRESSION_SQL92, HeartbeatData, ProducerData, SubscriptionData,
 };
@@ -27,19 +26,55 @@ use crate::engine::protocol::grpc::definition::{
 use crate::engine::protocol::grpc::service::{
     HeartbeatRequest, NotifyClientTerminationRequest, StatusResponse,
 };
+use crate::engine::protocol::lite_calls::{
+    Instruction, LITE_PUSH_CONSUMER, LITE_SIMPLE_CONSUMER, LiteLimits,
+};
 use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
 use crate::engine::remoting::frame::Reply;
 use crate::engine::remoting::limits;
 use crate::engine::util::clock::TimestampMs;
 
+/// Checks that a consumer is a lite consumer if and only if its group is a lite group. Returns its limits then.
+fn lite_limits(
+    call: &Call,
+    kind: i32,
+    consumer: &ConsumerData,
+) -> Result<Option<LiteLimits>, Status> {
+    let name = &consumer.group_name;
+    if ![LITE_PUSH_CONSUMER, LITE_SIMPLE_CONSUMER].contains(&kind) {
+        return match call.broker.groups.get(name).filter(|group| group.lite_parent().is_some()) {
+            Some(_) => Err(status(
+                Code::IllegalConsumerGroup,
+                format!("{name} is a lite group, whose members are lite consumers"),
+            )),
+            None => Ok(None),
+        };
+    }
+    let [wanted] = &consumer.subscription_data_set[..] else {
+        return Err(status(Code::IllegalTopic, "a lite consumer has one parent topic"));
+    };
+    let group = lite::bound_group(call, &wanted.topic, name)?;
+    let longest_name = call.broker.live_config.added().max_lite_topic_size;
+    Ok(Some(LiteLimits {
+        quota: Some(group.lite_quota().try_into().unwrap_or(i32::MAX)),
+        longest_name: Some(longest_name.try_into().unwrap_or(i32::MAX)),
+    }))
+}
+
 /// Completes the settings of a client, and registers it.
-pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Status> {
+pub async fn accept(call: &Call, mut settings: Settings) -> Result<Instruction, Status> {
     let (broker, keys) = (&call.broker, Arc::clone(&call.broker.live_config.added()));
-    // All later types are consumers of lite topics.
-    if settings.client_type.is_some_and(|kind| ClientType::try_from(kind).is_err()) {
-        return Err(status(Code::UnrecognizedClientType, NO_LITE_TOPICS));
+    let kind = settings.client_type.unwrap_or_default();
+    if !(0..=LITE_SIMPLE_CONSUMER).contains(&kind) {
+        return Err(status(
+            Code::UnrecognizedClientType,
+            format!("the type of client {kind} is unknown"),
+        ));
     }
     let groups = Arc::new(groups_of(call, &settings).await?);
+    check_rights(call, &groups)?;
+    let limits =
+        groups.consumer_data_set.first().map_or(Ok(None), |own| lite_limits(call, kind, own))?;
     register(call, groups.clone()).await?;
     match &mut settings.pub_sub {
         Some(Role::Publishing(publishing)) => {
@@ -78,7 +113,7 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
     if let Some(timeout) = &settings.request_timeout {
         *call.session.request_timeout.lock() = duration(timeout);
     }
-    Ok(settings)
+    Ok(Instruction::settings(settings, limits))
 }
 
 fn pause(ms: i64) -> Duration {
@@ -103,8 +138,7 @@ fn backoff(policy: &GroupRetryPolicy) -> Backoff {
     Backoff::Customized(CustomizedBackoff { next })
 }
 
-/// Registers the client in its groups.
-async fn register(call: &Call, groups: Arc<HeartbeatData>) -> Result<(), Status> {
+fn check_rights(call: &Call, groups: &HeartbeatData) -> Result<(), Status> {
     call.caller.check_known().map_err(refused)?;
     for group in &groups.consumer_data_set {
         call.caller.check(&retry_topic(&group.group_name), Actions::SUB).map_err(refused)?;
@@ -114,6 +148,11 @@ async fn register(call: &Call, groups: Arc<HeartbeatData>) -> Result<(), Status>
     for producer in &groups.producer_data_set {
         call.caller.check_policy(&producer.group_name, Actions::PUB).map_err(refused)?;
     }
+    Ok(())
+}
+
+/// Registers the client in its groups, for which its rights are checked.
+async fn register(call: &Call, groups: Arc<HeartbeatData>) -> Result<(), Status> {
     let member = call.session.member();
     let joining = blocking(&call.broker, move |broker| {
         join(broker, &member, groups.consumer_data_set.clone(), &groups.producer_data_set)
@@ -135,7 +174,8 @@ async fn groups_of(call: &Call, settings: &Settings) -> Result<HeartbeatData, St
             }
         }
         Some(Role::Subscription(subscription)) => {
-            let is_push = settings.client_type == Some(ClientType::PushConsumer.into());
+            let pushed = [ClientType::PushConsumer.into(), LITE_PUSH_CONSUMER];
+            let is_push = settings.client_type.is_some_and(|kind| pushed.contains(&kind));
             let kind = if is_push { ConsumeType::Passively } else { ConsumeType::Actively };
             data.consumer_data_set = consumers_of(call, subscription, kind).await?;
         }
@@ -208,7 +248,9 @@ pub async fn heartbeat(call: Call, request: HeartbeatRequest) -> Result<StatusRe
     let groups = call.session.groups.lock().clone();
     forward::repeat(call.clone(), "Heartbeat", request);
     let missing = || status(Code::UnrecognizedClientType, "the client has sent no settings");
-    register(&call, groups.ok_or_else(missing)?).await?;
+    let groups = groups.ok_or_else(missing)?;
+    check_rights(&call, &groups)?;
+    register(&call, groups).await?;
     Ok(StatusResponse { status: Some(ok()) })
 }
 

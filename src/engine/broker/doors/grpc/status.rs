@@ -8,6 +8,7 @@ use crate::engine::protocol::grpc::service::{
     QueryRouteResponse, RecallMessageResponse, ReceiveMessageResponse, Received,
     SendMessageResponse, StatusResponse,
 };
+use crate::engine::protocol::lite_calls::LiteCode;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
 
@@ -96,6 +97,10 @@ pub fn not_acknowledged(error: NotAcknowledged) -> Status {
 pub fn of_code(code: ResponseCode, remark: String) -> Status {
     let code = match code {
         ResponseCode::Success => return ok(),
+        ResponseCode::LIGHT_QUEUE_QUOTA => return LiteCode::TooManyNames.status(remark),
+        ResponseCode::LITE_SUBSCRIPTION_QUOTA => {
+            return LiteCode::TooManySubscriptions.status(remark);
+        }
         ResponseCode::SystemBusy | ResponseCode::FlowControl => Code::TooManyRequests,
         ResponseCode::FlushDiskTimeout => Code::MasterPersistenceTimeout,
         ResponseCode::FlushSlaveTimeout => Code::SlavePersistenceTimeout,

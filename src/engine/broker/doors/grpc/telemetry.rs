@@ -22,6 +22,7 @@ use crate::engine::protocol::grpc::service::{
     Command, PrintThreadStackTraceCommand, TelemetryCommand, VerifyMessageCommand,
 };
 use crate::engine::protocol::headers::clients::ConsumerRunningInfoHeader;
+use crate::engine::protocol::lite_calls::{Instruction, ServerCommand};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{MessageQueue, QueueId};
 use crate::engine::protocol::request::table::RequestCode;
@@ -34,7 +35,7 @@ use crate::engine::util::generics::spawn;
 pub fn open(
     call: Call,
     mut incoming: tonic::Streaming<TelemetryCommand>,
-) -> Receiver<Result<TelemetryCommand, tonic::Status>> {
+) -> Receiver<Result<ServerCommand, tonic::Status>> {
     let (telemetry, commands) = session::telemetry();
     call.session.open_telemetry(telemetry.clone());
     spawn(async move {
@@ -57,7 +58,7 @@ pub fn open(
                     call.session.links.mirror(Some(mirrored));
                     let call = call.clone();
                     spawn(async move { forward::link_to_master(&call).await });
-                    Ok(command_of(Command::Settings(completed)))
+                    Ok(ServerCommand { status: Some(ok()), instruction: Some(completed) })
                 }
                 Err(refusal) => Err(tonic::Status::invalid_argument(refusal.message)),
             };
@@ -71,10 +72,6 @@ pub fn open(
     commands
 }
 
-fn command_of(command: Command) -> TelemetryCommand {
-    TelemetryCommand { status: Some(ok()), command: Some(command) }
-}
-
 /// Passes a question of the broker on to the client.
 pub fn ask(broker: &Broker, session: &Session, question: &Frame) {
     let nonce = question.opaque.to_string();
@@ -86,7 +83,7 @@ pub fn ask(broker: &Broker, session: &Session, question: &Frame) {
             let header = question.header::<ConsumerRunningInfoHeader>();
             if header.is_ok_and(|header| header.jstack_enable) {
                 let command = PrintThreadStackTraceCommand { nonce };
-                session.command(command_of(Command::PrintThreadStackTrace(command)));
+                session.command(Instruction::PrintThreadStackTrace(command));
             } else {
                 answer(session, &nonce, &running_info(broker, session, None));
             }
@@ -96,7 +93,7 @@ pub fn ask(broker: &Broker, session: &Session, question: &Frame) {
             let topic = Resource { name: message.topic.to_string(), ..Resource::default() };
             let message = Some(translate(&message, Some(topic)));
             let command = VerifyMessageCommand { nonce, message };
-            session.command(command_of(Command::VerifyMessage(command)));
+            session.command(Instruction::VerifyMessage(command));
         }
         // Clients of RocketMQ 5 ask for their assignment regularly.
         code => {

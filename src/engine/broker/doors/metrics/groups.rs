@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::of_group;
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::lite::standing::Standing;
 use crate::engine::broker::operations::progress::{consumed_topics, waiting_offsets};
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::members::Member;
@@ -39,7 +40,9 @@ impl Behind {
             let pulled = pull.map(|pull| pull.next);
             let next =
                 open.map(|(next, _)| next).max(pulled).unwrap_or(committed).clamp(committed, end);
-            behind.lag += end.0.saturating_sub(committed.0);
+            let lite = Standing::of(broker, (group, topic, queue));
+            behind.lag +=
+                lite.map_or(end.since(committed), |own| own.unfinished_in(committed..end));
             behind.ready += end.0.saturating_sub(next.0);
             behind.in_flight +=
                 open.map_or(next.0.saturating_sub(committed.0), |(_, count)| count as i64);
@@ -54,6 +57,10 @@ impl Behind {
             }
         }
         let age = |time: Option<TimestampMs>| time.map_or(0, |time| store.now().since(time).max(0));
+        if let Some(reading) = broker.lite.get(topic, group) {
+            behind.in_flight = reading.backlog().in_flight() as i64;
+            behind.ready = (behind.lag - behind.in_flight).max(0);
+        }
         Self { ages: is_online.then(|| oldest.map(age)), ..behind }
     }
 }

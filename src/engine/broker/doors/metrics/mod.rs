@@ -118,11 +118,11 @@ fn traffic(stats: &Stats, topics: &Topics, metrics: &mut Metrics) {
 /// The type of the messages in a topic.
 fn type_of(topic: &str, settings: Option<Arc<TopicConfig>>) -> String {
     let kind = match topic {
-        "SCHEDULE_TOPIC_XXXX" | "rmq_sys_wheel_timer" => TopicType::Delay,
-        "RMQ_SYS_TRANS_HALF_TOPIC" => TopicType::Transaction,
-        _ => settings.and_then(|settings| settings.message_type()).unwrap_or_default(),
+        "SCHEDULE_TOPIC_XXXX" | "rmq_sys_wheel_timer" => TopicType::Delay.name(),
+        "RMQ_SYS_TRANS_HALF_TOPIC" => TopicType::Transaction.name(),
+        _ => settings.and_then(|settings| settings.type_name()).unwrap_or(TopicType::Normal.name()),
     };
-    kind.name().to_lowercase()
+    kind.to_lowercase()
 }
 
 fn of_group(topic: &TopicName, group: &GroupName) -> Labels {

@@ -10,6 +10,7 @@ use super::{replicate, slave_sync};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::timers::delay_delivery;
 use crate::engine::broker::doors::transactions::check;
+use crate::engine::broker::operations::lite;
 use crate::engine::broker::operations::pop::save_progress;
 use crate::engine::util::generics::boxed;
 
@@ -36,6 +37,7 @@ impl RoleTasks {
             tasks.spawn(boxed(delay_delivery::run(broker.clone(), stop.subscribe())));
             tasks.spawn(boxed(check::run(broker.clone(), stop.subscribe())));
             tasks.spawn(boxed(save_progress::run(broker.clone(), stop.subscribe())));
+            tasks.spawn(boxed(lite::upkeep::run(broker.clone(), stop.subscribe())));
         }
         Self { tasks, stop }
     }

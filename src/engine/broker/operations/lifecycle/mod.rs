@@ -8,6 +8,7 @@ pub mod notes;
 
 use std::time::Duration;
 
+use super::lite;
 use super::pop::{apache_deliveries, save_progress};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::policies::{mark_notes, purge};
@@ -31,6 +32,9 @@ pub fn become_master(broker: &Broker) {
     broker.timers.forget();
     broker.users.as_ref().inspect(|users| users.create_deferred());
     broker.delay.check_against(&broker.store);
+    broker.store.light().take_over();
+    lite::index::keep_and_wait(broker);
+    lite::save::load(broker);
     save_progress::load(broker);
     let end = |topic: &str, queue| broker.store.max_offset(topic, queue);
     let lowered = broker.offsets.limit_to(&end);
@@ -64,7 +68,9 @@ pub fn confirm_moves(
         place.changes.confirm()?;
     }
     // After a restart, the saved cursors would move the group back.
-    if !has_cursors_saved && topics.iter().any(|topic| broker.pops.get(topic, group).is_some()) {
+    let is_lite = broker.groups.get(group).is_some_and(|own| own.lite_parent().is_some());
+    let has_cursors = is_lite || topics.iter().any(|topic| broker.pops.get(topic, group).is_some());
+    if has_cursors && !has_cursors_saved {
         let remark =
             "the broker cannot save the progress of the group, so a restart may undo the move";
         return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
@@ -83,6 +89,7 @@ pub fn pause_for_next_leader(broker: &Broker) {
         drop(progress.turn.blocking_lock());
     }
     save_progress::hand_over(broker);
+    lite::save::commit_and_save(broker);
     if let Some(state) = broker.timers.state.lock().as_mut()
         && let Err(error) = state.save(&broker.appender, &broker.delay)
     {
@@ -94,8 +101,9 @@ pub fn pause_for_next_leader(broker: &Broker) {
 fn save_moves(broker: &Broker) -> bool {
     broker.bookkeeper().publish();
     let has_cursors = save_progress::save(broker, None);
+    let has_backlogs = lite::save::save(broker);
     broker.offsets.save_behind(&broker.store);
-    has_cursors
+    has_cursors && has_backlogs
 }
 
 /// Forgets the progress of all groups in `topic`. Call it before the queues are deleted, so that a
@@ -116,6 +124,7 @@ pub fn forget_topic(broker: &Broker, topic: &str) {
         }
     }
     broker.pops.remove_topic(topic);
+    broker.lite.end(|reading| *reading.parent == *topic);
     broker.offsets.resets.retain(|_, own| own != topic);
     broker.offsets.remove_topic(topic);
     save_moves(broker);
@@ -125,6 +134,7 @@ pub fn forget_topic(broker: &Broker, topic: &str) {
 pub fn forget_group(broker: &Broker, group: &str) {
     broker.offsets.note_move(group, "");
     broker.pops.remove_group(group);
+    broker.lite.end(|reading| *reading.group == *group);
     broker.offsets.resets.retain(|own, _| own != group);
     broker.offsets.remove_group(group);
     broker.offsets.losses.remove_group(group);

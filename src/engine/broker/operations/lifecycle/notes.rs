@@ -7,7 +7,7 @@ use std::ops::Range;
 use crate::engine::broker::parts::appends::{Appender, NotPut};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::POP_PROGRESS_TOPIC as TOPIC;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use crate::engine::store::Store;
 
 /// A queue of notes.
@@ -20,6 +20,8 @@ pub const LOSSES: Queue = Queue(QueueId(1));
 pub const FILTERS: Queue = Queue(QueueId(2));
 /// The marks of groups (`policies/mark_notes.rs`).
 pub const MARKS: Queue = Queue(QueueId(3));
+/// The progress of lite groups (`lite/save.rs`).
+pub const LITE: Queue = Queue(QueueId(4));
 
 impl Queue {
     /// The offsets of the notes that exist.
@@ -29,9 +31,18 @@ impl Queue {
 
     /// `None` if the note is unreadable.
     pub fn body_at(self, store: &Store, offset: QueueOffset) -> Option<Vec<u8>> {
+        self.body_and_place_at(store, offset).map(|(body, _)| body)
+    }
+
+    /// Like [`Queue::body_at`], with the log offset of the note.
+    pub fn body_and_place_at(
+        self,
+        store: &Store,
+        offset: QueueOffset,
+    ) -> Option<(Vec<u8>, PhysicalOffset)> {
         let unit = store.units(TOPIC, self.0, offset, 1).ok()?.pop()?;
         let bytes = store.record_of(&unit).ok()??;
-        Some(Record::decode(&bytes).ok()?.body.to_vec())
+        Some((Record::decode(&bytes).ok()?.body.to_vec(), unit.physical_offset))
     }
 
     /// Returns the offset of the new note. Waits on a thread of its own, because a broker starts and

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::waiting_offsets;
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::lite::standing::Standing;
 use crate::engine::broker::parts::pop::Progress;
 use crate::engine::broker::parts::pop::cursor::Cursor;
 use crate::engine::broker::stats::paces::{Front, QueueMark, Stage};
@@ -154,6 +155,13 @@ impl<'b> Observer<'b> {
             puller: puller.as_ref().map(|own| own.client.clone()),
             in_order: false,
         };
+        if let Some(lite) = Standing::of(self.broker, (self.group, self.topic, id)) {
+            // A name that nobody has subscribed to holds up no other one.
+            let unfinished = lite.unfinished_in(seen.waiting.clone());
+            seen.mark.finished = seen.waiting.end.plus(-unfinished);
+            seen.mark.backlog = None;
+            return seen;
+        }
         let is_of_cursor = self.cursors.as_ref().and_then(|cursors| {
             cursors.inspect(offsets, id, |cursor| {
                 let is_overtaken = puller.as_ref().is_some_and(|own| own.next > cursor.next());

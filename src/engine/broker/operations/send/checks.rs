@@ -128,7 +128,7 @@ fn check<'f>(
     check_order_topic(config, &topic)?;
     let chosen = choose_queue(&topic, header.queue_id, producer)?;
     let properties = header.properties.as_deref().unwrap_or_default();
-    let answered_queue = queue_by_priority(&topic, properties)?.unwrap_or(chosen);
+    let answered_queue = queue_by_priority(&topic, properties).unwrap_or(chosen);
     let (mut queue_id, mut undelayed) = (answered_queue, None);
     if let Some(group) = send.retried_group() {
         let group = groups.get(group).ok_or(NotAccepted::Unprepared)?;
@@ -264,24 +264,18 @@ fn check_order_topic(config: &BrokerConfig, topic: &TopicConfig) -> Result<(), R
     Ok(())
 }
 
-/// Why a message for a lite topic is refused.
-pub const NO_LITE_TOPICS: &str = "lite topics are not supported: use an ordinary topic with tags";
-
-/// The queue of a message with a priority. Refuses messages for lite topics.
-fn queue_by_priority(topic: &TopicConfig, properties: &str) -> Result<Option<QueueId>, Reply> {
+/// The queue of a message with a priority.
+fn queue_by_priority(topic: &TopicConfig, properties: &str) -> Option<QueueId> {
     // Faster than parsing the properties of every message.
-    if !properties.contains(property::PRIORITY) && !properties.contains(property::LITE_TOPIC) {
-        return Ok(None);
+    if !properties.contains(property::PRIORITY) {
+        return None;
     }
-    let names = [property::PRIORITY, property::LITE_TOPIC, property::SHARDING_KEY];
-    let [priority, lite_topic, message_group] = property_values(properties, names);
-    if lite_topic.is_some() {
-        return Err(Reply::refuse(ResponseCode::MessageIllegal, NO_LITE_TOPICS));
-    }
+    let [priority, message_group] =
+        property_values(properties, [property::PRIORITY, property::SHARDING_KEY]);
     // The messages of a message group must stay in their queue.
     let priority = priority.filter(|_| message_group.is_none()).and_then(|text| text.parse().ok());
     let last = topic.write_queue_nums.max(1) - 1;
-    Ok(priority.filter(|priority: &i32| *priority >= 0).map(|priority| QueueId(priority.min(last))))
+    priority.filter(|priority: &i32| *priority >= 0).map(|priority| QueueId(priority.min(last)))
 }
 
 fn choose_queue(

@@ -4,6 +4,7 @@
 //! (`results.rs`). Nothing in this module blocks.
 
 pub mod checks;
+pub mod light;
 pub mod results;
 
 use std::sync::Arc;
@@ -229,6 +230,12 @@ impl<'b, R> Sends<'b, R> {
         sent: &str,
         facts: &Facts,
     ) -> Result<Option<Detour>, Reply> {
+        if send.topic.is_lite() {
+            return Err(light::no_detour());
+        }
+        if facts.names_lite_topic {
+            light::check_copy(self.broker, &send.topic.topic_name)?;
+        }
         let cluster = self.config.broker_cluster_name.as_str();
         let region = self.config.region_id.as_str();
 
@@ -367,6 +374,7 @@ impl<'b, R> Sends<'b, R> {
                 "a property has 512 or more NUL characters in a row; put binary data into the body";
             return Err(Reply::refuse(ResponseCode::MessageIllegal, remark));
         }
+        let is_light = self.add_light_place(send, &facts)?;
         self.body_bytes += part.body.len();
         let header = &send.header;
         let before = self.records.len();
@@ -401,7 +409,22 @@ impl<'b, R> Sends<'b, R> {
             waits_for_flush: facts.waits.unwrap_or(true),
             joined: part.joined,
         });
+        if is_light {
+            store.light().number(&mut self.entries, &record, self.records.len());
+        }
         Ok(())
+    }
+
+    /// Adds the place of a message in its lite topic to `text`. Returns whether it has one.
+    fn add_light_place(&mut self, send: &Accepted<'_>, facts: &Facts) -> Result<bool, Reply> {
+        if send.topic.is_lite() {
+            self.text = light::in_lite_topic(self.broker, &send.topic, &self.text, send.sys_flag)?;
+            return Ok(true);
+        }
+        if facts.names_lite_topic {
+            light::check_copy(self.broker, &send.topic.topic_name)?;
+        }
+        Ok(false)
     }
 
     /// Whether the group is large enough to be submitted.
@@ -461,6 +484,7 @@ struct Facts {
     delay_level: Option<i32>,
     /// Whether the producer has set a time for the delivery.
     is_timed: bool,
+    names_lite_topic: bool,
 }
 
 impl Facts {
@@ -480,6 +504,7 @@ impl Facts {
             property::TIMER_DELAY_SECONDS
             | property::TIMER_DELAY_MS
             | property::TIMER_DELIVER_MS => self.is_timed = true,
+            property::LITE_TOPIC => self.names_lite_topic = true,
             _ => {}
         }
     }
@@ -492,6 +517,7 @@ impl Facts {
         self.is_half = later.is_half.or(self.is_half);
         self.delay_level = later.delay_level.or(self.delay_level);
         self.is_timed |= later.is_timed;
+        self.names_lite_topic |= later.names_lite_topic;
     }
 
     fn is_half(&self) -> bool {

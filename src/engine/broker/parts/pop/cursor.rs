@@ -47,6 +47,9 @@ pub struct Open {
     moved_ms: i64,
     #[serde(skip)]
     order: Order,
+    /// Whether `deliveries` lacks the last one.
+    #[serde(skip)]
+    is_suspended: bool,
     /// Known after a member has rejected the message. It is not saved: a loaded message is read again.
     #[serde(skip)]
     takers: Option<Box<Takers>>,
@@ -333,6 +336,11 @@ impl Cursor {
         self.set(offset, Open { order_key, ..Open::default() });
     }
 
+    /// Opens the message at `offset`, which was delivered `deliveries` times without this cursor.
+    pub fn reopen(&mut self, offset: QueueOffset, deliveries: i32) {
+        self.set(offset, Open { deliveries, ..Open::default() });
+    }
+
     /// Keeps the new or open message at `offset` for the members with the filters of `takers`.
     pub fn leave_for(&mut self, offset: QueueOffset, order_key: i32, takers: Takers) {
         let takers = Some(Box::new(takers));
@@ -433,6 +441,22 @@ impl Cursor {
             ..Open::default()
         };
         self.set(delivery.offset, changed);
+        Ok(())
+    }
+
+    /// Like [`Cursor::change`] for a time that is not negative, but the delivery does not count.
+    pub fn suspend(
+        &mut self,
+        delivery: Delivery,
+        now: TimestampMs,
+        invisible_ms: i64,
+    ) -> Result<(), Stale> {
+        let counts = self.find(delivery, now)?.is_some_and(|open| !open.is_suspended);
+        self.change(delivery, now, invisible_ms)?;
+        if let Some(open) = self.open.get_mut(&delivery.offset) {
+            open.deliveries = (open.deliveries - i32::from(counts)).max(0);
+            open.is_suspended = true;
+        }
         Ok(())
     }
 

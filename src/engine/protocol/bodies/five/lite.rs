@@ -1,5 +1,5 @@
-//! Bodies of the answers to the requests 200074 to 200078, which describe Apache's lite topics. A lite
-//! topic is a light queue below a parent topic.
+//! Bodies of the answers to the requests 200074 to 200078, which describe lite topics. A lite topic
+//! is a light queue below a parent topic.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,6 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::stats::{OffsetWrapper, TopicOffset};
 use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
 use crate::engine::util::clock::TimestampMs;
-
-/// Prefix of the names of light queues. They have no route of their own.
-pub const LIGHT_QUEUE_PREFIX: &str = "%LMQ%";
 
 /// Body of the answer to GET_BROKER_LITE_INFO (200074).
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -38,6 +35,7 @@ pub struct ParentTopic {
     pub groups: Option<Vec<GroupName>>,
     pub lite_topic_count: i64,
     pub lmq_num: i64,
+    pub topic: TopicName,
     pub ttl: i64,
 }
 
@@ -45,6 +43,8 @@ pub struct ParentTopic {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct LiteTopic {
+    pub lite_topic: String,
+    pub parent_topic: TopicName,
     /// Whether producers choose this broker for the lite topic.
     pub sharding_to_broker: bool,
     pub subscriber: Vec<Subscriber>,
@@ -62,10 +62,13 @@ pub struct Subscriber {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct LiteClient {
+    pub client_id: ClientId,
+    pub group: GroupName,
     pub last_access_time: TimestampMs,
     pub last_consume_time: TimestampMs,
     pub lite_topic_count: i64,
     pub lite_topic_set: Option<Vec<String>>,
+    pub parent_topic: TopicName,
 }
 
 /// Body of the answer to GET_LITE_GROUP_INFO (200078).
@@ -74,12 +77,15 @@ pub struct LiteClient {
 pub struct LiteGroup {
     /// Not positive if the group has consumed everything.
     pub earliest_unconsumed_timestamp: TimestampMs,
+    pub group: GroupName,
     /// The lite topics with the most unconsumed messages.
     pub lag_count_top_k: Vec<LiteLag>,
     /// The lite topics with the oldest unconsumed messages.
     pub lag_timestamp_top_k: Vec<LiteLag>,
+    pub lite_topic: Option<String>,
     /// Progress in the lite topic that the request names.
     pub lite_topic_offset_wrapper: Option<OffsetWrapper>,
+    pub parent_topic: TopicName,
     pub total_lag_count: i64,
 }
 

@@ -2,6 +2,7 @@
 
 pub mod controller;
 pub mod lite;
+pub mod lite_settings;
 pub(crate) mod pop_notes;
 pub mod replication;
 pub mod reports;

@@ -5,8 +5,8 @@ pub type Row = (&'static str, &'static str, &'static str);
 
 const ROCKSDB_TABLES: &str = "rmq has no RocksDB store. While Apache runs, export its tables with \
     `mqadmin rocksDBConfigToJson -c CLUSTER`, and remove the setting";
-const LIGHT_QUEUES: &str = "rmq has no light or lite queues. With Apache, consume them to their end, \
-    and remove the setting";
+const LIGHT_QUEUES: &str = "remove the setting: the lite topics of rmq need none. rmq has no light \
+    queues for remoting clients such as rocketmq-mqtt; with Apache, consume them to their end first";
 const MORE_SLAVES: &str = "a master of rmq waits for one slave at most. Set 2, or use a group of five \
     brokers (enableDLegerCommitLog=true), which stores each message three times before it answers";
 const ACTING_MASTER: &str = "a slave of rmq does not act as a master. Remove the setting; a group \

@@ -20,7 +20,7 @@ use tonic_prost::{ProstDecoder, ProstEncoder};
 use super::caller::{Call, identify};
 use super::sessions::Sessions;
 use super::status::Answer;
-use super::{acknowledge, receive, routes, send, settings, telemetry, transaction};
+use super::{acknowledge, lite, receive, routes, send, settings, telemetry, transaction};
 use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
 use crate::engine::protocol::grpc::definition::{Code, Status};
 use crate::engine::remoting::http::{Answering, Arrival, Lifeline, boxed, is_grpc};
@@ -66,6 +66,7 @@ pub fn answer(sessions: &Arc<Sessions>, connection: Ends, request: Request<Incom
         "ReceiveMessage" => {
             serve("ReceiveMessage", caller, request, receive::receive, receive::refusal)
         }
+        "SyncLiteSubscription" => unary("SyncLiteSubscription", caller, request, lite::synchronize),
         "Telemetry" => Box::pin(exchange_commands(caller, request).map(boxed)),
         _ => {
             let status = tonic::Status::unimplemented(format!("{path} is not implemented"));

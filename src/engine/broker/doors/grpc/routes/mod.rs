@@ -22,6 +22,7 @@ use crate::engine::protocol::grpc::service::{
     QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse,
 };
 use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
+use crate::engine::protocol::lite_calls::LITE_MESSAGE;
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::retry_topic;
 use crate::engine::protocol::version::Language;
@@ -43,7 +44,7 @@ pub async fn query_route(
 }
 
 /// QueryAssignment: all members of a group share the queues of each broker. A group that consumes in
-/// order gets each queue separately.
+/// order gets each queue separately, unless it is a lite group.
 pub async fn query_assignment(
     call: Call,
     request: QueryAssignmentRequest,
@@ -55,7 +56,8 @@ pub async fn query_assignment(
     }
     let route = Route::of(&call, request.topic, request.endpoints).await?;
     let group = call.broker.groups.get(&group);
-    let in_order = group.is_some_and(|group| group.consume_message_orderly);
+    let in_order =
+        group.is_some_and(|group| group.consume_message_orderly && group.lite_parent().is_none());
     let readable = route.queues.iter().filter(|(data, _)| data.perm & PERM_READ != 0);
     let queues = readable.flat_map(|(data, broker)| {
         let ids = if in_order { 0..data.read_queue_nums } else { ALL_QUEUES.0..0 };
@@ -92,7 +94,8 @@ impl Route {
             }
             (Err(_), None) => return Err(status(Code::ProxyTimeout, "no name server answers")),
         };
-        let accepted = accepted_types(message_type(call, &name, own.as_deref(), &route).await);
+        let accepted =
+            accepted_types(settings_of(call, &name, own.as_ref(), &route).await.as_deref());
         let route = for_local_proxy(call, own.as_ref(), route).await?;
         let (config, is_alone) = (call.broker.config(), route.broker_datas.len() == 1);
         // The SDKs that are built on gRPC's C core would send a whole list as `:authority`, which is
@@ -145,19 +148,19 @@ impl Route {
     }
 }
 
-/// The type of a topic. If no broker tells it, the one that stores a message checks it.
-async fn message_type(
+/// The settings of a topic. If no broker tells them, the one that stores a message checks its type.
+async fn settings_of(
     call: &Call,
     topic: &str,
-    own: Option<&TopicConfig>,
+    own: Option<&Arc<TopicConfig>>,
     route: &TopicRouteData,
-) -> Option<TopicType> {
-    if let Some(own) = own {
-        return own.message_type();
+) -> Option<Arc<TopicConfig>> {
+    if own.is_some() {
+        return own.cloned();
     }
     let account = call.broker.acl.as_ref().and_then(|acl| acl.own_credentials());
     let others = &call.broker.registration.others;
-    others.topic(route.broker_datas.first()?, topic, account).await.ok()??.message_type()
+    others.topic(route.broker_datas.first()?, topic, account).await.ok()?.map(Into::into)
 }
 
 /// On `grpcServerPort`, gives a route the order and the ports that it has at Apache's local proxy. SDKs
@@ -195,11 +198,14 @@ async fn for_local_proxy(
     Ok(changed.into())
 }
 
-/// The types that clients may send. A topic without a type accepts all but priorities.
-fn accepted_types(topic: Option<TopicType>) -> Vec<i32> {
+/// The types that clients may send. A topic without a type accepts all but priorities and lite messages.
+fn accepted_types(topic: Option<&TopicConfig>) -> Vec<i32> {
+    if topic.is_some_and(TopicConfig::is_lite) {
+        return vec![LITE_MESSAGE];
+    }
     let all =
         [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];
-    let accepted = match topic {
+    let accepted = match topic.and_then(TopicConfig::message_type) {
         None => &all[..],
         Some(TopicType::Normal) => &all[..1],
         Some(TopicType::Fifo) => &all[1..2],

@@ -13,7 +13,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use self::take::{BURIAL_MS, Take, Taken};
+use self::take::{Take, Taken};
 use super::filter_notes::roster;
 use super::save_progress::save;
 use crate::engine::broker::Broker;
@@ -42,7 +42,7 @@ use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{spawn, spawn_blocking};
 use crate::engine::util::java_hash::string_hash;
 
-pub use self::take::Message;
+pub use self::take::{BURIAL_MS, Message};
 
 /// Most messages in one answer (Apache's limit).
 pub const MAX_MESSAGES: i32 = 32;
@@ -139,6 +139,11 @@ pub async fn receive(
     connection: &Arc<Connection>,
 ) -> Result<Option<Receipt>, Reply> {
     let (group, filter) = admit(broker, subscription).await?;
+    if group.is_bound_to(subscription.topic) {
+        let remark =
+            format!("{} is a lite group, whose members are lite consumers", group.group_name);
+        return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+    }
     // The cursors have followed a move already.
     broker
         .offsets

@@ -1,0 +1,147 @@
+//! Acknowledges the delivered messages of lite topics, and changes how long they are invisible.
+
+use std::sync::Arc;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::pop::acknowledge::NotAcknowledged;
+use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
+use crate::engine::broker::parts::lite::Reading;
+use crate::engine::broker::parts::lite::backlog::{Backlog, in_cursor};
+use crate::engine::broker::parts::pop::cursor::{Delivery, Recipient, Stale};
+use crate::engine::protocol::bodies::survey::LossCause;
+use crate::engine::protocol::light::Digest;
+use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
+use crate::engine::protocol::names::ClientId;
+
+/// Whether a delivery whose message becomes visible again counts as an attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Attempt {
+    Counts,
+    Suspended,
+}
+
+/// The open messages of a lite group.
+pub struct LiteDeliveries<'b> {
+    pub broker: &'b Broker,
+    pub reading: Arc<Reading>,
+}
+
+impl LiteDeliveries<'_> {
+    /// Returns whether the notes may still list the message as open.
+    pub fn acknowledge(&self, handle: &ReceiptHandle) -> Result<bool, NotAcknowledged> {
+        self.finish(self.named_by(handle)?)
+    }
+
+    pub(super) fn finish(&self, delivery: Delivery) -> Result<bool, NotAcknowledged> {
+        let now = self.broker.pops.now();
+        self.with_backlog(|backlog| {
+            let done = backlog.acknowledge(delivery, now)?;
+            self.broker.bookkeeper().count_in_lite_topics(
+                &self.reading,
+                LossCause::Damaged,
+                done.missing,
+            );
+            Ok((done.was_saved, Vec::from_iter(done.freed)))
+        })
+    }
+
+    /// Hides a delivered message, and with it its name, for `ms` milliseconds from now. Returns its new handle.
+    pub fn hide(
+        &self,
+        handle: ReceiptHandle,
+        ms: i64,
+        attempt: Attempt,
+    ) -> Result<ReceiptHandle, NotAcknowledged> {
+        let delivery = self.named_by(&handle)?;
+        let (pop_time, invisible_ms) = (self.broker.pops.now(), ms.clamp(0, LONGEST_INVISIBLE_MS));
+        self.with_backlog(|backlog| {
+            let digest = backlog.change(delivery, |cursor| match attempt {
+                Attempt::Counts => cursor.change(delivery, pop_time, invisible_ms),
+                Attempt::Suspended => cursor.suspend(delivery, pop_time, invisible_ms),
+            })?;
+            Ok(((), self.release(backlog, [digest], &Recipient::default())))
+        })?;
+        Ok(ReceiptHandle { pop_time, invisible_ms, ..handle })
+    }
+
+    /// Makes messages visible again that have not reached their consumer.
+    pub(super) fn give_back(&self, deliveries: impl Iterator<Item = Delivery>) {
+        self.even_if_paused(|backlog| {
+            let give_back = |own: Delivery| {
+                backlog.change(own, |cursor| cursor.change(own, own.popped, -1)).ok()
+            };
+            let names = Vec::from_iter(deliveries.filter_map(give_back));
+            self.release(backlog, names, &Recipient::default())
+        });
+    }
+
+    /// Makes `names` deliverable again if the answer to the repeated request of `recipient` has held them.
+    pub(super) fn repeat(&self, names: Vec<Digest>, recipient: &Recipient) {
+        self.even_if_paused(|backlog| self.release(backlog, names, recipient));
+    }
+
+    /// Makes the names deliverable again whose messages have become visible.
+    pub(super) fn release_due(&self) {
+        self.even_if_paused(|backlog| {
+            let due = backlog.due(self.broker.pops.now());
+            self.release(backlog, due, &Recipient::default())
+        });
+    }
+
+    /// Returns those of `names` that have become deliverable.
+    fn release(
+        &self,
+        backlog: &mut Backlog,
+        names: impl IntoIterator<Item = Digest>,
+        recipient: &Recipient,
+    ) -> Vec<Digest> {
+        let is_online =
+            |client: &ClientId| self.broker.consumers.is_present(&self.reading.group, client);
+        let now = self.broker.pops.now();
+        names
+            .into_iter()
+            .filter(|digest| backlog.release(*digest, now, recipient, &is_online))
+            .collect()
+    }
+
+    fn named_by(&self, handle: &ReceiptHandle) -> Result<Delivery, NotAcknowledged> {
+        if handle.broker_name != self.broker.config().broker_name {
+            return Err(NotAcknowledged::Foreign);
+        }
+        let at = handle.physical_offset.ok_or(NotAcknowledged::Stale)?;
+        Ok(Delivery::new(in_cursor(at), handle.pop_time, handle.invisible_ms))
+    }
+
+    /// Runs `change` for a client, and offers the names that it has freed.
+    fn with_backlog<T>(
+        &self,
+        change: impl FnOnce(&mut Backlog) -> Result<(T, Vec<Digest>), Stale>,
+    ) -> Result<T, NotAcknowledged> {
+        // The guard delays a hand-over until the change is made.
+        let is_ready = self.broker.pops.is_ready.borrow();
+        if !*is_ready {
+            return Err(NotAcknowledged::NotServing);
+        }
+        let mut result = Err(NotAcknowledged::Stale);
+        self.even_if_paused(|backlog| {
+            let Ok((value, freed)) = change(backlog) else { return Vec::new() };
+            result = Ok(value);
+            freed
+        });
+        result
+    }
+
+    /// Runs `change`, and offers the names that it returns.
+    fn even_if_paused(&self, change: impl FnOnce(&mut Backlog) -> Vec<Digest>) {
+        let Some(mut backlog) = self.reading.live_backlog() else { return };
+        let had_room = backlog.has_room();
+        let freed = change(&mut backlog);
+        let has_new_room = backlog.has_room() && !had_room;
+        drop(backlog);
+        if has_new_room {
+            self.broker.lite.offer_all(&self.reading.group);
+        } else if !freed.is_empty() {
+            self.broker.lite.offer(&self.reading.group, freed);
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Reads the first unfinished messages of a name, and passes those that no longer exist. The functions block.
+
+use bytes::Bytes;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::lite::Reading;
+use crate::engine::broker::parts::lite::backlog::Name;
+use crate::engine::protocol::bodies::policy::retention_of;
+use crate::engine::protocol::bodies::survey::LossCause;
+use crate::engine::protocol::light::{Digest, LightName};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::store::{LightMessage, LightQueue, StoreError};
+use crate::engine::util::clock::TimestampMs;
+
+/// Units that are read at once while messages are passed.
+const SERIES: usize = 32;
+
+/// How much to read.
+#[derive(Clone, Copy)]
+pub struct Room {
+    pub messages: usize,
+    /// The message that exceeds this is the last one.
+    pub bytes: usize,
+}
+
+impl Room {
+    pub const ONE: Self = Self { messages: 1, bytes: usize::MAX };
+}
+
+pub struct Stored {
+    pub at: PhysicalOffset,
+    pub queue: QueueId,
+    pub offset: QueueOffset,
+    pub record: Bytes,
+}
+
+/// The first messages of a name that no longer exist.
+#[derive(Clone, Copy)]
+pub struct Gone {
+    pub count: u32,
+    pub cause: LossCause,
+}
+
+pub struct Found {
+    pub gone: Gone,
+    /// The messages after those, without a gap.
+    pub messages: Vec<Stored>,
+    /// No later message is before this offset.
+    pub next: PhysicalOffset,
+}
+
+impl Found {
+    /// Where the name begins without the messages that are gone.
+    pub fn start(&self) -> PhysicalOffset {
+        self.messages.first().map_or(self.next, |first| first.at)
+    }
+}
+
+/// Reads the first messages of `name`.
+pub fn find(
+    broker: &Broker,
+    light: LightName<'_>,
+    name: &Name,
+    room: Room,
+) -> Result<Found, StoreError> {
+    let end = name.last.plus(1);
+    let is_cleaned = |at| at < broker.store.min_physical_offset();
+    let Some(queue) = broker.store.light().queue(light, end)? else {
+        let cause = if is_cleaned(name.last) { LossCause::Expired } else { LossCause::Damaged };
+        return Ok(Found {
+            gone: Gone { count: name.count, cause },
+            messages: Vec::new(),
+            next: end,
+        });
+    };
+    let (mut from, mut cause) = (name.from, None);
+    while let Some(first) = queue.first(|message| message.at >= from)?.filter(|own| own.at < end) {
+        let length = if cause.is_some() { SERIES } else { room.messages + 1 };
+        let mut series = queue.series(first, length)?;
+        series.retain(|message| message.at < end);
+        for (index, message) in series.iter().enumerate() {
+            match read(broker, message.at)? {
+                Err(why) => (from, cause) = (message.at.plus(1), Some(why)),
+                Ok(stored) => {
+                    let cause = cause.or(is_cleaned(name.from).then_some(LossCause::Expired));
+                    let gone = count_gone(&queue, name, *message, cause)?;
+                    let mut found =
+                        Found { gone, messages: vec![stored], next: message.at.plus(1) };
+                    read_more(broker, &series[index + 1..], room, &mut found);
+                    return Ok(found);
+                }
+            }
+        }
+    }
+    let cause = cause.or(is_cleaned(name.from).then_some(LossCause::Expired));
+    let gone = Gone { count: name.count, cause: cause.unwrap_or(LossCause::Damaged) };
+    Ok(Found { gone, messages: Vec::new(), next: end })
+}
+
+/// Adds the `later` messages to `found`, up to one that cannot be read. The next search begins with that one.
+fn read_more(broker: &Broker, later: &[LightMessage], room: Room, found: &mut Found) {
+    let mut bytes = found.messages.iter().map(|message| message.record.len()).sum::<usize>();
+    for message in later {
+        found.next = message.at;
+        if found.messages.len() >= room.messages || bytes >= room.bytes {
+            return;
+        }
+        let Ok(Ok(stored)) = read(broker, message.at) else { return };
+        bytes += stored.record.len();
+        found.messages.push(stored);
+        found.next = message.at.plus(1);
+    }
+}
+
+/// Counts the messages of `name` before `first`, if there is a `cause` for which some are gone.
+fn count_gone(
+    queue: &LightQueue<'_>,
+    name: &Name,
+    first: LightMessage,
+    cause: Option<LossCause>,
+) -> Result<Gone, StoreError> {
+    let Some(cause) = cause else { return Ok(Gone { count: 0, cause: LossCause::Expired }) };
+    let last = queue.first(|message| message.at >= name.last)?.unwrap_or(first);
+    let left = u32::try_from(last.offset.since(first.offset) + 1).unwrap_or(u32::MAX);
+    Ok(Gone { count: name.count.saturating_sub(left), cause })
+}
+
+/// The message at `at`, or why it is gone.
+pub fn read(broker: &Broker, at: PhysicalOffset) -> Result<Result<Stored, LossCause>, StoreError> {
+    let store = &broker.store;
+    let bytes = store.record_at(at, None)?;
+    let Some((bytes, Ok(record))) = bytes.as_ref().map(|bytes| (bytes, Record::decode(bytes)))
+    else {
+        return Ok(Err(if at < store.min_physical_offset() {
+            LossCause::Expired
+        } else {
+            LossCause::Damaged
+        }));
+    };
+    let (queue, offset) = (record.queue_id, record.queue_offset);
+    if store.is_deleted(record.topic, at) {
+        return Ok(Err(LossCause::Deleted));
+    }
+    if offset < store.min_offset(record.topic, queue) {
+        let settings = broker.topics.get(record.topic);
+        let has_retention = settings.is_some_and(|own| retention_of(&own.attributes).is_some());
+        let is_purged = store.is_purged(&record) && !has_retention;
+        return Ok(Err(if is_purged { LossCause::Purged } else { LossCause::Expired }));
+    }
+    Ok(Ok(Stored { at, queue, offset, record: bytes.clone() }))
+}
+
+/// `None` if the message is deleted or lost.
+pub fn store_time(
+    broker: &Broker,
+    message: LightMessage,
+) -> Result<Option<TimestampMs>, StoreError> {
+    let bytes = broker.store.record_at(message.at, None)?;
+    Ok(bytes.and_then(|bytes| Some(Record::decode(&bytes).ok()?.store_timestamp)))
+}
+
+/// The offset of the first message that was stored at `time` or later, or the end of the queue. A message
+/// whose time is unknown counts as a late one.
+pub fn first_stored_since(
+    broker: &Broker,
+    queue: &LightQueue<'_>,
+    time: TimestampMs,
+) -> Result<QueueOffset, StoreError> {
+    let is_late =
+        |message| !matches!(store_time(broker, message), Ok(Some(stored)) if stored < time);
+    Ok(queue.first(is_late)?.map_or(queue.head.end, |first| first.offset))
+}
+
+/// Reads the first messages of a deliverable name, and moves it past those that are gone. Returns the name
+/// as it is then; `None` if it is not deliverable, or has changed meanwhile.
+pub fn find_and_pass(
+    broker: &Broker,
+    reading: &Reading,
+    digest: Digest,
+    room: Room,
+) -> Result<Option<(Name, Found)>, StoreError> {
+    let Some(seen) = reading.backlog().deliverable(digest) else { return Ok(None) };
+    let found = find(broker, LightName { parent: &reading.parent, digest }, &seen, room)?;
+    let Some(mut backlog) = reading.live_backlog() else { return Ok(None) };
+    if backlog.still(digest, &seen).is_none() {
+        return Ok(None);
+    }
+    if found.start() != seen.from {
+        let Gone { count, cause } = found.gone;
+        broker.bookkeeper().count_in_lite_topics(reading, cause, count);
+        backlog.pass(digest, found.start(), count);
+    }
+    Ok(backlog.name(digest).map(|name| (name, found)))
+}
+
+pub fn pass_deleted(broker: &Broker, reading: &Reading, digest: Digest) -> Result<(), StoreError> {
+    find_and_pass(broker, reading, digest, Room::ONE).map(drop)
+}

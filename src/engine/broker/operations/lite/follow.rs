@@ -1,0 +1,208 @@
+//! Keeps the backlog of a lite group in line with the queues of its parent: adds new messages, passes
+//! deleted ones, and commits the offsets. The functions block.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::find::pass_deleted;
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::lite::Reading;
+use crate::engine::broker::parts::lite::backlog::{Backlog, QueueProgress};
+use crate::engine::protocol::light::{self, Digest};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
+use crate::engine::store::{StoreError, Unit};
+
+/// Most messages of one queue that one step looks at.
+const STEP: usize = 1024;
+
+/// The progress of `group` in `parent`. A group without offsets begins at the first message.
+pub fn reading_of(broker: &Broker, parent: &TopicName, group: &GroupName) -> Arc<Reading> {
+    if let Some(reading) = broker.lite.get(parent, group) {
+        return reading;
+    }
+    broker.lite.end(|reading| reading.group == *group && reading.parent != *parent);
+    let reading = broker.lite.add(Reading::new(parent.clone(), group.clone(), Backlog::default()));
+    begin_queues(broker, &reading);
+    broker.lite.news.notify_one();
+    reading
+}
+
+/// Gives the group its progress in every queue that the parent has now.
+fn begin_queues(broker: &Broker, reading: &Reading) {
+    let Reading { parent, group, .. } = reading;
+    let configured = broker.topics.get(parent).map_or(0, |topic| topic.read_queue_nums);
+    let ids = (0..configured).map(QueueId).chain(broker.store.queue_ids(parent));
+    let Some(mut backlog) = reading.live_backlog() else { return };
+    for id in ids {
+        backlog.queues.entry(id).or_insert_with(|| {
+            let known = broker.offsets.get(group, parent, id).filter(|offset| offset.0 >= 0);
+            let start = known.unwrap_or_else(|| broker.store.min_offset(parent, id));
+            let start = start.min(broker.store.max_offset(parent, id));
+            broker.offsets.commit(group, parent, id, start);
+            QueueProgress { committed: start, next: start }
+        });
+    }
+}
+
+/// Ends the reading if its group is no longer bound to the parent, or if others have changed its offsets.
+pub fn end_if_outdated(broker: &Broker, reading: &Reading) {
+    let Reading { parent, group, .. } = reading;
+    let is_bound = broker.groups.get(group).is_some_and(|own| own.is_bound_to(parent));
+    let is_moved = reading.live_backlog().is_none_or(|backlog| {
+        let mut queues = backlog.queues.iter();
+        queues.any(|(id, queue)| broker.offsets.get(group, parent, *id) != Some(queue.committed))
+    });
+    if is_moved || !is_bound || broker.topics.get(parent).is_none() {
+        broker.lite.end(|own| std::ptr::eq(own, reading));
+    }
+}
+
+/// A message in a queue of the parent.
+struct Arrival {
+    queue: QueueId,
+    offset: QueueOffset,
+    unit: Unit,
+    /// Its place in the order of the log. A lost message follows its predecessor.
+    at: PhysicalOffset,
+}
+
+/// The next messages of all queues, in the order of the log.
+struct Step {
+    arrivals: Vec<Arrival>,
+    /// They are all that the group has not looked at before this offset.
+    end: PhysicalOffset,
+    is_last: bool,
+}
+
+fn next_step(broker: &Broker, reading: &Reading) -> Result<Step, StoreError> {
+    let (store, parent) = (&broker.store, &reading.parent);
+    let indexed = store.light().covered_to().min(store.dispatched_to());
+    begin_queues(broker, reading);
+    let queues = reading.backlog().queues.clone();
+    let (mut arrivals, mut end) = (Vec::new(), indexed);
+    for (queue, progress) in queues {
+        let first = progress.next.max(store.min_offset(parent, queue));
+        if first >= store.max_offset(parent, queue) {
+            continue;
+        }
+        let (mut offset, mut at) = (first, PhysicalOffset(-1));
+        for unit in store.units(parent, queue, first, STEP)? {
+            at = at.max(unit.physical_offset);
+            arrivals.push(Arrival { queue, offset, unit, at });
+            offset = offset.plus(1);
+        }
+        if offset < store.max_offset(parent, queue) {
+            end = end.min(at.plus(1));
+        }
+    }
+    arrivals.retain(|arrival| arrival.at < end);
+    arrivals.sort_by_key(|arrival| arrival.at);
+    Ok(Step { is_last: end == indexed || arrivals.is_empty(), arrivals, end })
+}
+
+/// The name that has got a message; `None` if no member can receive it.
+fn name_of(
+    broker: &Broker,
+    reading: &Reading,
+    arrival: &Arrival,
+) -> Result<Option<Digest>, StoreError> {
+    let (store, place) = (&broker.store, (&*reading.group, &*reading.parent, arrival.queue));
+    let bytes = store.record_of(&arrival.unit)?;
+    let Some(Ok(record)) = bytes.as_deref().map(Record::decode) else {
+        // Cleaning has counted what it has taken.
+        if arrival.offset >= store.min_offset(&reading.parent, arrival.queue) {
+            broker.bookkeeper().count_damaged(place, arrival.offset);
+        }
+        return Ok(None);
+    };
+    let Some(light::Place { name, .. }) = light::place(&record) else {
+        // It was stored before the topic became a parent.
+        broker.bookkeeper().count_filtered(place, &[arrival.offset]);
+        return Ok(None);
+    };
+    let queue = store.light().queue(name, arrival.at.plus(1))?;
+    let has_expired = queue.is_none_or(|queue| arrival.at < queue.head.first_at);
+    Ok((!has_expired).then_some(name.digest))
+}
+
+/// Adds the next messages of the parent to the backlog. Returns whether more are waiting.
+pub fn read_on(broker: &Broker, reading: &Reading) -> Result<bool, StoreError> {
+    let _turn = reading.turn.lock();
+    let step = next_step(broker, reading)?;
+    let mut names = Vec::with_capacity(step.arrivals.len());
+    let mut arrivals = step.arrivals.iter();
+    let result = arrivals
+        .try_for_each(|arrival| name_of(broker, reading, arrival).map(|name| names.push(name)));
+    let mut offered = Vec::new();
+    let mut backlog = reading.backlog();
+    for (arrival, name) in step.arrivals.iter().zip(names) {
+        offered.extend(name.filter(|digest| backlog.add(*digest, arrival.queue, arrival.at)));
+        backlog.queues.entry(arrival.queue).and_modify(|queue| queue.next = arrival.offset.plus(1));
+    }
+    if result.is_ok() {
+        backlog.read_to = backlog.read_to.max(step.end);
+    }
+    drop(backlog);
+    broker.lite.offer(&reading.group, offered);
+    result.map(|()| !step.is_last)
+}
+
+/// Passes the unfinished messages that cleaning or a purge has taken, and enters them into the ledger.
+pub fn pass_taken(broker: &Broker, reading: &Reading) -> Result<(), StoreError> {
+    let (store, parent) = (&broker.store, &reading.parent);
+    let ids = Vec::from_iter(reading.backlog().queues.keys().copied());
+    let starts = BTreeMap::from_iter(ids.into_iter().map(|id| (id, store.min_offset(parent, id))));
+    if starts == reading.backlog().checked_starts {
+        return Ok(());
+    }
+    let mut starts_in_log = BTreeMap::new();
+    for (id, start) in &starts {
+        let first = store.units(parent, *id, *start, 1)?.pop();
+        starts_in_log
+            .insert(*id, first.map_or(PhysicalOffset(i64::MAX), |unit| unit.physical_offset));
+    }
+    let log_min = store.min_physical_offset();
+    let mut after = None;
+    loop {
+        let page = Vec::from_iter(reading.backlog().names_after(after).take(STEP));
+        let Some((last, _)) = page.last() else { break };
+        after = Some(*last);
+        for (digest, name) in page {
+            if name.from
+                < starts_in_log.get(&name.queue).map_or(log_min, |start| log_min.max(*start))
+            {
+                pass_deleted(broker, reading, digest)?;
+            }
+        }
+    }
+    reading.backlog().checked_starts = starts;
+    Ok(())
+}
+
+/// Commits the offsets before the oldest unfinished message.
+pub fn commit(broker: &Broker, reading: &Reading) -> Result<(), StoreError> {
+    let Reading { parent, group, .. } = reading;
+    // A rewind holds this lock too, so it cannot come between the floor and its commit.
+    let _turn = reading.turn.lock();
+    let (queues, floor, is_rewound) = {
+        let mut backlog = reading.backlog();
+        (backlog.queues.clone(), backlog.floor(), backlog.is_rewound)
+    };
+    for (id, queue) in queues {
+        let first_needed = match floor {
+            Some(floor) => broker.store.min_offset_after(parent, id, floor)?.min(queue.next),
+            None => queue.next,
+        };
+        let lowest = if is_rewound { QueueOffset(0) } else { queue.committed };
+        let new = first_needed.max(lowest).max(broker.store.min_offset(parent, id));
+        let Some(mut backlog) = reading.live_backlog() else { return Ok(()) };
+        if new != queue.committed
+            && broker.offsets.exchange(group, parent, id, (queue.committed, new))
+        {
+            backlog.queues.insert(id, QueueProgress { committed: new, next: queue.next.max(new) });
+        }
+    }
+    reading.backlog().is_rewound = false;
+    Ok(())
+}

@@ -1,0 +1,47 @@
+//! Asks the store for light queues when the broker has a use for them. The functions block.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::broker::Broker;
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::store::Store;
+
+/// Longest wait for the index. Afterwards, sends to light queues are refused until it has caught up.
+const CATCH_UP: Duration = Duration::from_secs(3);
+
+/// Lets the store keep the light queues of all parent topics.
+pub fn keep(broker: &Broker) {
+    let store = &broker.store;
+    let end = store.dispatched_to();
+    let parents = broker.topics.table().select(TopicConfig::is_lite);
+    let oldest = |parent: &Arc<TopicConfig>| oldest_in(store, &parent.topic_name).unwrap_or(end);
+    let Some(from) = parents.iter().map(oldest).min() else { return };
+    let news = broker.lite.news.clone();
+    store.light().on_news(move || news.notify_one());
+    let was_kept = store.light().is_kept();
+    match store.keep_light_queues(from) {
+        Ok(()) if !was_kept => broker.lite.news.notify_one(),
+        Ok(()) => {}
+        Err(error) => tracing::warn!(%error, "lite topics are not served yet"),
+    }
+}
+
+/// Like [`keep`], and waits until messages can be sent to them.
+pub fn keep_and_wait(broker: &Broker) {
+    keep(broker);
+    broker.store.light().wait_until_current(CATCH_UP);
+}
+
+/// The log offset of the oldest message of `topic`. One that cannot be looked up counts as the first of the log.
+fn oldest_in(store: &Store, topic: &str) -> Option<PhysicalOffset> {
+    let in_queues = store.queue_ids(topic).into_iter().filter_map(|id| {
+        match store.units(topic, id, store.min_offset(topic, id), 1).as_deref() {
+            Ok([]) => None,
+            Ok([unit, ..]) => Some(unit.physical_offset),
+            Err(_) => Some(store.min_physical_offset()),
+        }
+    });
+    in_queues.min()
+}

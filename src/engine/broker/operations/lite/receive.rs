@@ -1,0 +1,359 @@
+//! Delivers the messages of lite topics to a member of a lite group.
+//!
+//! One answer can have messages of many names. A name whose messages are delivered gives out no more until
+//! they are acknowledged or visible again.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::Notify;
+
+use super::acknowledge::LiteDeliveries;
+use super::find::{Found, Room, Stored, find_and_pass};
+use super::follow::reading_of;
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::policies::limits;
+use crate::engine::broker::operations::pop::receive::{
+    BURIAL_MS, LONGEST_INVISIBLE_MS, MAX_MESSAGES, Message, Subscription, Wish, admit, not_serving,
+};
+use crate::engine::broker::operations::read_checks::read_limits;
+use crate::engine::broker::operations::retry::bury;
+use crate::engine::broker::parts::lite::Reading;
+use crate::engine::broker::parts::lite::backlog::{Batch, Name, in_cursor};
+use crate::engine::broker::parts::lite::members::{Client, Member};
+use crate::engine::broker::parts::pop::cursor::{Delivery, Recipient};
+use crate::engine::broker::stats::counter::Count;
+use crate::engine::protocol::bodies::five::lite_settings::Sharing;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::light::Digest;
+use crate::engine::protocol::names::{PhysicalOffset, TopicName};
+use crate::engine::remoting::frame::Reply;
+use crate::engine::store::StoreError;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::spawn_blocking;
+
+/// Pause after which a waiting consumer repeats a failed read.
+const RETRY: Duration = Duration::from_millis(500);
+/// Most names that one search looks at.
+const MAX_LOOKS: usize = 4096;
+/// A longer id of a request is not remembered.
+const LONGEST_ATTEMPT: usize = 256;
+
+/// Messages that were taken for a consumer. Unless [`LiteReceipt::hand_over`] is called, dropping the value
+/// makes them visible again at once.
+pub struct LiteReceipt {
+    pub popped: TimestampMs,
+    pub invisible_ms: i64,
+    messages: Vec<(PhysicalOffset, Message)>,
+    broker: Arc<Broker>,
+    reading: Arc<Reading>,
+}
+
+impl LiteReceipt {
+    /// Returns the messages, and counts them as delivered.
+    pub fn hand_over(&mut self) -> Vec<Message> {
+        let messages = Vec::from_iter(self.messages.drain(..).map(|(_, message)| message));
+        for queue in messages.chunk_by(|a, b| a.queue == b.queue) {
+            let bytes = queue.iter().map(|message| message.record.len() as u64).sum();
+            let count = Count::call(queue.len() as u64, bytes);
+            self.broker.stats.got(&self.reading.group, &self.reading.parent, queue[0].queue, count);
+        }
+        messages
+    }
+}
+
+impl Drop for LiteReceipt {
+    fn drop(&mut self) {
+        if !self.messages.is_empty() {
+            let delivery = |at| Delivery::new(in_cursor(at), self.popped, self.invisible_ms);
+            let open = LiteDeliveries { broker: &self.broker, reading: self.reading.clone() };
+            open.give_back(self.messages.iter().map(|(at, _)| delivery(*at)));
+        }
+    }
+}
+
+/// Takes messages for `client`, or waits for them. Returns `None` at the deadline, or when the client has
+/// left. The future can be dropped at any time.
+pub async fn receive(
+    broker: &Arc<Broker>,
+    subscription: Subscription<'_>,
+    wish: Wish,
+    client: Client,
+) -> Result<Option<LiteReceipt>, Reply> {
+    let (group, _) = admit(broker, subscription).await?;
+    let attempt = wish.recipient.attempt.filter(|attempt| attempt.len() <= LONGEST_ATTEMPT);
+    let request = Arc::new(Request {
+        broker: broker.clone(),
+        parent: subscription.topic.into(),
+        is_wildcard: group.lite_sharing() == Sharing::Wildcard,
+        group,
+        client,
+        max: wish.max.clamp(1, MAX_MESSAGES),
+        invisible_ms: wish.invisible_ms.clamp(0, LONGEST_INVISIBLE_MS),
+        recipient: Recipient { owner: wish.recipient.owner, attempt },
+        account: wish.account,
+    });
+    request.repeat_lost_answer();
+    let mut is_ready = broker.pops.is_ready.subscribe();
+    loop {
+        if !*is_ready.borrow() {
+            return Err(not_serving());
+        }
+        if request.is_pointless() {
+            return Ok(None);
+        }
+        let signal = request.signal();
+        let mut news = pin!(signal.notified());
+        news.as_mut().enable();
+        let pause = match request.look().await {
+            Ok(receipt) => return Ok(Some(receipt)),
+            Err(_) if Instant::now() >= wish.deadline => return Ok(None),
+            Err(pause) => pause,
+        };
+        let until = pause.map_or(wish.deadline, |pause| wish.deadline.min(Instant::now() + pause));
+        tokio::select! {
+            () = news => {}
+            () = tokio::time::sleep_until(until.into()) => {}
+            _ = is_ready.wait_for(|ready| !*ready) => {}
+        }
+    }
+}
+
+/// The result of one search: messages, or after which pause to search again if nothing is offered.
+type Looked = Result<LiteReceipt, Option<Duration>>;
+
+/// A request for messages that has passed all checks.
+struct Request {
+    broker: Arc<Broker>,
+    parent: TopicName,
+    group: Arc<SubscriptionGroupConfig>,
+    is_wildcard: bool,
+    client: Client,
+    max: i32,
+    invisible_ms: i64,
+    recipient: Recipient,
+    account: Option<String>,
+}
+
+/// What has become of a name that was looked at.
+enum Outcome {
+    Delivered,
+    /// It is finished or blocked. It is offered again when that changes.
+    Nothing,
+    /// It may be deliverable, but not now.
+    Later,
+}
+
+impl Request {
+    fn reading(&self) -> Arc<Reading> {
+        reading_of(&self.broker, &self.parent, &self.group.group_name)
+    }
+
+    /// Whether the client has left, or its topic or its group is gone.
+    fn is_pointless(&self) -> bool {
+        let group = self.broker.groups.get(&self.group.group_name);
+        self.client.connection.is_closed()
+            || self.broker.topics.get(&self.parent).is_none()
+            || group.is_none_or(|group| !group.is_bound_to(&self.parent))
+    }
+
+    fn with_member<T>(&self, change: impl FnOnce(&mut Member) -> T) -> T {
+        let mut members = self.broker.lite.members.lock();
+        change(members.of(&self.group.group_name).join(&self.client, self.broker.store.now()))
+    }
+
+    /// What wakes this request.
+    fn signal(&self) -> Arc<Notify> {
+        let own = self.with_member(|member| member.news.clone());
+        match self.is_wildcard {
+            true => self.broker.lite.members.lock().of(&self.group.group_name).news.clone(),
+            false => own,
+        }
+    }
+
+    fn repeat_lost_answer(&self) {
+        let Some(attempt) = &self.recipient.attempt else { return };
+        let names = self.with_member(|member| member.take_attempt(attempt));
+        if !names.is_empty() {
+            LiteDeliveries { broker: &self.broker, reading: self.reading() }
+                .repeat(names, &self.recipient);
+        }
+    }
+
+    fn may_find(&self, reading: &Reading) -> bool {
+        let may_find =
+            reading.live_backlog().is_some_and(|own| own.has_room() && own.has_deliverable());
+        may_find && (self.is_wildcard || self.with_member(|member| member.has_offers()))
+    }
+
+    async fn look(self: &Arc<Self>) -> Looked {
+        let reading = self.reading();
+        if !self.may_find(&reading) {
+            return Err(None);
+        }
+        let this = self.clone();
+        // After a panic, which is already reported, the consumer receives nothing.
+        spawn_blocking(move || this.take(reading)).await.unwrap_or(Err(None))
+    }
+
+    fn next_name(&self, reading: &Reading) -> Option<Digest> {
+        match self.is_wildcard {
+            true => reading.backlog().next_deliverable(),
+            false => self.with_member(Member::take_offer),
+        }
+    }
+
+    /// Blocks.
+    fn take(&self, reading: Arc<Reading>) -> Looked {
+        let broker = &self.broker;
+        let meter =
+            limits::for_receiving(broker, &self.parent, &reading.group, self.account.as_deref());
+        if let Some(debt) = meter.pause() {
+            // The random part lets the members take turns. The limit can change meanwhile.
+            let spread = Duration::from_millis(rand::random_range(1..50));
+            return Err(Some(debt.min(Duration::from_secs(1)) + spread));
+        }
+        let limits = meter.narrow(read_limits(&broker.config(), self.max));
+        let mut room = Room { messages: limits.max_messages, bytes: limits.memory_bytes.max(1) };
+        let mut receipt = LiteReceipt {
+            popped: broker.pops.now(),
+            invisible_ms: self.invisible_ms,
+            messages: Vec::new(),
+            broker: broker.clone(),
+            reading: reading.clone(),
+        };
+        let (mut delivered, mut later) = (Vec::new(), Vec::new());
+        for _ in 0..MAX_LOOKS {
+            let has_room = room.messages > 0 && room.bytes > 0;
+            let next = has_room.then(|| self.next_name(&reading)).flatten();
+            let Some(digest) = next.filter(|digest| !later.contains(digest)) else { break };
+            match self.take_from(digest, &mut room, &mut receipt) {
+                Ok(Outcome::Delivered) => delivered.push(digest),
+                Ok(Outcome::Nothing) => {}
+                Ok(Outcome::Later) => later.push(digest),
+                Err(error) => {
+                    tracing::debug!(%error, topic = %self.parent, "a lite consumer has to wait");
+                    later.push(digest);
+                }
+            }
+        }
+        // Another request can take what is left.
+        if later.is_empty() && self.may_find(&reading) {
+            self.signal().notify_one();
+        }
+        self.with_member(|member| {
+            later.iter().for_each(|digest| member.return_offer(*digest));
+            if !delivered.is_empty() {
+                member.last_consume = broker.store.now();
+                if let Some(attempt) = &self.recipient.attempt {
+                    member.note_attempt(attempt.clone(), delivered);
+                }
+            }
+        });
+        meter.charge_records(receipt.messages.iter().map(|(_, message)| &message.record));
+        if receipt.messages.is_empty() {
+            return Err((!later.is_empty()).then_some(RETRY));
+        }
+        Ok(receipt)
+    }
+
+    /// Adds the first messages of a name to `receipt`.
+    fn take_from(
+        &self,
+        digest: Digest,
+        room: &mut Room,
+        receipt: &mut LiteReceipt,
+    ) -> Result<Outcome, StoreError> {
+        let reading = receipt.reading.clone();
+        let Some((name, found)) = find_and_pass(&self.broker, &reading, digest, *room)? else {
+            return Ok(self.unless_deliverable(&reading, digest));
+        };
+        if found.messages.is_empty() {
+            return Ok(self.unless_deliverable(&reading, digest));
+        }
+        if name.deliveries_of(0) > self.group.retry_max_times.max(0) {
+            return Ok(self.bury_first(reading, digest, &name, found));
+        }
+        let places = Vec::from_iter(found.messages.iter().map(|message| message.at));
+        let batch = Batch {
+            messages: &places,
+            next: found.next,
+            now: receipt.popped,
+            invisible_ms: self.invisible_ms,
+            recipient: &self.recipient,
+        };
+        if let Some(outcome) = self.refusal_of(&reading, digest, &name, &batch) {
+            return Ok(outcome);
+        }
+        for (index, stored) in found.messages.into_iter().enumerate() {
+            room.messages -= 1;
+            room.bytes = room.bytes.saturating_sub(stored.record.len());
+            receipt.messages.push((stored.at, counted(stored, name.deliveries_of(index))));
+        }
+        Ok(Outcome::Delivered)
+    }
+
+    /// For a name that has changed while it was read: offers it again if it is still deliverable.
+    fn unless_deliverable(&self, reading: &Reading, digest: Digest) -> Outcome {
+        let is_deliverable =
+            reading.live_backlog().is_some_and(|own| own.deliverable(digest).is_some());
+        if is_deliverable {
+            self.broker.lite.offer(&reading.group, [digest]);
+        }
+        Outcome::Nothing
+    }
+
+    /// Notes the delivery of `batch`, or returns why it cannot be made.
+    fn refusal_of(
+        &self,
+        reading: &Reading,
+        digest: Digest,
+        seen: &Name,
+        batch: &Batch<'_>,
+    ) -> Option<Outcome> {
+        // The guard delays a hand-over until the delivery is noted.
+        let is_ready = self.broker.pops.is_ready.borrow();
+        let Some(mut backlog) = reading.live_backlog().filter(|own| *is_ready && own.has_room())
+        else {
+            return Some(Outcome::Later);
+        };
+        if backlog.still(digest, seen).is_none() {
+            drop(backlog);
+            return Some(self.unless_deliverable(reading, digest));
+        }
+        backlog.deliver(digest, batch);
+        None
+    }
+
+    /// Moves the first message of a name to the dead-letter topic. After a failure, the message becomes
+    /// visible again, and the next consumer tries again.
+    fn bury_first(
+        &self,
+        reading: Arc<Reading>,
+        digest: Digest,
+        name: &Name,
+        mut found: Found,
+    ) -> Outcome {
+        let dead = found.messages.remove(0);
+        let (at, now) = (dead.at, self.broker.pops.now());
+        let (next, recipient) = (found.start(), &Recipient::default());
+        let batch = Batch { messages: &[at], next, now, invisible_ms: BURIAL_MS, recipient };
+        if let Some(outcome) = self.refusal_of(&reading, digest, name, &batch) {
+            return outcome;
+        }
+        match bury(&self.broker, &self.group, &counted(dead, name.deliveries).counted_record()) {
+            Ok(()) => {
+                let open = LiteDeliveries { broker: &self.broker, reading };
+                // If this comes too late, the message becomes a dead letter twice.
+                drop(open.finish(Delivery::new(in_cursor(at), now, BURIAL_MS)));
+            }
+            Err(error) => tracing::warn!(%error, "a dead letter is not stored yet"),
+        }
+        Outcome::Nothing
+    }
+}
+
+fn counted(Stored { queue, offset, record, .. }: Stored, earlier_deliveries: i32) -> Message {
+    Message { queue, offset, record, earlier_deliveries }
+}

@@ -1,0 +1,233 @@
+//! Writes the changes of the backlogs to the commit log, and loads them when the broker becomes the master.
+//!
+//! From time to time, all backlogs are written as a whole, so that a start reads little and old log files
+//! can be deleted. If notes are missing, groups continue at their committed offsets, which only repeats
+//! messages. The functions block.
+
+use std::time::Duration;
+
+use super::follow::{commit, end_if_outdated, pass_taken};
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::lifecycle::loss_notes;
+use crate::engine::broker::operations::lifecycle::notes::LITE as QUEUE;
+use crate::engine::broker::parts::appends::NotPut;
+use crate::engine::broker::parts::lite::journal::{Note, Replay, Replayed, Update, Written};
+use crate::engine::broker::parts::lite::{Reading, Unsaved};
+use crate::engine::protocol::light::Digest;
+use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset};
+use crate::engine::store::Store;
+
+/// Size in bytes at which a note ends.
+const NOTE_LEN: u64 = 256 << 10;
+/// All backlogs are written again when the changes are this many times as large, plus 1 MiB.
+const GROWTH: usize = 4;
+/// Names that are read with one hold of the lock.
+const PAGE: usize = 256;
+/// Most time that a rewrite of all backlogs waits until the earlier notes are dispatched.
+const DISPATCH: Duration = Duration::from_secs(1);
+
+/// Commits the offsets of all groups, and then saves like [`save`].
+pub fn commit_and_save(broker: &Broker) -> bool {
+    for reading in broker.lite.all() {
+        if let Err(error) = pass_taken(broker, &reading).and_then(|()| commit(broker, &reading)) {
+            tracing::debug!(%error, group = %reading.group, "the offsets of a lite group stay");
+        }
+    }
+    save(broker)
+}
+
+/// Saves the changes of all backlogs. Returns whether the log has them. A failure is logged, and the next
+/// call tries again.
+pub fn save(broker: &Broker) -> bool {
+    let mut journal = broker.lite.journal.lock();
+    let Some(written) = journal.as_mut() else { return false };
+    for reading in broker.lite.all() {
+        end_if_outdated(broker, &reading);
+        // Otherwise the offsets in the notes would be past the messages that are to be repeated.
+        if reading.backlog().is_rewound && commit(broker, &reading).is_err() {
+            return false;
+        }
+    }
+    let result = write(broker, written, broker.lite.take_unsaved());
+    match &result {
+        Err(error) if !written.is_incomplete => {
+            tracing::warn!(%error, "the progress of lite groups is not saved, trying again");
+        }
+        _ => {}
+    }
+    written.is_incomplete = result.is_err();
+    result.is_ok()
+}
+
+/// Whether all backlogs are to be written. Copies of the log delete old files by their own clocks, so the
+/// notes move on as soon as that costs little.
+fn is_whole_due(store: &Store, written: &Written) -> bool {
+    let file_of = |at: PhysicalOffset| at.0 / store.log_file_size() as i64;
+    let end = store.max_physical_offset();
+    let is_cheap = end.since(written.whole_at) as usize > GROWTH * written.whole_len;
+    written.is_incomplete
+        || written.changes_len > GROWTH * written.whole_len + (1 << 20)
+        || QUEUE.offsets(store).start > written.read_from
+        || (file_of(written.whole_at) < file_of(end) && is_cheap)
+}
+
+fn write(broker: &Broker, written: &mut Written, unsaved: Unsaved) -> Result<(), NotPut> {
+    let store = &broker.store;
+    if unsaved.readings.is_empty() && unsaved.ended.is_empty() && !written.is_incomplete {
+        return Ok(());
+    }
+    let is_whole = is_whole_due(store, written);
+    if is_whole {
+        store.wait_for_dispatch(DISPATCH);
+    }
+    let (first, began_at) = (QUEUE.offsets(store).end, store.max_physical_offset());
+    let note = Note { read_from: written.read_from, groups: Vec::new() };
+    let mut writer = Writer { broker, note, note_len: 0, len: 0 };
+    for group in &unsaved.ended {
+        writer.add(group, Update::End)?;
+    }
+    for reading in &unsaved.readings {
+        writer.add_reading(reading, is_whole)?;
+    }
+    if is_whole {
+        writer.note.read_from = first;
+    }
+    if is_whole || !writer.note.groups.is_empty() {
+        writer.append()?;
+    }
+    for reading in &unsaved.readings {
+        reading.saved.lock().get_or_insert_default();
+    }
+    written.changes_len += writer.len;
+    if is_whole {
+        let (read_from, whole_at, whole_len) = (first, began_at, writer.len);
+        *written = Written { read_from, whole_at, whole_len, ..Written::default() };
+    }
+    Ok(())
+}
+
+/// Appends updates as notes, one at a time, so that no note is stored after a missing one.
+struct Writer<'b> {
+    broker: &'b Broker,
+    note: Note,
+    note_len: usize,
+    /// Bytes of the appended notes.
+    len: usize,
+}
+
+impl Writer<'_> {
+    fn add_reading(&mut self, reading: &Reading, is_whole: bool) -> Result<(), NotPut> {
+        let group = &reading.group;
+        let (queues, changed) = {
+            let mut backlog = reading.backlog();
+            (backlog.queues.clone(), backlog.take_unsaved())
+        };
+        let saved = reading.saved.lock().clone();
+        if saved.is_none() {
+            self.add(group, Update::End)?;
+        }
+        if is_whole || saved.is_none() {
+            let mut after = None;
+            loop {
+                let page = reading
+                    .backlog()
+                    .names_after(after)
+                    .take(PAGE)
+                    .map(|(digest, _)| digest)
+                    .collect::<Vec<_>>();
+                let Some(last) = page.last() else { break };
+                after = Some(*last);
+                self.add_names(reading, &page)?;
+            }
+        } else {
+            Vec::from_iter(changed)
+                .chunks(PAGE)
+                .try_for_each(|page| self.add_names(reading, page))?;
+        }
+        if is_whole || saved.as_ref() != Some(&queues) {
+            self.add(group, Update::Queues(reading.parent.clone(), queues.clone()))?;
+            if saved.is_some() {
+                *reading.saved.lock() = Some(queues);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_names(&mut self, reading: &Reading, names: &[Digest]) -> Result<(), NotPut> {
+        let mut backlog = reading.backlog();
+        let updates =
+            Vec::from_iter(names.iter().map(|digest| Update::Name(*digest, backlog.save(*digest))));
+        drop(backlog);
+        updates.into_iter().try_for_each(|update| self.add(&reading.group, update))
+    }
+
+    fn add(&mut self, group: &GroupName, update: Update) -> Result<(), NotPut> {
+        if self.note_len as u64 >= NOTE_LEN.min(self.broker.store.log_file_size() / 8) {
+            self.append()?;
+        }
+        self.note_len +=
+            update.len() + if matches!(update, Update::Name(..)) { 0 } else { group.len() };
+        self.note.push(group, update);
+        Ok(())
+    }
+
+    fn append(&mut self) -> Result<(), NotPut> {
+        // The names may have passed lost messages, which the next master must know.
+        loss_notes::replicate(self.broker)?;
+        let body = self.note.encode();
+        QUEUE.append(&self.broker.appender, &body)?;
+        self.len += body.len();
+        self.note.groups.clear();
+        self.note_len = 0;
+        Ok(())
+    }
+}
+
+/// Loads the backlogs, and checks them against the log. Call it before consumers are served.
+pub fn load(broker: &Broker) {
+    let notes = QUEUE.offsets(&broker.store);
+    let replayed = replay(broker);
+    if replayed.is_none() && !notes.is_empty() {
+        tracing::warn!("notes are missing, so lite groups continue at their committed offsets");
+    }
+    let (read_from, replay) = replayed.unwrap_or((notes.end, Replay::default()));
+    broker.lite.end(|_| true);
+    broker.lite.take_unsaved();
+    for (group, Replayed { backlog, parent, noted_at }) in replay.0 {
+        let Some(parent) = parent else { continue };
+        let is_bound = broker.groups.get(&group).is_some_and(|own| own.is_bound_to(&parent));
+        let fits = backlog
+            .queues
+            .iter()
+            .all(|(id, queue)| queue.next <= broker.store.max_offset(&parent, *id));
+        if !is_bound || !fits || broker.store.is_deleted(&parent, noted_at) {
+            continue;
+        }
+        for (id, queue) in &backlog.queues {
+            broker.offsets.commit(&group, &parent, *id, queue.committed);
+        }
+        let reading = Reading::new(parent, group.clone(), backlog);
+        *reading.saved.lock() = Some(Default::default());
+        broker.lite.add(reading);
+        broker.lite.offer_all(&group);
+    }
+    let written = Written { read_from, is_incomplete: !notes.is_empty(), ..Written::default() };
+    *broker.lite.journal.lock() = Some(written);
+}
+
+/// Replays the notes, and returns the offset of the first one that counts. `None` if one is missing:
+/// later changes would skip the names that it has added.
+fn replay(broker: &Broker) -> Option<(QueueOffset, Replay)> {
+    let (store, end) = (&broker.store, QUEUE.offsets(&broker.store).end);
+    let note_at = |offset| {
+        let (body, at) = QUEUE.body_and_place_at(store, offset)?;
+        Some((Note::decode(&body)?, at))
+    };
+    let read_from = note_at(end.plus(-1))?.0.read_from;
+    let mut replay = Replay::default();
+    for offset in (read_from.0..end.0).map(QueueOffset) {
+        let (note, noted_at) = note_at(offset)?;
+        replay.apply(note, noted_at, broker.pops.now());
+    }
+    Some((read_from, replay))
+}

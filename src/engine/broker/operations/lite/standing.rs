@@ -1,0 +1,72 @@
+//! Where a lite group stands in the queues of its parent, for the ledger and for operators.
+
+use std::ops::Range;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::catalog::losses::GroupQueue;
+use crate::engine::protocol::bodies::survey::LossCause;
+use crate::engine::protocol::light;
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::QueueOffset;
+
+/// The progress of a lite group in one queue.
+#[derive(Clone, Copy, Debug)]
+pub struct Standing {
+    /// The first message that the group has not looked at.
+    next: QueueOffset,
+    /// Number of the earlier ones that it has not finished.
+    unfinished: i64,
+}
+
+impl Standing {
+    /// `None` unless the group has a backlog in this topic, and its committed offset is that of the backlog.
+    pub fn of(broker: &Broker, (group, topic, queue): GroupQueue<'_>) -> Option<Self> {
+        if !broker.store.light().is_kept() {
+            return None;
+        }
+        let reading = broker.lite.get(topic, group)?;
+        let backlog = reading.backlog();
+        let progress = backlog.queues.get(&queue)?;
+        let is_current = broker.offsets.get(group, topic, queue) == Some(progress.committed);
+        is_current.then(|| Self { next: progress.next, unfinished: backlog.unfinished_in(queue) })
+    }
+
+    /// The number of unfinished messages at `offsets`. It is an upper bound unless they include all.
+    pub fn unfinished_in(self, offsets: Range<QueueOffset>) -> i64 {
+        let looked_at = offsets.end.min(self.next).since(offsets.start).max(0);
+        self.unseen_in(&offsets) + looked_at.min(self.unfinished)
+    }
+
+    fn unseen_in(self, offsets: &Range<QueueOffset>) -> i64 {
+        offsets.end.since(offsets.start.max(self.next)).max(0)
+    }
+
+    /// The number of messages to enter into the ledger when the group loses those at `offsets`.
+    pub fn lost_in(self, offsets: Range<QueueOffset>, cause: LossCause) -> i64 {
+        match cause {
+            // A lite group reads all queues.
+            LossCause::Stranded => 0,
+            // The backlog ends, and cannot count later.
+            LossCause::Skipped | LossCause::Deleted => self.unfinished_in(offsets),
+            // Each name counts its own messages when it passes them.
+            _ => self.unseen_in(&offsets),
+        }
+    }
+}
+
+/// Whether a lite group has finished a message of its parent. `None` for other groups, and if the message
+/// cannot be read. Blocks.
+pub fn has_finished(
+    broker: &Broker,
+    place @ (group, topic, queue): GroupQueue<'_>,
+    offset: QueueOffset,
+) -> Option<bool> {
+    if offset >= Standing::of(broker, place)?.next {
+        return Some(false);
+    }
+    let unit = broker.store.units(topic, queue, offset, 1).ok()?.pop()?;
+    let bytes = broker.store.record_of(&unit).ok()??;
+    let digest = light::place(&Record::decode(&bytes).ok()?)?.name.digest;
+    let name = broker.lite.get(topic, group)?.backlog().name(digest);
+    Some(name.is_none_or(|name| unit.physical_offset < name.from))
+}

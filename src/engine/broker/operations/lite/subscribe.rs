@@ -1,0 +1,259 @@
+//! Changes the names to which a member of a lite group has subscribed, and where the group reads them.
+//! The functions block.
+
+use std::time::{Duration, Instant};
+
+use super::find::{Room, find, first_stored_since, read};
+use super::follow::{read_on, reading_of};
+use super::save::save;
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::pop::receive::not_serving;
+use crate::engine::broker::parts::lite::Reading;
+use crate::engine::broker::parts::lite::backlog::Name;
+use crate::engine::broker::parts::lite::members::{Client, Group, NameSet};
+use crate::engine::broker::parts::waiting::busy::busy;
+use crate::engine::protocol::bodies::five::lite_settings::{Rewind, Sharing};
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::survey::LossCause;
+use crate::engine::protocol::light::{Digest, LightName};
+use crate::engine::protocol::names::{QueueOffset, TopicName};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+use crate::engine::store::{LightQueue, StoreError};
+use crate::engine::util::clock::TimestampMs;
+
+/// Longest time for which a move waits until the group has looked at all messages of the parent.
+const CATCH_UP: Duration = Duration::from_secs(2);
+
+/// Where a group continues in a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    First,
+    End,
+    Offset(QueueOffset),
+    /// This many messages before the one at which the group stands.
+    Back(i64),
+    /// The first message that was stored at this time or later.
+    Time(TimestampMs),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// With a start, the whole group moves there.
+    Add(Option<Start>),
+    Remove,
+    /// The names are all that the client wants.
+    Replace,
+    Leave,
+}
+
+/// A member of a lite group.
+pub struct Subscriber<'a> {
+    pub broker: &'a Broker,
+    pub parent: &'a TopicName,
+    pub group: &'a SubscriptionGroupConfig,
+    pub client: &'a Client,
+}
+
+impl Subscriber<'_> {
+    /// Makes the whole change, or none of it.
+    pub fn change(&self, change: Change, names: &[String]) -> Result<(), Reply> {
+        if !*self.broker.pops.is_ready.borrow() {
+            return Err(not_serving());
+        }
+        let reading = reading_of(self.broker, self.parent, &self.group.group_name);
+        let digest = |name: &String| LightName::lite(self.parent, name).digest;
+        let names =
+            NameSet::from_iter(names.iter().map(|name| (digest(name), name.as_str().into())));
+        match (change, self.group.lite_sharing()) {
+            (Change::Leave, _) => self.with_members(|members, own| members.leave(own)),
+            (Change::Add(_), Sharing::Wildcard) => {
+                let remark =
+                    "the members of a wildcard group get all lite topics, and cannot choose";
+                return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+            }
+            (_, Sharing::Wildcard) => {}
+            (Change::Add(start), _) => self.add(&reading, names, start)?,
+            (Change::Remove, _) => self.remove(&reading, &names)?,
+            (Change::Replace, _) => self.replace(names)?,
+        }
+        Ok(())
+    }
+
+    /// Passes the members of the group to `change`, with the id of this one.
+    fn with_members<T>(&self, change: impl FnOnce(&mut Group, u64) -> T) -> T {
+        let mut all = self.broker.lite.members.lock();
+        let members = all.of(&self.group.group_name);
+        members.join(self.client, self.broker.store.now());
+        change(members, self.client.connection.id())
+    }
+
+    fn own_names(&self) -> Vec<Digest> {
+        self.with_members(|members, own| {
+            members
+                .member(own)
+                .into_iter()
+                .flat_map(|member| member.names.keys().copied())
+                .collect()
+        })
+    }
+
+    /// Refuses a member that has `before` names, and would have `after`.
+    fn check_quota(&self, before: usize, after: usize) -> Result<(), Reply> {
+        let refuse = |remark| Err(Reply::refuse(ResponseCode::LITE_SUBSCRIPTION_QUOTA, remark));
+        let quota = self.group.lite_quota();
+        let most = self.broker.live_config.added().max_lite_subscription_count;
+        if after <= before {
+            return Ok(());
+        }
+        if after > quota {
+            return refuse(format!(
+                "a client may subscribe to {quota} lite topics (lite.sub.client.quota)"
+            ));
+        }
+        if (self.broker.lite.members.lock().subscriptions() + after - before) as u64 > most {
+            return refuse(format!(
+                "a broker keeps {most} subscriptions (maxLiteSubscriptionCount)"
+            ));
+        }
+        Ok(())
+    }
+
+    /// In an exclusive group: the other members that have a name.
+    fn rivals(&self, members: &Group, digest: Digest) -> Vec<Client> {
+        let is_exclusive = self.group.lite_sharing() == Sharing::Exclusive;
+        let clients =
+            members.subscribers(digest).map(|member| &member.client).filter(|_| is_exclusive);
+        clients
+            .filter(|other| other.connection.id() != self.client.connection.id())
+            .cloned()
+            .collect()
+    }
+
+    fn add(&self, reading: &Reading, names: NameSet, start: Option<Start>) -> Result<(), Reply> {
+        let own = self.own_names();
+        let new = names.keys().filter(|digest| own.binary_search(digest).is_err()).count();
+        self.check_quota(own.len(), own.len() + new)?;
+        let is_taken_over = |digest: &Digest| {
+            self.with_members(|members, _| !self.rivals(members, *digest).is_empty())
+        };
+        let rewinds = self.group.lite_rewinds(Rewind::AtTakeover);
+        let starts = names.keys().filter_map(|digest| {
+            let by_takeover = || (rewinds && is_taken_over(digest)).then_some(Start::First);
+            Some((*digest, start.or_else(by_takeover)?))
+        });
+        self.move_all(reading, starts.collect())?;
+        self.with_members(|members, own| {
+            for (digest, name) in names {
+                for rival in self.rivals(members, digest) {
+                    members.unsubscribe(rival.connection.id(), digest);
+                    (rival.evict)(&name);
+                }
+                members.subscribe(own, digest, name);
+            }
+        });
+        Ok(())
+    }
+
+    fn remove(&self, reading: &Reading, names: &NameSet) -> Result<(), Reply> {
+        let removed = self.with_members(|members, own| {
+            Vec::from_iter(names.keys().copied().filter(|digest| members.unsubscribe(own, *digest)))
+        });
+        let rewound =
+            removed.into_iter().filter(|_| self.group.lite_rewinds(Rewind::AtUnsubscription));
+        self.move_all(reading, rewound.map(|digest| (digest, Start::First)).collect())
+    }
+
+    /// A name that another member has taken stays there, because this client may not have heard of that yet.
+    fn replace(&self, names: NameSet) -> Result<(), Reply> {
+        let before = self.own_names();
+        self.check_quota(before.len(), names.len())?;
+        self.with_members(|members, own| {
+            for digest in before.into_iter().filter(|digest| !names.contains_key(digest)) {
+                members.unsubscribe(own, digest);
+            }
+            for (digest, name) in names {
+                match self.rivals(members, digest).is_empty() {
+                    true => members.subscribe(own, digest, name),
+                    false => (self.client.evict)(&name),
+                }
+            }
+        });
+        Ok(())
+    }
+
+    /// Moves the group in these names, and saves that.
+    fn move_all(&self, reading: &Reading, starts: Vec<(Digest, Start)>) -> Result<(), Reply> {
+        if starts.is_empty() {
+            return Ok(());
+        }
+        let deadline = Instant::now() + CATCH_UP;
+        let end = self.broker.store.dispatched_to();
+        while reading.backlog().read_to < end {
+            if Instant::now() >= deadline {
+                return Err(busy("the group is still reading the parent topic; try again"));
+            }
+            if !read_on(self.broker, reading).unwrap_or(false) {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        }
+        for (digest, start) in &starts {
+            move_to(self.broker, reading, *digest, *start)
+                .map_err(|error| busy(error.without_paths()))?;
+        }
+        self.broker.lite.offer(&reading.group, starts.iter().map(|(digest, _)| *digest));
+        if save(self.broker) { Ok(()) } else { Err(not_serving()) }
+    }
+}
+
+/// The offset of the first message of `queue` that is not finished.
+pub fn position(queue: &LightQueue<'_>, name: Option<Name>) -> Result<QueueOffset, StoreError> {
+    let first = name.map(|name| queue.first(|message| message.at >= name.from)).transpose()?;
+    Ok(first.flatten().map_or(queue.head.end, |first| first.offset))
+}
+
+fn move_to(
+    broker: &Broker,
+    reading: &Reading,
+    digest: Digest,
+    start: Start,
+) -> Result<(), StoreError> {
+    let _turn = reading.turn.lock();
+    let light = LightName { parent: &reading.parent, digest };
+    let (before, read_to) = {
+        let backlog = reading.backlog();
+        (backlog.name(digest), backlog.read_to)
+    };
+    let Some(queue) = broker.store.light().queue(light, read_to)? else { return Ok(()) };
+    let offset = match start {
+        Start::First => QueueOffset(0),
+        Start::End => queue.head.end,
+        Start::Offset(offset) => offset,
+        Start::Time(time) => first_stored_since(broker, &queue, time)?,
+        Start::Back(count) => position(&queue, before)?.plus(count.saturating_neg()),
+    };
+    let after = unfinished_from(broker, light, &queue, offset)?;
+    let count = |name: Option<Name>| name.map_or(0, |name| name.count);
+    let Some(mut backlog) = reading.live_backlog() else { return Ok(()) };
+    let skipped = count(backlog.name(digest)).saturating_sub(count(after));
+    broker.bookkeeper().count_in_lite_topics(reading, LossCause::Skipped, skipped);
+    backlog.replace(digest, after);
+    backlog.is_rewound |= after.is_some();
+    Ok(())
+}
+
+/// The messages of `queue` from `offset` on, as far as they exist.
+fn unfinished_from(
+    broker: &Broker,
+    light: LightName<'_>,
+    queue: &LightQueue<'_>,
+    offset: QueueOffset,
+) -> Result<Option<Name>, StoreError> {
+    let Some(first) = queue.first(|message| message.offset >= offset)? else { return Ok(None) };
+    let count = u32::try_from(queue.head.end.since(first.offset)).unwrap_or(u32::MAX);
+    let asked = Name::new(first.at, queue.head.last_at, Default::default(), count);
+    let found = find(broker, light, &asked, Room::ONE)?;
+    let Some(first) = found.messages.first() else { return Ok(None) };
+    let newest_queue = read(broker, asked.last)?.map_or(first.queue, |last| last.queue);
+    Ok(Some(Name::new(first.at, asked.last, newest_queue, count - found.gone.count)))
+}

@@ -1,0 +1,82 @@
+//! Decides whether a message goes to a lite topic, and gives it the properties for that.
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::waiting::busy::busy;
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::light::{
+    self, LightName, check_lite_name, has_light_queues, lite_queue,
+};
+use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+
+fn illegal(remark: impl Into<String>) -> Reply {
+    Reply::refuse(ResponseCode::MessageIllegal, remark.into())
+}
+
+/// Why a lite message cannot wait in another topic first.
+pub fn no_detour() -> Reply {
+    illegal("a message for a lite topic has no delay and no transaction")
+}
+
+/// The `properties` of a message for `parent`, with its place in its lite topic.
+pub fn in_lite_topic(
+    broker: &Broker,
+    parent: &TopicConfig,
+    properties: &str,
+    flags: i32,
+) -> Result<String, Reply> {
+    let parent = &parent.topic_name;
+    let Some(name) = property_value(properties, property::LITE_TOPIC) else {
+        return Err(illegal(format!(
+            "{parent} is a parent of lite topics, and the message names none"
+        )));
+    };
+    if !has_light_queues(parent) {
+        return Err(illegal(format!("{parent} cannot be a parent of lite topics")));
+    }
+    if !sys_flag::is_queued(flags) {
+        return Err(no_detour());
+    }
+    let keys = broker.live_config.added();
+    check_lite_name(name, keys.max_lite_topic_size).map_err(|error| illegal(error.to_string()))?;
+    check_room(broker, LightName::lite(parent, name))?;
+    Ok(light::with_place(properties, &lite_queue(parent, name)))
+}
+
+/// Refuses a message that the store cannot number now, or whose queue would be one too many.
+fn check_room(broker: &Broker, name: LightName<'_>) -> Result<(), Reply> {
+    let index = broker.store.light();
+    if !index.is_current() {
+        return Err(busy("the index of the light queues is catching up with the commit log"));
+    }
+    let (key, most) = broker.live_config.added().light_queue_limit(&broker.config());
+    if index.would_exceed(name, most) {
+        let remark = format!("the broker has {most} lite topics ({key})");
+        return Err(Reply::refuse(ResponseCode::LIGHT_QUEUE_QUOTA, remark));
+    }
+    Ok(())
+}
+
+/// Checks a message that names a lite topic, and is not for a parent. Only copies may do so.
+pub fn check_copy(broker: &Broker, topic: &str) -> Result<(), Reply> {
+    let retried = topic.strip_prefix(RETRY_TOPIC_PREFIX);
+    let lite_group = retried
+        .and_then(|group| broker.groups.get(group))
+        .filter(|own| own.lite_parent().is_some());
+    match (retried, lite_group) {
+        (_, Some(group)) => Err(illegal(format!(
+            "{} is a lite group, which reads no retries; send the message to its parent topic again",
+            group.group_name
+        ))),
+        (Some(_), None) => Ok(()),
+        (None, _) if topic.starts_with(DEAD_LETTER_TOPIC_PREFIX) => Ok(()),
+        (None, _) => Err(illegal(not_a_parent(topic))),
+    }
+}
+
+pub fn not_a_parent(topic: &str) -> String {
+    format!("{topic} is no parent of lite topics: create one with `rmq topic create --type lite`")
+}

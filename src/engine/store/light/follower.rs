@@ -1,0 +1,247 @@
+//! The thread that reads the dispatched records of the log, and adds them to the light queues.
+//!
+//! It has one remedy for every doubt: it returns to the snapshot, or else to the log. Readers and
+//! producers of light queues wait meanwhile.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::index::LightIndex;
+use super::names::{Head, Heads};
+use super::snapshot::{Extent, Snapshots};
+use super::units::{FIRST_UNIT, LightMessage, Links, Unit};
+use crate::engine::protocol::light::{self, Place};
+use crate::engine::protocol::message::record::{MIN_RECORD_LEN, Record};
+use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::store::append::flush::Flusher;
+use crate::engine::store::disk::create_dir_durably;
+use crate::engine::store::dispatch::progress::DispatchProgress;
+use crate::engine::store::error::{IoContext, StoreError};
+use crate::engine::store::log::scan::{AtDamage, Scan, ScanItem};
+use crate::engine::store::mending::Mender;
+use crate::engine::store::threads::wakeup::Wakeup;
+
+/// Longest wait for new records, after which the thread looks for other work.
+const IDLE: Duration = Duration::from_millis(100);
+const RETRY: Duration = Duration::from_millis(500);
+/// Records after which a round ends, so that the listener hears of them.
+const ROUND: usize = 4096;
+/// Bytes of log after which a snapshot is saved, unless a quarter of a log file is less.
+const SNAPSHOT_EVERY: u64 = 256 << 20;
+/// A large snapshot is saved after this many times its own size.
+const SNAPSHOT_SHARE: u64 = 8;
+
+pub struct Follower {
+    pub index: Arc<LightIndex>,
+    pub snapshots: Snapshots,
+    pub dispatched: Arc<DispatchProgress>,
+    pub flusher: Arc<Flusher>,
+    pub mender: Arc<Mender>,
+}
+
+/// How far the thread has come.
+struct Position {
+    /// Earlier records were not read.
+    start: PhysicalOffset,
+    next: PhysicalOffset,
+    /// `None` before the first record.
+    last_record: Option<PhysicalOffset>,
+    /// The value of `next` at the last attempt to save, and the size of the last snapshot.
+    saved_at: PhysicalOffset,
+    saved_len: u64,
+}
+
+impl Follower {
+    pub fn run(&self, wakeup: &Wakeup) {
+        let mut position = None;
+        let mut is_failing = false;
+        while !wakeup.is_stopped() {
+            let result = self.step(&mut position);
+            match &result {
+                Ok(Some(next)) => drop(self.dispatched.wait_for(next.plus(1), IDLE)),
+                Ok(None) => drop(wakeup.wait(IDLE)),
+                Err(_) if is_failing => drop(wakeup.wait(RETRY)),
+                Err(error) => tracing::warn!(%error, "light queues wait; trying again"),
+            }
+            is_failing = result.is_err();
+        }
+        if let Some(position) = position.as_mut().filter(|position| self.is_valid(position)) {
+            self.save(position);
+        }
+    }
+
+    /// Returns the offset after which new records are awaited; `None` if the log cannot be read there.
+    fn step(&self, position: &mut Option<Position>) -> Result<Option<PhysicalOffset>, StoreError> {
+        position.take_if(|position| !self.is_valid(position));
+        let position = match position {
+            Some(position) => position,
+            None => position.insert(self.begin()?),
+        };
+        let (before, limit) = (position.next, self.dispatched.to());
+        let result = self.read(position, limit);
+        self.index.names.lock().cover_to(position.next);
+        if result? && let Some(listener) = self.index.listener.get() {
+            listener();
+        }
+        let period = SNAPSHOT_EVERY.min(self.index.log.segments.file_size() / 4);
+        let period = period.max(SNAPSHOT_SHARE * position.saved_len);
+        if position.next.since(position.saved_at).unsigned_abs() >= period {
+            self.save(position);
+        }
+        let is_stuck = position.next == before && before < limit;
+        Ok((!is_stuck).then_some(position.next))
+    }
+
+    fn wanted_from(&self) -> PhysicalOffset {
+        self.index.wanted_from.lock().unwrap_or_default().max(self.index.log.min())
+    }
+
+    /// Whether the index still describes the log, and all of it that is wanted.
+    fn is_valid(&self, position: &Position) -> bool {
+        self.index.notice_cut().covered_to().is_some()
+            && position.start <= self.wanted_from()
+            && !self.index.is_damaged.load(Ordering::Acquire)
+    }
+
+    /// Begins with the snapshot if that fits the log, and otherwise without any queue.
+    fn begin(&self) -> Result<Position, StoreError> {
+        let LightIndex { names, units, dir, is_damaged, log, .. } = &*self.index;
+        let outdated = names.lock().withdraw();
+        drop(outdated);
+        create_dir_durably(&*self.snapshots.disk, dir).or_io("create", dir)?;
+        drop(self.index.notice_cut());
+        let from = self.wanted_from();
+        let snapshot =
+            if is_damaged.load(Ordering::Acquire) { None } else { self.snapshots.load()? };
+        let usable = snapshot.filter(|(_, extent)| {
+            extent.covered.start <= from
+                && self.fits_log(extent)
+                && units.open(extent.units.clone()).is_ok()
+        });
+        let (heads, covered, last_record) = match usable {
+            Some((heads, extent)) if extent.covered.end >= from => {
+                (heads, extent.covered, Some(extent.last_record))
+            }
+            // The heads of queues whose messages are deleted still have their next offsets.
+            Some((heads, _)) => (heads, from..from, None),
+            None => {
+                self.snapshots.remove_all()?;
+                units.open(FIRST_UNIT..FIRST_UNIT)?;
+                is_damaged.store(false, Ordering::Release);
+                tracing::info!(%from, to = %log.written(), "light queues are built from the commit log");
+                (Heads::new(), from..from, None)
+            }
+        };
+        let (start, next) = (covered.start, covered.end);
+        names.lock().install(heads, covered);
+        Ok(Position { start, next, last_record, saved_at: next, saved_len: 0 })
+    }
+
+    fn fits_log(&self, extent: &Extent) -> bool {
+        let log = &self.index.log;
+        extent.covered.end <= log.written()
+            && (extent.last_record < log.min()
+                || self.sum_of(extent.last_record) == Some(extent.last_record_sum))
+    }
+
+    /// A checksum of the fields that tell a record from another one at the same offset.
+    fn sum_of(&self, record: PhysicalOffset) -> Option<u32> {
+        let segment = self.index.log.segments.find(record)?;
+        let mut head = [0; MIN_RECORD_LEN];
+        segment.file.read_at(&mut head, segment.position(record)).ok()?;
+        Some(crc32fast::hash(&head))
+    }
+
+    /// Reads one round of records before `limit`. Returns whether any is in a light queue.
+    fn read(&self, position: &mut Position, limit: PhysicalOffset) -> Result<bool, StoreError> {
+        let log = &*self.index.log;
+        self.index.units.write_if_due()?;
+        position.next = position.next.max(log.min());
+        let (mut records, mut has_news, mut damaged) = (0, false, None);
+        let mut scan = Scan::new(log, limit, false).at_damage(AtDamage::Search);
+        let end = scan.run_noting(position.next, &mut |item| {
+            let scanned = match item {
+                ScanItem::Record(_) if records == ROUND => return Ok(false),
+                ScanItem::Record(scanned) => scanned,
+                ScanItem::Damage(damage) => {
+                    damaged = Some(damage.at);
+                    return Ok(false);
+                }
+            };
+            if let Some(place) = light::place(&scanned.record) {
+                self.add(&place, &scanned.record)?;
+                has_news = true;
+            }
+            position.last_record = Some(scanned.offset);
+            position.next = scanned.offset.plus(scanned.len.into());
+            records += 1;
+            Ok(true)
+        })?;
+        match damaged {
+            // The record may be in any queue, so no later one is added before it.
+            Some(at) if records == 0 => self.mender.repair.for_reader(at)?,
+            Some(_) => {}
+            None => position.next = position.next.max(end.at),
+        }
+        Ok(has_news)
+    }
+
+    fn add(&self, place: &Place<'_>, record: &Record<'_>) -> Result<(), StoreError> {
+        let LightIndex { names, units, .. } = &*self.index;
+        let (at, queue) = (record.physical_offset, place.name.digest);
+        let (known, generation) = {
+            let table = names.lock();
+            (table.head(place.name), table.generation)
+        };
+        let continued = match known {
+            // The queue has expired, and begins again.
+            Some(_) if place.offset.0 == 0 => None,
+            known => known,
+        };
+        // A broker that had lost the newest message has repeated its offset.
+        let offset = continued.map_or(place.offset, |head| head.end.max(place.offset));
+        let links = continued.map(|head| Links { units, queue, last: head.last_unit });
+        let far = links.map_or(Ok(None), |links| links.far_link(offset));
+        let unit = Unit {
+            message: LightMessage { at, offset },
+            previous: continued.map(|head| head.last_unit),
+            far: self.index.checked(generation, far)?,
+        };
+        let head = Head {
+            last_unit: units.push(&unit, queue),
+            end: offset.plus(1),
+            first_at: continued.map_or(at, |head| head.first_at),
+            last_at: at,
+            last_stored: record.store_timestamp,
+        };
+        names.lock().set(place.name, head);
+        Ok(())
+    }
+
+    /// A failure only makes the next start read more of the log.
+    fn save(&self, position: &mut Position) {
+        position.saved_at = position.next;
+        if let Err(error) = self.try_save(position) {
+            tracing::warn!(%error, "the light queues are not saved");
+            if error.is_failed_flush() {
+                // The system may have dropped the units.
+                self.index.is_damaged.store(true, Ordering::Release);
+            }
+        }
+    }
+
+    fn try_save(&self, position: &mut Position) -> Result<(), StoreError> {
+        let LightIndex { names, units, log, .. } = &*self.index;
+        let Some(last_record) = position.last_record else { return Ok(()) };
+        let Some(last_record_sum) = self.sum_of(last_record) else { return Ok(()) };
+        if log.flushed() < position.next && !self.flusher.flush_whole_log() {
+            return Ok(());
+        }
+        let needed = units.flush(log.min())?;
+        let covered = position.start..position.next;
+        let extent = Extent { covered, units: needed.clone(), last_record, last_record_sum };
+        position.saved_len = self.snapshots.save(names, extent)?;
+        units.remove_before(needed.start)
+    }
+}

@@ -1,0 +1,218 @@
+//! What the broker reads of the light queues, and how it gives new messages their offsets.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::names::{Blank, Head, Names, Table};
+use super::units::{LightMessage, Links, Units};
+use crate::engine::protocol::light::{self, Digest, LightName, UNNUMBERED};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{PhysicalOffset, TopicName};
+use crate::engine::store::append::group::Entries;
+use crate::engine::store::disk::Disk;
+use crate::engine::store::error::{Fault, StoreError};
+use crate::engine::store::layout::LIGHT_DIR;
+use crate::engine::store::log::CommitLog;
+
+/// A file has as many units as a log file has records of this size.
+const USUAL_RECORD_LEN: u64 = 256;
+/// Pause between two looks of a thread that waits for the index.
+const GLANCE: Duration = Duration::from_millis(2);
+
+/// The index of all light queues.
+pub struct LightIndex {
+    pub(super) log: Arc<CommitLog>,
+    pub(super) dir: PathBuf,
+    pub(super) names: Arc<Names>,
+    pub(super) units: Units,
+    /// The log offset from which on records may be in light queues. `None` while the store keeps none.
+    pub(super) wanted_from: Mutex<Option<PhysicalOffset>>,
+    pub(super) is_kept: AtomicBool,
+    /// Set when a unit is unreadable. The index is then built again.
+    pub(super) is_damaged: AtomicBool,
+    pub(super) listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+impl LightIndex {
+    pub(in crate::engine::store) fn new(
+        disk: Arc<dyn Disk>,
+        root: &Path,
+        log: Arc<CommitLog>,
+    ) -> Self {
+        let dir = root.join(LIGHT_DIR);
+        let in_file = (log.segments.file_size() / USUAL_RECORD_LEN).max(2);
+        Self {
+            units: Units::new(disk, dir.clone(), in_file),
+            log,
+            dir,
+            names: Arc::default(),
+            wanted_from: Mutex::default(),
+            is_kept: AtomicBool::new(false),
+            is_damaged: AtomicBool::new(false),
+            listener: OnceLock::new(),
+        }
+    }
+
+    /// Whether the store keeps light queues.
+    pub fn is_kept(&self) -> bool {
+        self.is_kept.load(Ordering::Acquire)
+    }
+
+    /// Calls `listener` when light queues have new messages. It must not block. Only the first call has an
+    /// effect.
+    pub fn on_news(&self, listener: impl Fn() + Send + Sync + 'static) {
+        drop(self.listener.set(Box::new(listener)));
+    }
+
+    /// Call it when this broker begins to append to a log that others may have written.
+    pub fn take_over(&self) {
+        self.notice_cut().take_over(self.log.written());
+    }
+
+    /// Makes the table unusable if the log has lost records that it includes, and returns it.
+    pub(super) fn notice_cut(&self) -> MutexGuard<'_, Table> {
+        let mut table = self.names.lock();
+        if let Some(cut) = self.log.take_lowest_cut() {
+            table.covered.take_if(|covered| cut < covered.end);
+        }
+        table
+    }
+
+    /// Whether new messages can get their offsets.
+    pub fn is_current(&self) -> bool {
+        self.names.lock().is_current()
+    }
+
+    /// Blocks until [`LightIndex::is_current`], or until `patience` has passed.
+    pub fn wait_until_current(&self, patience: Duration) {
+        let deadline = Instant::now() + patience;
+        while self.is_kept() && !self.is_current() && Instant::now() < deadline {
+            std::thread::sleep(GLANCE);
+        }
+    }
+
+    /// The end of the records that the index includes.
+    pub fn covered_to(&self) -> PhysicalOffset {
+        self.names.lock().covered_to().unwrap_or_default()
+    }
+
+    /// Whether there would be more than `most` light queues with a message for `name`.
+    pub fn would_exceed(&self, name: LightName<'_>, most: usize) -> bool {
+        let table = self.names.lock();
+        table.count() >= most && !table.exists(name)
+    }
+
+    pub fn count(&self) -> usize {
+        self.names.lock().count()
+    }
+
+    pub fn count_in(&self, parent: &str) -> usize {
+        self.names.lock().count_in(parent)
+    }
+
+    /// The parents that have lite topics.
+    pub fn parents(&self) -> Vec<TopicName> {
+        self.names.lock().parents()
+    }
+
+    /// At most `max` lite topics of `parent` that follow the one with the digest `after`.
+    pub fn page(&self, parent: &str, after: Option<Digest>, max: usize) -> Vec<(Digest, Head)> {
+        self.names.lock().page(parent, after, max)
+    }
+
+    /// Ends a queue, unless it has got a message since its head was `seen`. Its next message gets offset 0.
+    pub fn forget(&self, name: LightName<'_>, seen: &Head) {
+        self.names.lock().forget(name, seen);
+    }
+
+    /// Lets the append thread number `record`, which is the last one of `entries` and ends at `end` in their
+    /// bytes. Its properties must be from [`light::with_place`].
+    pub fn number(&self, entries: &mut Entries, record: &Record<'_>, end: usize) {
+        let place = light::place(record).expect("the record has a place");
+        assert_eq!(place.digits, UNNUMBERED);
+        // The properties are the last field of a record.
+        let position = place.digits.as_ptr().addr() - record.properties.as_ptr().addr();
+        let entry = entries.len() - 1;
+        let blank = Blank {
+            entry,
+            parent: entries.queue(&entries[entry]).topic().clone(),
+            digest: place.name.digest,
+            digits_at: end - record.properties.len() + position,
+        };
+        entries.blanks_mut(&self.names).push(blank);
+    }
+
+    /// The queue `name`, with at least its messages before `end`. `None` if it does not exist. Fails while
+    /// the index has not come so far.
+    pub fn queue(
+        &self,
+        name: LightName<'_>,
+        end: PhysicalOffset,
+    ) -> Result<Option<LightQueue<'_>>, StoreError> {
+        let table = self.names.lock();
+        if table.covered_to().is_none_or(|covered| covered < end) {
+            return Err(Fault::LightBehind.reading(&self.dir));
+        }
+        let generation = table.generation;
+        Ok(table.head(name).map(|head| LightQueue {
+            index: self,
+            digest: name.digest,
+            head,
+            generation,
+        }))
+    }
+
+    /// Like [`LightIndex::queue`], with all messages that this broker has not just appended.
+    pub fn current_queue(&self, name: LightName<'_>) -> Result<Option<LightQueue<'_>>, StoreError> {
+        let end = self.names.lock().settled_to();
+        self.queue(name, end)
+    }
+
+    /// Passes the result of a read in `generation` on, and notes damage.
+    pub(super) fn checked<T>(
+        &self,
+        generation: u64,
+        read: Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        if self.names.lock().generation != generation {
+            return Err(Fault::LightBehind.reading(&self.dir));
+        }
+        if read.as_ref().is_err_and(|error| error.is_damaged_file() || error.is_light_unit()) {
+            self.is_damaged.store(true, Ordering::Release);
+        }
+        read
+    }
+}
+
+/// One light queue at one moment. Its reads may block on disk I/O, and leave out deleted messages.
+pub struct LightQueue<'i> {
+    index: &'i LightIndex,
+    digest: Digest,
+    pub head: Head,
+    generation: u64,
+}
+
+impl LightQueue<'_> {
+    fn links(&self) -> Links<'_> {
+        Links { units: &self.index.units, queue: self.digest, last: self.head.last_unit }
+    }
+
+    /// The oldest message for which `is_late` holds. It must hold for all later ones too.
+    pub fn first(
+        &self,
+        is_late: impl Fn(LightMessage) -> bool,
+    ) -> Result<Option<LightMessage>, StoreError> {
+        let log_min = self.index.log.min();
+        let found = self.links().first(&|message| message.at >= log_min && is_late(message));
+        Ok(self.index.checked(self.generation, found)?.map(|unit| unit.message))
+    }
+
+    /// At most `max` messages from `first` on, and at least two if there are so many.
+    pub fn series(&self, first: LightMessage, max: usize) -> Result<Vec<LightMessage>, StoreError> {
+        self.index.checked(self.generation, self.links().series(first, max))
+    }
+}

@@ -1,0 +1,265 @@
+//! The table of light queues: where each one ends, and which offset its next message gets.
+//!
+//! Invariant: an offset is given out only while the table includes every light record of the log, either
+//! in a head or as a reservation. A wrong offset 0 would end the queue before it.
+//!
+//! The lock is never held across I/O, because the append thread takes it.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io::Write;
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize};
+
+use crate::engine::protocol::light::{Digest, LightName, UNNUMBERED};
+use crate::engine::protocol::names::{PhysicalOffset, QueueOffset, TopicName};
+use crate::engine::util::clock::TimestampMs;
+
+/// Most light queues with messages that are appended and not indexed yet.
+const MAX_RESERVED: usize = 1 << 18;
+
+/// The number of a unit in the files of the index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct UnitId(pub u64);
+
+/// What the memory has of a light queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Head {
+    pub(super) last_unit: UnitId,
+    /// The offset of the next message.
+    pub end: QueueOffset,
+    /// Earlier records with this name belong to a queue that has expired.
+    pub first_at: PhysicalOffset,
+    pub last_at: PhysicalOffset,
+    pub last_stored: TimestampMs,
+}
+
+/// The heads by parent topic.
+pub type Heads = BTreeMap<TopicName, BTreeMap<Digest, Head>>;
+
+#[derive(Default)]
+pub struct Names(Mutex<Table>);
+
+#[derive(Default)]
+pub(super) struct Table {
+    heads: Heads,
+    /// The part of the log whose records the heads include. `None` while they are loaded.
+    pub(super) covered: Option<Range<PhysicalOffset>>,
+    /// Counts how often the heads were replaced. A unit id is valid in one generation only.
+    pub(super) generation: u64,
+    /// The next offsets of the queues whose newest messages are not indexed yet.
+    reserved: HashMap<Digest, QueueOffset>,
+    /// Records before this offset may have no reservation.
+    unreserved_to: PhysicalOffset,
+    /// The end of the newest record with a reservation.
+    reserved_to: PhysicalOffset,
+}
+
+impl Names {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Table> {
+        self.0.lock()
+    }
+}
+
+impl Table {
+    pub(super) fn head(&self, name: LightName<'_>) -> Option<Head> {
+        self.heads.get(name.parent)?.get(&name.digest).copied()
+    }
+
+    pub(super) fn covered_to(&self) -> Option<PhysicalOffset> {
+        self.covered.as_ref().map(|covered| covered.end)
+    }
+
+    pub(super) fn cover_to(&mut self, end: PhysicalOffset) {
+        if let Some(covered) = &mut self.covered {
+            covered.end = end;
+        }
+    }
+
+    /// Makes the table unusable if it lacks the records from `start` on.
+    pub(super) fn require_from(&mut self, start: PhysicalOffset) {
+        if let Some(covered) = self.covered.take_if(|covered| start < covered.start) {
+            self.take_over(covered.end.max(self.reserved_to));
+        }
+    }
+
+    /// The end of the records that the heads must include before they say where a queue ends.
+    pub(super) fn settled_to(&self) -> PhysicalOffset {
+        self.unreserved_to
+    }
+
+    /// Whether new messages can get their offsets.
+    pub(super) fn is_current(&self) -> bool {
+        self.covered_to().is_some_and(|end| end >= self.unreserved_to)
+            && self.reserved.len() < MAX_RESERVED
+    }
+
+    pub(super) fn exists(&self, name: LightName<'_>) -> bool {
+        self.head(name).is_some() || self.reserved.contains_key(&name.digest)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.heads.values().map(BTreeMap::len).sum()
+    }
+
+    pub(super) fn count_in(&self, parent: &str) -> usize {
+        self.heads.get(parent).map_or(0, BTreeMap::len)
+    }
+
+    pub(super) fn parents(&self) -> Vec<TopicName> {
+        self.heads.keys().cloned().collect()
+    }
+
+    /// At most `max` heads of `parent` that follow the one with the digest `after`.
+    pub(super) fn page(
+        &self,
+        parent: &str,
+        after: Option<Digest>,
+        max: usize,
+    ) -> Vec<(Digest, Head)> {
+        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let heads = self.heads.get(parent).into_iter().flat_map(|heads| heads.range(range));
+        heads.take(max).map(|(digest, head)| (*digest, *head)).collect()
+    }
+
+    pub(super) fn set(&mut self, name: LightName<'_>, head: Head) {
+        match self.heads.get_mut(name.parent) {
+            Some(heads) => drop(heads.insert(name.digest, head)),
+            None => drop(self.heads.insert(name.parent.into(), [(name.digest, head)].into())),
+        }
+        if self.reserved.get(&name.digest).is_some_and(|next| *next <= head.end) {
+            self.reserved.remove(&name.digest);
+        }
+    }
+
+    /// Removes a queue, unless it has got a message since its head was `seen`.
+    pub(super) fn forget(&mut self, name: LightName<'_>, seen: &Head) {
+        if self.head(name).as_ref() == Some(seen)
+            && !self.reserved.contains_key(&name.digest)
+            && let Some(heads) = self.heads.get_mut(name.parent)
+        {
+            heads.remove(&name.digest);
+            if heads.is_empty() {
+                self.heads.remove(name.parent);
+            }
+        }
+    }
+
+    /// Forgets the reservations. The log up to `end` has records that this table has not numbered.
+    pub(super) fn take_over(&mut self, end: PhysicalOffset) {
+        self.reserved.clear();
+        self.unreserved_to = end;
+        self.reserved_to = end;
+    }
+
+    /// Makes the table unusable until [`Table::install`]. Returns the heads, to be dropped without the lock.
+    pub(super) fn withdraw(&mut self) -> Heads {
+        let seen_to = self.covered.take().map_or(self.reserved_to, |covered| covered.end);
+        self.take_over(seen_to.max(self.reserved_to));
+        self.generation += 1;
+        std::mem::take(&mut self.heads)
+    }
+
+    pub(super) fn install(&mut self, heads: Heads, covered: Range<PhysicalOffset>) {
+        self.heads = heads;
+        self.covered = Some(covered);
+    }
+
+    /// The log ends at `end`, so no later offset can be waited for.
+    fn limit_to(&mut self, end: PhysicalOffset) {
+        self.unreserved_to = self.unreserved_to.min(end);
+        self.reserved_to = self.reserved_to.min(end);
+    }
+
+    fn indexed_end(&self, name: LightName<'_>) -> QueueOffset {
+        self.head(name).map(|head| head.end).unwrap_or_default()
+    }
+
+    fn reserve(&mut self, name: LightName<'_>) -> QueueOffset {
+        let reserved = self.reserved.get(&name.digest).copied();
+        let offset = reserved.unwrap_or_else(|| self.indexed_end(name));
+        self.reserved.insert(name.digest, offset.plus(1));
+        offset
+    }
+
+    fn release(&mut self, name: LightName<'_>) {
+        let Some(next) = self.reserved.remove(&name.digest).map(|next| next.plus(-1)) else {
+            return;
+        };
+        if next > self.indexed_end(name) {
+            self.reserved.insert(name.digest, next);
+        }
+    }
+}
+
+/// The places in a group of records at which the append thread fills in the offsets of light queues.
+pub struct Blanks {
+    names: Arc<Names>,
+    /// Ordered by their entries.
+    blanks: Vec<Blank>,
+}
+
+pub struct Blank {
+    /// The index of the record in its group.
+    pub entry: usize,
+    pub parent: TopicName,
+    pub digest: Digest,
+    /// The position of the digits in the bytes of the group.
+    pub digits_at: usize,
+}
+
+impl Blank {
+    fn name(&self) -> LightName<'_> {
+        LightName { parent: &self.parent, digest: self.digest }
+    }
+}
+
+impl Blanks {
+    pub fn new(names: Arc<Names>) -> Self {
+        Self { names, blanks: Vec::new() }
+    }
+
+    pub fn push(&mut self, blank: Blank) {
+        self.blanks.push(blank);
+    }
+
+    /// Keeps the blanks of the first `entries` records.
+    pub fn truncate(&mut self, entries: usize) {
+        self.blanks.retain(|blank| blank.entry < entries);
+    }
+
+    fn of(&self, entries: &Range<usize>) -> &[Blank] {
+        let position = |entry| self.blanks.partition_point(|blank| blank.entry < entry);
+        &self.blanks[position(entries.start)..position(entries.end)]
+    }
+
+    /// Numbers the records `entries`, which will end at `end` in the log. Returns false, and changes
+    /// nothing, if the offsets are unknown.
+    pub fn fill(&self, records: &mut [u8], entries: &Range<usize>, end: PhysicalOffset) -> bool {
+        let blanks = self.of(entries);
+        if blanks.is_empty() {
+            return true;
+        }
+        let mut table = self.names.lock();
+        if !table.is_current() {
+            return false;
+        }
+        for blank in blanks {
+            let offset = table.reserve(blank.name());
+            let width = UNNUMBERED.len();
+            let mut digits = &mut records[blank.digits_at..blank.digits_at + width];
+            write!(digits, "{:0width$}", offset.0).expect("every offset fits");
+        }
+        table.reserved_to = end;
+        true
+    }
+
+    /// Releases the offsets of records that were not written. The log still ends at `end`.
+    pub fn take_back(&self, entries: &Range<usize>, end: PhysicalOffset) {
+        let mut table = self.names.lock();
+        self.of(entries).iter().for_each(|blank| table.release(blank.name()));
+        table.limit_to(end);
+    }
+}

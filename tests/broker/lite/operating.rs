@@ -1,0 +1,182 @@
+//! What operators see of lite topics, and what their commands do to them.
+
+use serde_json::{Value, json};
+
+use super::client::{GROUP, LiteClient, PARENT, bodies, group, parent};
+use super::{Scene, pass_gradually};
+use crate::broker::five::request;
+use crate::broker::losses::survey;
+use crate::broker::support::Peer;
+use crate::support::requests::{purge, set_policy};
+use crate::support::waiting::Wait;
+
+const MINUTE: i64 = 60_000;
+
+/// The lag of a group in the parent, and its losses by cause.
+pub async fn standing(peer: &Peer, group: &str) -> Value {
+    let survey = survey(peer, group).await;
+    let number = |value: &Value| value.as_i64().unwrap_or(0);
+    let queues = survey["topics"][0]["queues"].as_array().into_iter().flatten();
+    let lag: i64 = queues
+        .map(|own| number(&own["end"]) - number(&own["next"]) - number(&own["finished"]))
+        .sum();
+    let mut standing = json!({"lag": lag});
+    for loss in survey["losses"].as_array().unwrap() {
+        let sum = &mut standing[loss[2]["cause"].as_str().unwrap()];
+        *sum = json!(number(sum) + number(&loss[2]["messages"]));
+    }
+    standing
+}
+
+impl Scene {
+    async fn until_standing(&self, group: &str, expected: Value) {
+        let mut wait = Wait::begin();
+        loop {
+            let found = standing(&self.peer, group).await;
+            if found == expected {
+                return;
+            }
+            wait.sleep(format!("{expected}, found {found}")).await;
+        }
+    }
+
+    async fn report(&self, code: i32, fields: &str) -> Value {
+        serde_json::from_slice(self.ok(request(code, fields)).await.body()).unwrap()
+    }
+
+    async fn until_names(&self, count: i64) {
+        let mut wait = Wait::begin();
+        while self.report(200_075, &format!("topic={PARENT}")).await["liteTopicCount"] != count {
+            wait.sleep(format!("{count} names")).await;
+        }
+    }
+
+    /// The group finishes the name `a`, and leaves `b` with two older messages unread.
+    async fn leave_one_name_unread(&self) {
+        self.first.send("b0 b1 a0 a1 a2").await;
+        self.first.subscribe(&["a"]).await;
+        assert_eq!(self.first.take(3).await, "a0 a1 a2");
+        self.until_standing(GROUP, json!({"lag": 2})).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_name_expires_into_the_ledger_unless_a_marked_group_needs_it() {
+    let mut scene = Scene::new("", &[]).await;
+    scene.ok(parent(4, ",+lite.topic.expiration=10")).await;
+    scene.ok(group("archive", 2, &[])).await;
+    scene.ok(set_policy("group archive", &format!("+rmq.keepUnread={PARENT}"))).await;
+    scene.leave_one_name_unread().await;
+    scene.second.group = "archive";
+    scene.second.subscribe(&["a"]).await;
+    assert_eq!(scene.second.take(3).await, "a0 a1 a2");
+    pass_gradually(11 * MINUTE, &[&scene.broker.broker.store], |ms| scene.clock.skip(ms));
+    scene.until_names(1).await;
+    scene.until_standing(GROUP, json!({"lag": 2})).await;
+    scene.second.subscribe(&["b"]).await;
+    assert_eq!(scene.second.take(2).await, "b0 b1");
+    scene.until_names(0).await;
+    scene.until_standing(GROUP, json!({"lag": 0, "expired": 2})).await;
+    scene.until_standing("archive", json!({"lag": 0})).await;
+
+    scene.first.subscribe(&["b"]).await;
+    scene.first.send("b2").await;
+    assert_eq!(scene.first.take(1).await, "b2");
+    let name = scene.report(200_076, &format!("parentTopic={PARENT} liteTopic=b")).await;
+    assert_eq!(name["topicOffset"]["maxOffset"], 1);
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_purge_counts_only_what_is_unread() {
+    let scene = Scene::new("", &[]).await;
+    scene.leave_one_name_unread().await;
+    scene.ok(purge(&format!("topic={PARENT}"))).await;
+    scene.until_standing(GROUP, json!({"lag": 0, "purged": 2})).await;
+    scene.first.send("b2").await;
+    scene.first.subscribe(&["b"]).await;
+    assert_eq!(scene.first.take(1).await, "b2");
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_in_the_parent_moves_all_names() {
+    let scene = Scene::new("", &[]).await;
+    scene.leave_one_name_unread().await;
+    let reset = |time| {
+        request(
+            222,
+            &format!("topic={PARENT} group={GROUP} queueId=-1 timestamp={time} isForce=true"),
+        )
+    };
+    scene.ok(reset(0)).await;
+    assert_eq!(scene.first.take(3).await, "a0 a1 a2");
+    scene.until_standing(GROUP, json!({"lag": 2})).await;
+    scene.ok(reset(-1)).await;
+    scene.until_standing(GROUP, json!({"lag": 0, "skipped": 2})).await;
+    scene.first.subscribe(&["b"]).await;
+    scene.first.send("b2").await;
+    assert_eq!(scene.first.take(1).await, "b2");
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_parent_with_the_name_of_a_deleted_one_is_empty() {
+    let scene = Scene::new("", &[]).await;
+    scene.leave_one_name_unread().await;
+    scene.ok(request(215, &format!("topic={PARENT}"))).await;
+    scene.ok(parent(4, "")).await;
+    scene.until_names(0).await;
+    scene.first.subscribe(&["b"]).await;
+    scene.first.send("a3 b2").await;
+    assert_eq!(scene.first.take(2).await, "a3 b2");
+    scene.until_standing(GROUP, json!({"lag": 0, "deleted": 2})).await;
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_keeps_the_progress_in_each_name_and_the_open_messages() {
+    let scene = Scene::new("", &[]).await;
+    scene.leave_one_name_unread().await;
+    scene.first.send("a3").await;
+    let held = scene.first.receive(1).await;
+    let keys = format!("namesrvAddr={}\n{}", scene.namesrv.local_addr(), super::QUICK);
+    let broker = scene.broker.restart(scene.root.path(), &keys).await;
+    let client = LiteClient::connect(&broker, "first").await;
+    client.subscribe(&["a", "b"]).await;
+    client.send("a4").await;
+    assert_eq!(client.take(2).await, "b0 b1");
+    assert_eq!(bodies(&client.glance().await), "");
+    client.acknowledge(&held).await;
+    assert_eq!(client.take(1).await, "a4");
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_reports_name_subscribers_and_lags() {
+    let scene = Scene::new("", &[]).await;
+    scene.leave_one_name_unread().await;
+    let broker = scene.report(200_074, "").await;
+    assert_eq!([&broker["currentLmqNum"], &broker["liteSubscriptionCount"]], [2, 1]);
+    assert_eq!(broker["groupMeta"], json!({PARENT: [GROUP]}));
+    let name = scene.report(200_076, &format!("parentTopic={PARENT} liteTopic=a")).await;
+    assert_eq!(name["subscriber"], json!([{"clientId": "first", "group": GROUP}]));
+    let client =
+        scene.report(200_077, &format!("parentTopic={PARENT} group={GROUP} clientId=first")).await;
+    assert_eq!(client["liteTopicSet"], json!(["%LMQ%$Sessions$a"]));
+    let lags = scene.report(200_078, &format!("group={GROUP} topK=5")).await;
+    assert_eq!([&lags["totalLagCount"], &lags["lagCountTopK"][0]["lagCount"]], [2, 2]);
+    assert_eq!(lags["lagTimestampTopK"][0]["liteTopic"], "b");
+    let position = scene.report(200_078, &format!("group={GROUP} liteTopic=a topK=0")).await;
+    assert_eq!(position["liteTopicOffsetWrapper"]["consumerOffset"], 3);
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_without_a_parent_has_no_index_of_light_queues() {
+    let root = tempfile::tempdir().unwrap();
+    let broker = crate::broker::support::TestBroker::start(root.path(), super::QUICK).await;
+    broker.store("T", 0, b"body", "");
+    broker.restart(root.path(), "").await.broker.stop().await;
+    assert!(!root.path().join("light").exists());
+}
