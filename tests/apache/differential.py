@@ -11,7 +11,7 @@ import tomllib
 from concurrent.futures import ThreadPoolExecutor
 
 import nodes
-from histories import administration, calls, messages, popping
+from histories import administration, calls, lite, messages, popping
 from histories.history import Diverged, Side
 
 AUTH = "org.apache.rocketmq.auth"
@@ -20,12 +20,14 @@ KEYS = {"messageDelayLevel": "1s 1s 1s" + " 2h" * 15, "transactionCheckInterval"
         "authorizationMetadataProvider": f"{AUTH}.authorization.provider.LocalAuthorizationMetadataProvider"}
 KINDS = {nodes.FOUR: [messages.Pulling, messages.Filtering, messages.Detours, administration.Tables, administration.Routes]}
 KINDS[nodes.FIVE] = [*KINDS[nodes.FOUR], administration.Users, popping.Popping, calls.Normal, calls.Ordered, calls.Hidden]
+LITE_KINDS = [lite.Subscribing, lite.Starting, lite.Repeating]
 
 
-def start(program, base, is_five):
+def start(program, base, is_five, has_lite):
     side = Side(namesrv=base, broker=base + 5, grpc=base + 11, proxy=base + 20, grpc_proxy=base + 21)
     names = nodes.name_server(side.namesrv).start(program)
-    nodes.broker(names, side.broker, is_five and side.grpc, **KEYS).start(program)
+    keys = KEYS | (nodes.lite_keys(program) if has_lite else {})
+    nodes.broker(names, side.broker, is_five and side.grpc, **keys).start(program)
     if is_five:
         nodes.proxy(names, side.grpc_proxy).start(program)
     return side
@@ -45,12 +47,14 @@ def main():
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 30), help="of the first history")
     parser.add_argument("--jobs", type=int, default=8, help="histories that run at the same time")
     parser.add_argument("--only", default="", help="pattern for the kinds of history")
+    parser.add_argument("--lite", action="store_true", help="the histories of lite topics, for which Apache needs other settings")
     parser.add_argument("--replay", type=int, nargs="+", metavar="SEED", help="run these histories only, and print each step")
     options = parser.parse_args()
     rows = tomllib.loads((nodes.HERE / "differences.toml").read_text())["difference"]
     patterns = [(re.compile(pattern), row["case"]) for row in rows for pattern in row["matches"]]
-    sides = [start(program, base, options.apache == nodes.FIVE) for program, base in ((options.apache, 20_000), (nodes.RMQ, 21_000))]
-    seeds, end, kinds = iter(options.replay or itertools.count(options.seed)), time.monotonic() + options.seconds, KINDS[options.apache]
+    sides = [start(program, base, options.apache == nodes.FIVE, options.lite) for program, base in ((options.apache, 20_000), (nodes.RMQ, 21_000))]
+    seeds, end = iter(options.replay or itertools.count(options.seed)), time.monotonic() + options.seconds
+    kinds = LITE_KINDS if options.lite else KINDS[options.apache]
     compared, listed, new = collections.Counter(), collections.Counter(), set()
 
     def work(_):

@@ -108,6 +108,11 @@ def proxy(names, grpc_port, host="127.0.0.1"):
     return Node("mqproxy", host, grpc_port).configure("-pc", "rmq-proxy.json", keys)
 
 
+def lite_keys(program):
+    """What a broker of `program` needs for lite topics."""
+    return {"enableLmq": "true", "enableMultiDispatch": "true"} if program in JARS else {}
+
+
 def broker(names, port, grpc_port=None, host="127.0.0.1", **more):
     """With a `grpc_port`, it runs inside a proxy."""
     node = proxy(names, grpc_port, host) if grpc_port else Node("mqbroker", host, port)

@@ -36,10 +36,13 @@ def in_seconds(seconds):
 
 
 class Calls(History):
+    ports = ("grpc", "grpc_proxy")
+    consumer_types = ("SIMPLE_CONSUMER", "PUSH_CONSUMER")
+
     def begin(self, queues, kind, **group):
         self.client = NEW_CLIENTS[0]
         self.create(queues, kind, **group)
-        self.port, self.sdk, self.kind, self.sent = self.pick("grpc", "grpc_proxy"), self.pick(*SDKS), kind, 0
+        self.port, self.sdk, self.kind, self.sent = self.pick(*self.ports), self.pick(*SDKS), kind, 0
         self.channels = [grpc.insecure_channel(f"127.0.0.1:{getattr(side, self.port)}") for side in self.sides]
         self.stubs, self.streams = [service_pb2_grpc.MessagingServiceStub(channel) for channel in self.channels], []
         self.names, self.wanted = {"topic": {"name": self.topic}, "group": {"name": self.group}}, {"type": "TAG", "expression": "*"}
@@ -50,7 +53,7 @@ class Calls(History):
             self.rpc(name, self.names | {"endpoints": endpoints}, limits={"topic": [{"name": self.unknown}, {"name": "a b"}, None]})
         self.introduce("producer", {"client_type": "PRODUCER", "publishing": {"topics": [self.names["topic"]]}})
         subscription = {"group": self.names["group"], "subscriptions": [{"topic": self.names["topic"], "expression": self.wanted}]}
-        self.introduce("consumer", {"client_type": self.pick("SIMPLE_CONSUMER", "PUSH_CONSUMER"), "subscription": subscription})
+        self.introduce("consumer", {"client_type": self.pick(*self.consumer_types), "subscription": subscription})
 
     def __exit__(self, *error):
         if hasattr(self, "streams"):
