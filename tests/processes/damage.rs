@@ -187,6 +187,11 @@ impl Brokers {
     }
 
     fn start(&mut self) -> Checked {
+        self.launch()?;
+        self.until_first_leads()
+    }
+
+    fn launch(&mut self) -> Checked {
         if let Some(port) = self.controller_port {
             let mut command = node_process::controller(self.home.path(), port, &self.store(2));
             command.env("RMQ_LOG", "info").stderr(File::create(self.log(2)).unwrap());
@@ -225,7 +230,22 @@ impl Brokers {
                 self.soon(|brokers| brokers.figure(node, "commitLogMaxOffset"))?;
             }
         }
+        Ok(())
+    }
+
+    fn until_first_leads(&mut self) -> Checked {
         self.soon(|brokers| brokers.lists(0, RequestCode::GetBrokerConfig, "brokerId=0\n"))
+    }
+
+    /// The master of a pair stops last, so its last entries have no copy. Without them, the pair must
+    /// wait until an operator accepts that.
+    fn recover_pair(&mut self) -> Checked {
+        self.soon(|brokers| {
+            let mut recover = node_process::command(brokers.home.path());
+            recover.args(["cluster", "recover", "b", "--yes", "-n"]);
+            let ending = recover.arg(format!("127.0.0.1:{}", brokers.namesrv.0)).output().unwrap();
+            require(ending.status.success(), String::from_utf8_lossy(&ending.stderr))
+        })
     }
 
     /// Stops the master last.
@@ -380,7 +400,11 @@ impl Brokers {
         }
         let (gone, left): (Vec<_>, Vec<_>) =
             messages.iter().cloned().partition(|m| lost.contains(m));
-        self.start()?;
+        self.launch()?;
+        if self.controller_port.is_some() && self.victim == 0 && name.starts_with("group/entries") {
+            self.recover_pair()?;
+        }
+        self.until_first_leads()?;
         for node in 0..self.ports.len() {
             let mut read = self.read(node, end)?;
             read.retain(|message| message.queue_offset.0 < end);

@@ -145,6 +145,23 @@ struct Running {
     threads: Threads,
 }
 
+fn free_space(
+    config: &Arc<LiveConfig>,
+    disk: &Arc<dyn Disk>,
+    recovered: &Checkpointer,
+    enough_bytes: Option<NonZeroU64>,
+) -> FreeSpace {
+    FreeSpace {
+        config: config.clone(),
+        disk: disk.clone(),
+        log: recovered.log.clone(),
+        queue_root: recovered.queues.files.root().to_owned(),
+        refusals: recovered.refusals.clone(),
+        cleaning: Arc::default(),
+        enough_bytes,
+    }
+}
+
 impl Store {
     /// Locks, loads and recovers the store below `config.root_dir`, then starts its threads.
     pub fn open(
@@ -199,15 +216,7 @@ impl Store {
             &*checkpointer;
         let dispatch = Arc::new(WaitingRounds::new(config.max_waiting_dispatch));
         let config = Arc::new(LiveConfig::from_pointee(config.clone()));
-        let space = Arc::new(FreeSpace {
-            config: config.clone(),
-            disk: disk.clone(),
-            log: log.clone(),
-            queue_root: queues.files.root().to_owned(),
-            refusals: refusals.clone(),
-            cleaning: Arc::default(),
-            enough_bytes,
-        });
+        let space = Arc::new(free_space(&config, disk, &checkpointer, enough_bytes));
         let cleaning = Arc::new(Cleaning {
             config: config.clone(),
             log: log.clone(),

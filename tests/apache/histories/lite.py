@@ -11,6 +11,8 @@ class LiteCalls(calls.Calls):
     consumer_types = ("LITE_PUSH_CONSUMER",)
 
     def begin_lite(self, queues: int, model: str = "Shared") -> None:
+        self.model = model
+        self.added: set[str] = set()
         attributes = {"+lite.bind.topic": self.topic, "+lite.sub.model": model}
         self.begin(queues, "LITE", consumeMessageOrderly=True, attributes=attributes)
 
@@ -18,6 +20,10 @@ class LiteCalls(calls.Calls):
         return {name: Each(message["system_properties"][name] for message in messages) for name in PARTS_OF_HANDLE}
 
     def subscribe(self, action: str, names: list[str], limits: dict | None = None, **more: object) -> None:
+        # No SDK adds a name that it has. In an exclusive group, Apache then delivers it even after its removal.
+        if self.model == "Exclusive" and action == "PARTIAL_ADD":
+            names = [name for name in names if name not in self.added]
+        self.added.update(names)
         request = self.names | {"action": action, "lite_topic_set": names} | more
         self.rpc("SyncLiteSubscription", request, limits=limits, note=f"{action} {more or ''}".strip(), changes=True)
 
