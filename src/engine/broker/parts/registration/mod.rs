@@ -142,6 +142,11 @@ impl Registration {
         servers.iter().map(status).collect_sorted()
     }
 
+    /// Whether no attempt to register has ended yet.
+    fn is_beginning(&self) -> bool {
+        self.servers.lock().iter().all(|server| server.knows.is_none())
+    }
+
     /// The addresses of the name servers at which the last registration has failed.
     pub(in crate::engine::broker) fn failing(&self) -> Vec<String> {
         let servers = self.servers.lock();

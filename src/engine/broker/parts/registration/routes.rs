@@ -1,7 +1,7 @@
 //! Asks the name servers for routes, and remembers the last ones.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, join, select_ok};
 
@@ -18,6 +18,8 @@ use crate::engine::util::addresses::Ends;
 
 /// Time without an answer after which the next name server is asked too.
 const NEXT_SERVER: Duration = Duration::from_millis(200);
+/// Longest time for which a request waits for the first registration.
+const FIRST_REGISTRATION: Duration = Duration::from_secs(1);
 
 /// The route of a topic that no name server knows, because the broker has none.
 pub fn own_route(config: &BrokerConfig, topic: &TopicConfig) -> TopicRouteData {
@@ -59,13 +61,23 @@ impl Announcer<'_> {
     /// Like [`Announcer::known_route`] at any age. Also fails while this broker has name servers,
     /// but does not know their addresses yet.
     pub async fn certain_route(&self, topic: &str) -> Answer<TopicRouteData> {
-        let route = self.known_route(topic, None).await?;
         let config = self.config.current();
         let is_named = config.namesrv_addr.as_deref().is_some_and(|list| !list.trim().is_empty());
         let has_name_servers = is_named || config.fetch_namesrv_addr_by_address_server;
-        match route {
+        if has_name_servers {
+            self.await_first_registration().await;
+        }
+        match self.known_route(topic, None).await? {
             None if has_name_servers && self.registration.status().is_empty() => Err(NoAnswer),
             route => Ok(route),
+        }
+    }
+
+    /// Clients can return to a broker some milliseconds before a name server knows it again.
+    async fn await_first_registration(&self) {
+        let deadline = Instant::now() + FIRST_REGISTRATION;
+        while self.registration.is_beginning() && Instant::now() < deadline {
+            tokio::time::sleep(FIRST_REGISTRATION / 100).await;
         }
     }
 
