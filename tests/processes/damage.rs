@@ -240,12 +240,21 @@ impl Brokers {
     /// The master of a pair stops last, so its last entries have no copy. Without them, the pair must
     /// wait until an operator accepts that.
     fn recover_pair(&mut self) -> Checked {
+        let recover = |brokers: &Self, options: &[&str]| {
+            let mut command = node_process::command(brokers.home.path());
+            let namesrv = format!("127.0.0.1:{}", brokers.namesrv.0);
+            command
+                .args(["cluster", "recover", "b", "-n", &namesrv])
+                .args(options)
+                .output()
+                .unwrap()
+        };
         self.soon(|brokers| {
-            let mut recover = node_process::command(brokers.home.path());
-            recover.args(["cluster", "recover", "b", "--yes", "-n"]);
-            let ending = recover.arg(format!("127.0.0.1:{}", brokers.namesrv.0)).output().unwrap();
-            require(ending.status.success(), String::from_utf8_lossy(&ending.stderr))
-        })
+            let question = String::from_utf8(recover(brokers, &[]).stderr).unwrap();
+            require(question.contains("All members of b run"), question)
+        })?;
+        let ending = recover(self, &["--yes"]);
+        require(ending.status.success(), String::from_utf8_lossy(&ending.stderr))
     }
 
     /// Stops the master last.

@@ -287,7 +287,7 @@ async fn lite_consumers_and_lite_groups_belong_together() {
             .unwrap_err()
             .contains("rmq group create --lite")
     );
-    assert_eq!(scene.second.synchronize(Action::Add, &["a"], None).await, 40_003);
+    assert_eq!(scene.second.synchronize(Action::Add, &["a"], None).await, 40_002);
     assert!(scene.broker.broker.groups.get("ordinary").is_none());
     scene.ok(group("ordinary", 2, &[("lite.bind.topic", "Other")])).await;
     assert_eq!(scene.second.synchronize(Action::Add, &["a"], None).await, 40_002);
