@@ -80,7 +80,7 @@ impl Follower {
         };
         let (before, limit) = (position.next, self.dispatched.to());
         let result = self.read(position, limit);
-        self.index.names.lock().cover_to(position.next);
+        self.index.names.cover_to(position.next);
         if result? && let Some(listener) = self.index.listener.get() {
             listener();
         }

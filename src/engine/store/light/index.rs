@@ -20,8 +20,6 @@ use crate::engine::store::log::CommitLog;
 
 /// A file has as many units as a log file has records of this size.
 const USUAL_RECORD_LEN: u64 = 256;
-/// Pause between two looks of a thread that waits for the index.
-const GLANCE: Duration = Duration::from_millis(2);
 
 /// The index of all light queues.
 pub struct LightIndex {
@@ -89,10 +87,14 @@ impl LightIndex {
 
     /// Blocks until [`LightIndex::is_current`], or until `patience` has passed.
     pub fn wait_until_current(&self, patience: Duration) {
-        let deadline = Instant::now() + patience;
-        while self.is_kept() && !self.is_current() && Instant::now() < deadline {
-            std::thread::sleep(GLANCE);
+        if self.is_kept() {
+            self.names.wait_until(Instant::now() + patience, Table::is_current);
         }
+    }
+
+    /// Blocks until the index includes the records before `end`, or until `deadline`.
+    pub fn wait_until_covered(&self, end: PhysicalOffset, deadline: Instant) {
+        self.names.wait_until(deadline, |table| table.covered_to() >= Some(end));
     }
 
     /// The end of the records that the index includes.

@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::io::Write;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
+use std::time::Instant;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::protocol::light::{Digest, LightName, UNNUMBERED};
@@ -40,7 +41,11 @@ pub struct Head {
 pub type Heads = BTreeMap<TopicName, BTreeMap<Digest, Head>>;
 
 #[derive(Default)]
-pub struct Names(Mutex<Table>);
+pub struct Names {
+    table: Mutex<Table>,
+    /// Notified when the table covers more of the log.
+    progress: Condvar,
+}
 
 #[derive(Default)]
 pub(super) struct Table {
@@ -59,7 +64,18 @@ pub(super) struct Table {
 
 impl Names {
     pub(super) fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock()
+        self.table.lock()
+    }
+
+    /// Notes that the heads include the records up to `end`.
+    pub(super) fn cover_to(&self, end: PhysicalOffset) {
+        self.lock().cover_to(end);
+        self.progress.notify_all();
+    }
+
+    /// Blocks until `holds` is true of the table, or until `deadline`.
+    pub(super) fn wait_until(&self, deadline: Instant, holds: impl Fn(&Table) -> bool) {
+        self.progress.wait_while_until(&mut self.lock(), |table| !holds(table), deadline);
     }
 }
 

@@ -193,9 +193,8 @@ impl Subscriber<'_> {
             if Instant::now() >= deadline {
                 return Err(busy("the group is still reading the parent topic; try again"));
             }
-            if !read_on(self.broker, reading).unwrap_or(false) {
-                std::thread::sleep(Duration::from_millis(1));
-            }
+            self.broker.store.light().wait_until_covered(end, deadline);
+            read_on(self.broker, reading).map_err(|error| busy(error.without_paths()))?;
         }
         for (digest, start) in &starts {
             move_to(self.broker, reading, *digest, *start)

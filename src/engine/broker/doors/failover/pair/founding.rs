@@ -22,15 +22,15 @@ pub enum Step {
     Join(Vec<String>),
     Support(String),
     Found,
-    Wait(Wait),
+    Wait(Awaited),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Wait {
-    ForController,
+pub enum Awaited {
+    Controller,
     /// This controller remembers a group of the name, whose members are not running.
-    ForMembers(String),
-    ForSecondBroker,
+    Members(String),
+    SecondBroker,
 }
 
 /// Another broker without a group.
@@ -53,20 +53,20 @@ pub fn next_step(own: &Candidate, answers: &[Answer]) -> Step {
         }
     }
     if answers.is_empty() {
-        return Step::Wait(Wait::ForController);
+        return Step::Wait(Awaited::Controller);
     }
     if !members.is_empty() {
         return Step::Join(members);
     }
     if let Some(answer) = answers.iter().find(|answer| answer.bulletin.witness.is_some()) {
-        return Step::Wait(Wait::ForMembers(answer.controller.clone()));
+        return Step::Wait(Awaited::Members(answer.controller.clone()));
     }
     // The supported broker may be founding the group at this moment.
     if let Some(supported) = others.iter().find(|o| Some(o.address) == own.supports.as_deref()) {
         return Step::Support(supported.address.to_owned());
     }
     if others.len() + 1 < own.awaited {
-        return Step::Wait(Wait::ForSecondBroker);
+        return Step::Wait(Awaited::SecondBroker);
     }
     // Of equal brokers, the one with the lowest address wins.
     let place = |rank, address| (rank, std::cmp::Reverse(address));
@@ -78,13 +78,13 @@ pub fn next_step(own: &Candidate, answers: &[Answer]) -> Step {
             Step::Support(best.address.to_owned())
         }
         _ if own.rank.is_some() && (is_supported || own.awaited == 1) => Step::Found,
-        _ => Step::Wait(Wait::ForSecondBroker),
+        _ => Step::Wait(Awaited::SecondBroker),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Announcement, Answer, Candidate, Rank, Standing, Step, Wait, next_step};
+    use super::{Announcement, Answer, Awaited, Candidate, Rank, Standing, Step, next_step};
     use crate::engine::protocol::bodies::pair::{Bulletin, WitnessOf};
 
     fn rank(epoch: i32, log_end: i64) -> Option<Rank> {
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn the_latest_epoch_founds_the_group_once_the_other_broker_agrees() {
         let step = |other| next_step(&own(None, 2), &answer(vec![other], None));
-        assert_eq!(step(new("a", rank(1, 99), None)), Step::Wait(Wait::ForSecondBroker));
+        assert_eq!(step(new("a", rank(1, 99), None)), Step::Wait(Awaited::SecondBroker));
         assert_eq!(step(new("a", rank(1, 99), Some("b"))), Step::Found);
         assert_eq!(step(new("c", rank(2, 51), None)), Step::Support("c".into()));
         assert_eq!(step(new("a", rank(2, 50), None)), Step::Support("a".into()));
@@ -127,9 +127,9 @@ mod tests {
     fn a_lone_broker_founds_only_if_it_awaits_nobody_and_the_name_is_free() {
         let witness = Some(WitnessOf { group: 1, member: 2 });
         let step = |awaited, witness| next_step(&own(None, awaited), &answer(Vec::new(), witness));
-        assert_eq!(step(2, None), Step::Wait(Wait::ForSecondBroker));
+        assert_eq!(step(2, None), Step::Wait(Awaited::SecondBroker));
         assert_eq!(step(1, None), Step::Found);
-        assert_eq!(step(1, witness), Step::Wait(Wait::ForMembers("c".into())));
-        assert_eq!(next_step(&own(None, 1), &[]), Step::Wait(Wait::ForController));
+        assert_eq!(step(1, witness), Step::Wait(Awaited::Members("c".into())));
+        assert_eq!(next_step(&own(None, 1), &[]), Step::Wait(Awaited::Controller));
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::founding::{Candidate, Step, Wait, next_step};
+use super::founding::{Awaited, Candidate, Step, next_step};
 use super::{Unwelcome, announcement, introduce};
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::rules::GroupMember;
@@ -219,15 +219,15 @@ impl<'b> Newcomer<'b> {
         }
     }
 
-    fn explain(&self, wait: &Wait) -> String {
+    fn explain(&self, wait: &Awaited) -> String {
         let name = self.broker.config().broker_name.clone();
         match wait {
-            Wait::ForController => "no controller in controllerAddr answers".to_owned(),
-            Wait::ForMembers(controller) => format!(
+            Awaited::Controller => "no controller in controllerAddr answers".to_owned(),
+            Awaited::Members(controller) => format!(
                 "the controller {controller} knows a group {name} whose brokers are not running: start one of them. If their stores are gone, run `{}`",
                 forgetting(controller, &name)
             ),
-            Wait::ForSecondBroker => format!(
+            Awaited::SecondBroker => format!(
                 "the first start needs {} brokers with brokerName={name} that name the same controller. To start with one broker, set totalReplicas=1",
                 self.candidate.awaited.max(2)
             ),

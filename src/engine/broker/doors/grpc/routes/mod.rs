@@ -160,7 +160,7 @@ async fn settings_of(
     }
     let account = call.broker.acl.as_ref().and_then(|acl| acl.own_credentials());
     let others = &call.broker.registration.others;
-    others.topic(route.broker_datas.first()?, topic, account).await.ok()?.map(Into::into)
+    others.topic(route.broker_datas.first()?, topic, account).await.ok()?
 }
 
 /// On `grpcServerPort`, gives a route the order and the ports that it has at Apache's local proxy. SDKs
