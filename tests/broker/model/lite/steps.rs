@@ -57,8 +57,11 @@ pub enum Harm {
 pub fn for_single(seed: u64) -> Vec<Step> {
     let random = &mut StdRng::seed_from_u64(seed);
     // Without crashes, nothing may be repeated, and the ledger is exact.
-    let stops =
-        if seed % 2 == 0 { &[Stop::Clean][..] } else { &[Stop::Clean, Stop::Kill, Stop::PowerCut] };
+    let stops = if seed.is_multiple_of(2) {
+        &[Stop::Clean][..]
+    } else {
+        &[Stop::Clean, Stop::Kill, Stop::PowerCut]
+    };
     let harms =
         [Harm::Lose("light"), Harm::Lose("consumequeue"), Harm::Flip("units"), Harm::Flip("names")];
     let step = |_| match random.random_range(0..100) {
