@@ -332,7 +332,7 @@ impl History {
     fn check_waiting(&self) {
         let text = |row: &Value, key: &str| row[key].as_str().unwrap().to_owned();
         let mut expected = self.delayed.clone();
-        for row in self.cluster.rows("message waiting --list") {
+        for row in self.cluster.rows("message waiting --list --count 1000") {
             let (topic, due) = expected.remove(&text(&row, "msgId")).expect("waits once");
             assert_eq!(text(&row, "topic"), topic);
             assert!(due.is_none_or(|due| row["due"] == due as u64), "{row}");
