@@ -67,6 +67,8 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
     {{- $settings := dict "brokerName" (printf "broker-%d" $group) -}}
     {{- if eq $brokers.mode "pairs" -}}
       {{- $settings = merge $settings (dict "enableControllerMode" true "controllerAddr" $controllers "brokerElectionPriority" "$(POD_INDEX)") -}}
+      {{- /* A member accepts calls only from the address of the other one, so this name must stand for the pod, not for its service. */ -}}
+      {{- $_ := set $settings "brokerIP2" (printf "$(POD_NAME).%s.$(POD_NAMESPACE).svc" $name) -}}
     {{- else -}}
       {{- $peers := list -}}
       {{- range $i := until $copies }}{{ $peers = append $peers (printf "n%d-%s-%d.%s:40911" $i $set $i $name) }}{{ end -}}
