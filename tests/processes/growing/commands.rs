@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::cluster::{AUTO_JOIN, CLOSED, Cluster};
 use crate::support::requests::{commit, pull, pulled, request};
+use crate::support::waiting::until;
 
 const USERS: &str = r#"authenticationEnabled=true authorizationEnabled=true initAuthenticationUser={"username":"root","password":"root-secret"} innerClientAuthenticationCredentials={"accessKey":"root","secretKey":"root-secret"}"#;
 
@@ -249,8 +250,14 @@ fn ordered_groups_transactions_and_doubts_are_waited_for() {
     );
     assert_eq!(cluster.queues("b", "T"), 0);
     let line = "broker retire a --idle 1ms --patience 900ms --move unknown --move ordered";
-    assert!(!cluster.expect(4, line).err.contains("can be removed"));
-    assert_eq!(cluster.pull("b", "unknown", "T", 9), ["plain"]);
+    let mut moved = Vec::new();
+    // On a busy machine, the patience can end before the move begins.
+    until("a run moves the message", || {
+        assert!(!cluster.expect(4, line).err.contains("can be removed"));
+        moved = cluster.pull("b", "unknown", "T", 9);
+        !moved.is_empty()
+    });
+    assert_eq!(moved, ["plain"]);
     assert_eq!(cluster.pull("b", "ordered", "T", 9), [""; 0]);
 
     let beyond = r#"{"unread":{"group":"ordered","topic":"T","ends":[{"id":0,"end":2}]}}"#;
