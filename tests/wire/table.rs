@@ -258,7 +258,6 @@ retell! {
     QuerySubscriptionByConsumer Long GroupTopicHeader [Nothing] => NoFields [Opaque];
     UpdateGroupForbidden Long GroupTopicHeader [Nothing] => NoFields [Opaque];
     GetReplicationStatus Long NoFields [Nothing] => NoFields [Opaque];
-    GetEpochs Long NoFields [Nothing] => NoFields [Opaque];
     RegisterTopicInNamesrv Long TopicHeader [TopicRouteData] => NoFields [Nothing];
     GetBrokerMemberGroup Long BrokerNameHeader [Nothing] => NoFields [Opaque];
     BrokerHeartbeat Long BrokerIdentityHeader [Nothing] => NoFields [Nothing];

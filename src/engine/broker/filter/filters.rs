@@ -68,6 +68,9 @@ pub struct Filters {
     saving: Mutex<()>,
 }
 
+// Programs can rely on this trait, which the disk behind the file would take away.
+impl std::panic::UnwindSafe for Filters {}
+
 /// Why an expression cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {

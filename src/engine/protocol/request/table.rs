@@ -132,7 +132,6 @@ macro_rules! for_each_request {
             901 GetBrokerMemberGroup "GET_BROKER_MEMBER_GROUP" now namesrv [handlers::members] broker [-] client [-];
             904 BrokerHeartbeat "BROKER_HEARTBEAT" now namesrv [handlers::heartbeat] broker [-] client [-];
             907 GetReplicationStatus "GET_BROKER_HA_STATUS" now namesrv [-] broker [admin::replication::status] client [-];
-            1007 GetEpochs "GET_BROKER_EPOCH_CACHE" query namesrv [-] broker [pair::reports::epochs] client [-];
             3001 CreateUser "AUTH_CREATE_USER" admin namesrv [-] broker [admin::users::change] client [-];
             3002 UpdateUser "AUTH_UPDATE_USER" admin namesrv [-] broker [admin::users::change] client [-];
             3003 DeleteUser "AUTH_DELETE_USER" admin namesrv [-] broker [admin::users::change] client [-];
@@ -164,6 +163,7 @@ macro_rules! and_added {
             [$($head)*]
             $($frozen)*
             513 UpdateStaticTopic "UPDATE_AND_CREATE_STATIC_TOPIC" admin namesrv [-] broker [admin::topics::update_static] client [-];
+            1007 GetEpochs "GET_BROKER_EPOCH_CACHE" query namesrv [-] broker [pair::reports::epochs] client [-];
             5002 DeleteTopicList "DELETE_TOPIC_IN_BROKER_LIST" admin namesrv [-] broker [admin::topics::delete_all] client [-];
             5003 DeleteGroupList "DELETE_SUBSCRIPTION_GROUP_LIST" admin namesrv [-] broker [admin::groups::delete_all] client [-];
             51110 ReadLog "READ_LOG" query namesrv [-] broker [repair::requests::read_log] client [-];

@@ -35,6 +35,9 @@ pub struct Delay {
     pub news: Notify,
 }
 
+// Programs can rely on this trait, which the disk behind the file would take away.
+impl std::panic::UnwindSafe for Delay {}
+
 struct Progress {
     /// Includes each level that is in the file or has delivered messages.
     current: DelayOffsetTable,
