@@ -57,8 +57,8 @@ use super::diagnosis::bench::{
 use super::diagnosis::doctor::{Doctor, config::DoctorConfig, route::DoctorRoute};
 use super::diagnosis::explain::Explain;
 use super::diagnosis::store::{
-    convert::StoreConvert, dump::StoreDump, rebuild::StoreRebuild, repair::StoreRepair,
-    verify::StoreVerify,
+    convert::StoreConvert, dump::StoreDump, hand_over::StoreHandOver, rebuild::StoreRebuild,
+    repair::StoreRepair, verify::StoreVerify,
 };
 use super::local::outage::{Freeze, Restart, Stop, Thaw};
 use super::local::{
@@ -232,6 +232,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<StoreRepair>             ("store repair",             "").on(Scope::Offline),
         command::<StoreRebuild>            ("store rebuild",            "").on(Scope::Offline),
         command::<StoreConvert>            ("store convert",            "").on(Scope::Offline),
+        command::<StoreHandOver>           ("store hand-over",          "").on(Scope::Offline),
     ]),
     ("Migration from Apache", &[
         command::<Mqadmin>                 ("mqadmin",                  ""),

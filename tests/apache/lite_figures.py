@@ -1,16 +1,29 @@
 """Measures a broker with many lite topics of three messages each, and with one that has as many messages."""
 import argparse
 import os
+import struct
 import subprocess
 import time
 from pathlib import Path
 
 import nodes
+from remoting import Connection, sized
 
 PARENT = "Chats"
 ROUNDS = 3
+WINDOW = 50
 # The defaults, in place of the small files of the other tests.
 SIZES = {"mappedFileSizeCommitLog": 1 << 30, "maxHashSlotNum": 5_000_000, "maxIndexNum": 20_000_000}
+FIELDS = {"a": "producers", "b": PARENT, "c": "TBW102", "d": "8", "f": "0", "g": "0", "h": "0"}
+FIXED_FIELDS = b"".join(sized("h", key.encode()) + sized("i", value.encode()) for key, value in FIELDS.items())
+
+
+def frame(name):
+    """A send of 128 bytes with a binary header."""
+    properties = f"__LITE_TOPIC\1session-{name}\2".encode()
+    pairs = FIXED_FIELDS + sized("h", b"e") + sized("i", b"%d" % (name % 8)) + sized("h", b"i") + sized("i", properties)
+    head = struct.pack(">hbhiii", 310, 0, 515, name, 0, 0) + sized("i", pairs)
+    return sized("i", struct.pack(">i", 1 << 24 | len(head)) + head + b"x" * 128)
 
 
 class Run:
@@ -23,7 +36,7 @@ class Run:
         self.names = nodes.name_server(9876).start(program)
         self.broker = nodes.broker(self.names, 10911, **keys).start(program)
         self.rmq("cluster health --wait 2m --brokers 1")
-        self.rmq(f"topic create {PARENT} --type lite")
+        self.rmq(f"topic create {PARENT} --type lite --queues 8")
 
     def attempt(self, line):
         return subprocess.run([nodes.RMQ, *line.split(), "-n", str(self.names)], capture_output=True, text=True, check=False)
@@ -44,11 +57,16 @@ class Run:
         line = next(line for line in self.about("status").read_text().splitlines() if line.startswith("RssAnon"))
         return int(line.split()[1]) // 1024
 
-    def microseconds_to_send(self, name, count):
+    def microseconds_to_send(self, names, count):
+        """Sends `count` messages in each round to `names` names, with WINDOW messages in flight."""
+        connection = Connection(self.broker.address)
         before = self.cpu_seconds()
-        for _ in range(ROUNDS):
-            self.rmq(f"produce {PARENT} {'x' * 128} --lite {name} --count {count}")
+        for first in [*range(0, count, WINDOW)] * ROUNDS:
+            connection.socket.sendall(b"".join(frame(number % names) for number in range(first, first + WINDOW)))
+            codes = {connection.read()[2].code for _ in range(WINDOW)}
+            assert codes == {0}, codes
         time.sleep(3)
+        connection.close()
         return (self.cpu_seconds() - before) * 1e6 / (ROUNDS * count)
 
     def seconds_after_kill(self):
@@ -68,11 +86,11 @@ class Run:
 
 def measure(title, program, count):
     single = Run(program)
-    one_name = single.microseconds_to_send("one", count)
+    one_name = single.microseconds_to_send(1, count)
     single.stop()
 
     run = Run(program)
-    many_names = run.microseconds_to_send("session-%i", count)
+    many_names = run.microseconds_to_send(count, count)
     memory = run.own_mib()
     files = len(list(run.about("fd").iterdir()))
     start = run.seconds_after_kill()

@@ -66,6 +66,7 @@ const WITHOUT: &[(&str, Ending, &str)] = &[
     ("store dump", Success, "it needs a store: store.rs"),
     ("store repair", Success, "it needs a store: store.rs"),
     ("store rebuild", Success, "it needs a store: store.rs"),
+    ("store hand-over", Success, "it needs a store: store.rs"),
     ("store convert", Success, "it needs a store of Apache: tests/store/dledger.rs"),
     ("cluster transfer-leader", Success, "it needs a group: failover.rs"),
     ("cluster recover", Success, "it needs a group: failover.rs"),

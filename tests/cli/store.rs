@@ -136,3 +136,12 @@ fn a_damaged_message_waits_for_the_slave_until_it_is_given_up() {
     assert_eq!(world.ok("consume T --from first --exit-at-end"), "body-2\nbody-3\n");
     assert!(findings().contains("1 lost; T queue 0 offset 0"));
 }
+
+#[test]
+fn hand_over_leaves_a_store_without_light_queues_intact() {
+    let world = World::without_cluster();
+    java_store(&world, "java-4.9.7-clean");
+    let done = "0\n0 messages in 0 light queues; Apache can open the store\n";
+    assert_eq!(run(&world, &["store", "hand-over", "store"]), done);
+    assert!(run(&world, &["store", "verify", "store"]).starts_with("0\nChecked 875 messages"));
+}

@@ -62,6 +62,20 @@ impl Omissions {
             "Apache 5 moves the offset of a group when it delivers a message",
             "stop the consumers, wait for the invisible time, and run the command again",
         );
+        for broker in &unsettled.with_light_queues {
+            self.add(
+                format!("the light queues of {broker} are left out, with their offsets"),
+                "their messages are copied only as those of their topics",
+                "keep the source until its clients have read their light queues",
+            );
+        }
+        for broker in &unsettled.with_lite_progress {
+            self.add(
+                format!("the progress in single lite topics on {broker} is left out"),
+                "a lite group will receive all messages after its oldest unfinished one again",
+                "let the lite groups finish their messages, and run the command again",
+            );
+        }
         for what in &unsettled.hidden {
             self.add(
                 format!("the {what} are left out"),

@@ -21,6 +21,7 @@ pub mod simulated;
 pub mod start;
 pub mod stats;
 
+pub(crate) use self::operations::light::apache::hand_over as hand_over_light_queues;
 pub use self::released::{admin, clients, delivery, peers, requests, topics};
 
 use std::sync::{Arc, OnceLock};

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 pub use crate::engine::store::inspect::*;
 
 use super::{BrokerOptions, StartError};
+use crate::engine::broker::hand_over_light_queues;
 use crate::engine::store::{OsDisk, StoreConfig, StoreError};
 use crate::engine::util::holder::{Holder, held_by, lock_on};
 
@@ -90,6 +91,16 @@ impl StoreOptions {
         }
         let mut progress = begin(sizes.iter().sum::<u64>() * 2);
         Ok(convert(config, &old_log, &mut progress)?)
+    }
+
+    /// Prepares the light queues for Apache. `begin` is as for [`StoreOptions::convert`].
+    pub(crate) fn hand_over<P: FnMut(u64)>(
+        &self,
+        begin: impl FnOnce(u64) -> P,
+    ) -> Result<HandOverReport, OfflineError> {
+        let store = self.open()?;
+        let mut progress = begin(store.log_bytes()?);
+        Ok(hand_over_light_queues(store, &mut progress)?)
     }
 
     fn store_config(&self) -> Result<StoreConfig, OfflineError> {

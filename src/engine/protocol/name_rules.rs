@@ -121,6 +121,9 @@ pub const BUILT_IN_GROUPS: [&str; 7] = [
     "CID_ONSAPI_OWNER",
 ];
 
+/// Prefix of the names of light queues. They have no route of their own.
+pub(crate) const LIGHT_QUEUE_PREFIX: &str = "%LMQ%";
+
 /// Error returned for a name that is not allowed. The texts are Apache's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
@@ -217,7 +220,9 @@ pub fn hides_messages(topic: &str) -> bool {
 
 /// Checks that clients may send to `topic`.
 pub fn check_open_to_send(topic: &str) -> Result<(), NameError> {
-    if purpose(topic) != Purpose::Open || topic.starts_with(REVIVE_TOPIC_PREFIX) {
+    let is_reserved =
+        topic.starts_with(REVIVE_TOPIC_PREFIX) || topic.starts_with(LIGHT_QUEUE_PREFIX);
+    if purpose(topic) != Purpose::Open || is_reserved {
         return Err(NameError::ClosedTopic(topic.to_owned()));
     }
     Ok(())

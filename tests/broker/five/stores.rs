@@ -128,7 +128,6 @@ async fn a_store_with_a_missing_feature_is_refused_and_stays_as_it_is() {
         ("consumequeue/CURRENT", String::new(), "rmq store rebuild"),
         ("kvStore/CURRENT", String::new(), "exportPopRecord"),
         ("batchconsumequeue/X/0/00000000000000000000", String::new(), "BatchCQ"),
-        ("consumequeue/%LMQ%x/0/00000000000000000000", String::new(), "%LMQ%"),
         ("config/topics.json", topic(r#""queue.type":"BatchCQ""#), "deleteTopic"),
         ("config/topics.json", topic(r#""cleanup.policy":"COMPACTION""#), "deleteTopic"),
         ("config/topicQueueMapping.json", mapping.to_owned(), "deleteTopic"),
@@ -157,12 +156,11 @@ async fn a_setting_for_a_missing_feature_is_refused() {
         options.load().map(drop).map_err(|error| error.to_string())
     };
     for (key, on, off) in [
-        ("storeType", "defaultRocksDB", "default"),
+        ("storeType", "tiered", "defaultRocksDB"),
         ("configManagerVersion", "v2", "v1"),
         ("enableRemoteEscape", "TRUE", "false"),
         ("timerRocksDBEnable", "true", "false"),
         ("popConsumerKVServiceEnable", "true", "false"),
-        ("enableLmq", "true", "false"),
         ("inSyncReplicas", "3", "2"),
         ("enableSlaveActingMaster", "true", "false"),
     ] {
@@ -176,7 +174,7 @@ async fn a_setting_for_a_missing_feature_is_refused() {
     assert_eq!(Vec::from_iter(problems.iter().map(|problem| problem.code)), ["missing-feature"]);
     // The broker would save the setting, and not start again.
     let broker = TestBroker::start(root.path(), "").await;
-    let change = request(25, "").with_body("enableLmq=true");
+    let change = request(25, "").with_body("enableRemoteEscape=true");
     assert_ne!(Peer::new(&broker.address).call(change).await.code, 0);
     broker.broker.stop().await;
 }

@@ -3,6 +3,7 @@
 
 pub mod client;
 mod operating;
+pub mod plain;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -15,6 +15,7 @@ use crate::engine::admin::cluster::log_end;
 use crate::engine::admin::servers::{BrokerAt, Target};
 use crate::engine::admin::toolkit::masters::{Detail, Masters};
 use crate::engine::admin::toolkit::transfer::holdings::{Holding, Reason};
+use crate::engine::admin::toolkit::transfer::light::LightContent;
 use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE};
 use crate::engine::protocol::names::BrokerName;
@@ -137,12 +138,28 @@ impl<'l> Leaving<'l> {
     pub(super) async fn check_visible(&self) -> CommandResult {
         let hidden = self.site.hidden_state(&self.name).await?;
         if hidden.is_empty() {
-            return Ok(());
+            return self.check_light_queues().await;
         }
         let headline = format!("broker {} may hold {}", self.name, hidden.join(" and "));
         Err(CommandError::new(Kind::Partial, headline)
             .because("it keeps them in RocksDB, where no request shows them")
             .hint("keep the broker until its longest delay and invisible time have passed"))
+    }
+
+    async fn check_light_queues(&self) -> CommandResult {
+        let why = match self.site.light_content(&self.name, false).await? {
+            LightContent::Known { plain, .. } if plain.readers_behind == 0 => return Ok(()),
+            LightContent::Known { plain, .. } => {
+                format!("committed offsets before the end of their queue: {}", plain.readers_behind)
+            }
+            LightContent::Unknown => {
+                "it has enableLmq, and does not tell what is unread".to_owned()
+            }
+        };
+        let headline = format!("broker {} may hold unread messages in light queues", self.name);
+        Err(CommandError::new(Kind::Partial, headline)
+            .because(why)
+            .hint("keep the broker until its clients have read them, or until fileReservedTime has passed"))
     }
 
     /// For a broker that holds nothing: checks that the cluster works without it, and tells the name

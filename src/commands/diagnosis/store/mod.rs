@@ -2,6 +2,7 @@
 
 pub mod convert;
 pub mod dump;
+pub(crate) mod hand_over;
 pub mod rebuild;
 pub mod repair;
 pub mod verify;

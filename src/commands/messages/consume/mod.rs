@@ -24,6 +24,7 @@ use crate::engine::client::consume::push::{PushConfig, PushConsumer, StartAt};
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::client::session::config::ClientConfig;
 use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
+use crate::engine::protocol::light::lite_queue;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
 use crate::engine::protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
@@ -115,6 +116,10 @@ pub struct Consume {
     /// Read only the queue with this id, on each broker that has it
     #[arg(long, value_name = "ID")]
     queue: Option<i32>,
+    /// Read only this lite topic below the topic
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["group", "queue", "namespace"])]
+    lite: Option<String>,
     /// Do not store offsets
     #[arg(long)]
     no_commit: bool,
@@ -251,7 +256,10 @@ impl Consume {
     }
 
     fn topics(&self) -> impl Iterator<Item = TopicName> {
-        self.topics.iter().map(|topic| TopicName::from(topic.as_str()))
+        self.topics.iter().map(|topic| match &self.lite {
+            Some(name) => TopicName::from(lite_queue(topic, name)),
+            None => TopicName::from(topic.as_str()),
+        })
     }
 
     fn client_config(&self, cli: &Cli) -> CommandResult<ClientConfig> {

@@ -10,6 +10,7 @@ use crate::engine::protocol::bodies::groups::batch_ack::BatchAckBody;
 use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
 use crate::engine::protocol::bodies::groups::lock_batch::LockBatchBody;
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
+use crate::engine::protocol::light::lite_parent;
 use crate::engine::protocol::name_rules::is_reply_topic;
 use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, retry_topic, topic_of_pop_retries};
 use crate::engine::protocol::request::acl_rule::AclRule;
@@ -50,7 +51,7 @@ impl Needs {
             }
             AclRule::Subscribe { topic, group } => {
                 let (topic, group) = (topic.and_then(field), group.and_then(field));
-                needs.add(retried_topic(request, topic, group).or(topic), Permission::SUB);
+                needs.add(topic_behind(request, topic, group).or(topic), Permission::SUB);
                 needs.group(group);
             }
             AclRule::Heartbeat => {
@@ -86,12 +87,16 @@ impl Needs {
     }
 }
 
-/// Clients acknowledge a retry in `%RETRY%group_topic`, which stands for that topic. Returns it.
-pub(super) fn retried_topic<'t>(
+/// The topic for which `topic` stands: the parent of a lite topic, or the topic of a retry that a client
+/// acknowledges in `%RETRY%group_topic`.
+pub(super) fn topic_behind<'t>(
     request: &Frame,
     topic: Option<&'t str>,
     group: Option<&str>,
 ) -> Option<&'t str> {
+    if let Some(parent) = topic.and_then(lite_parent) {
+        return Some(parent);
+    }
     let code = request.request_code();
     let is_about_delivery =
         matches!(code, RequestCode::AckMessage | RequestCode::ChangeInvisibleTime);

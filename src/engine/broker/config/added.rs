@@ -42,8 +42,8 @@ config_keys! {
     "maxLiteSubscriptionCount" max_lite_subscription_count: u64 = 100_000, Count, Live, "Most pairs of a client and a lite topic to which it has subscribed (a key of Apache 5).";
     "minLiteTTl" min_lite_ttl: u64 = 900_000, Milliseconds, Live, "No lite topic expires sooner after its last message, or after the start of the broker (a key of Apache 5).";
     "liteTtlCheckInterval" lite_ttl_check_interval: u64 = 120_000, Milliseconds, Live, "Pause between two searches for expired lite topics, at least 100 (a key of Apache 5).";
-    "enableLmqQuota" enable_lmq_quota: bool = false, None, Live, "maxLmqConsumeQueueNum limits the lite topics, in place of maxLightQueues (a key of Apache 5).";
-    "maxLightQueues" max_light_queues: u64 = 4_000_000, Count, Live, "Most lite topics of a broker. Each takes about 100 bytes of memory, and as much for each group that has not read it (rmq only).";
+    "enableLmqQuota" enable_lmq_quota: bool = false, None, Live, "maxLmqConsumeQueueNum limits the light queues and lite topics, in place of maxLightQueues (a key of Apache 5).";
+    "maxLightQueues" max_light_queues: u64 = 4_000_000, Count, Live, "Most light queues and lite topics of a broker. Each takes about 100 bytes of memory, and a lite topic as much for each group that has not read it (rmq only).";
     "enableControllerMode" enable_controller_mode: bool = false, None, Start, "The brokers of this name form a failover group with a controller as their witness (a key of Apache 5).";
     "controllerAddr" controller_addr: Option<String> = None, None, Live, "Controller mode: the controllers, separated by `;` (a key of Apache 5).";
     "fetchControllerAddrByDnsLookup" fetch_controller_addr_by_dns_lookup: bool = false, None, Live, "Controller mode: each name in controllerAddr stands for all of its addresses (a key of Apache 5).";

@@ -316,9 +316,9 @@ config_keys! {
     "timerMaxDelaySec" timer_max_delay_sec: Option<i32> = None, Seconds, Live, "Longest delay of a message. Without a value, and at most, a year (a key of Apache 5).";
     "timerPrecisionMs" timer_precision_ms: i32 = 1000, Milliseconds, Start, "Precision of the timers of Apache 5, for which a stopping master lists the waiting messages.";
     "mappedFileSizeTimerLog" mapped_file_size_timer_log: i32 = 104_857_600, Bytes, Start, "Size of the files of that list.";
-    "enableLmq" enable_lmq: bool = false, None, Never, "Light queues for remoting clients; lite topics do not need them. A broker does not start with `true`.";
-    "enableMultiDispatch" enable_multi_dispatch: bool = false, None, Never, "A message goes to several queues; a broker does not start with `true`.";
-    "maxLmqConsumeQueueNum" max_lmq_consume_queue_num: i32 = 20000, Count, Live, "With enableLmqQuota: most lite topics.";
+    "enableLmq" enable_lmq: bool = false, None, Start, "With enableMultiDispatch: light queues for remoting clients. Lite topics need neither key.";
+    "enableMultiDispatch" enable_multi_dispatch: bool = false, None, Start, "With enableLmq: a message also goes to the light queues that it lists.";
+    "maxLmqConsumeQueueNum" max_lmq_consume_queue_num: i32 = 20000, Count, Live, "With enableLmqQuota: most light queues and lite topics.";
 }
 
 impl BrokerConfig {

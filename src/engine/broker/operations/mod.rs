@@ -4,6 +4,7 @@
 pub mod blocking;
 pub mod caller;
 pub mod lifecycle;
+pub mod light;
 pub mod lite;
 pub mod losses;
 pub mod policies;

@@ -9,12 +9,14 @@ use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::filter::filters::{Filters, compile};
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::filter::subscription::Subscription;
+use crate::engine::broker::operations::light;
 use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::topic_config::{PERM_READ, TopicConfig};
 use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
+use crate::engine::protocol::light::{LIGHT_QUEUE_PREFIX, is_light_queue};
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::{MAX_FRAME_LEN, Reply};
@@ -59,12 +61,24 @@ pub fn check(
         let remark = format!("the broker[{}] pulling message is forbidden", config.broker_ip1);
         return refuse(ResponseCode::NoPermission, remark);
     }
-    let group = broker.groups.get(group_name).ok_or(NotServed::UnknownGroup)?;
+    let is_light = is_light_queue(topic_name);
+    let group = match broker.groups.get(group_name) {
+        Some(group) => group,
+        // There can be such a group for each device, so it gets no settings of its own.
+        None if is_light && is_light_queue(group_name) => {
+            Arc::new(SubscriptionGroupConfig::new(LIGHT_QUEUE_PREFIX))
+        }
+        None => return Err(NotServed::UnknownGroup),
+    };
     if !group.consume_enable {
         let remark = format!("subscription group no permission, {group_name}");
         return refuse(ResponseCode::NoPermission, remark);
     }
-    let Some(topic) = broker.topics.get(topic_name) else {
+    let topic = match is_light {
+        true => Some(light::read::settings(broker, topic_name)?),
+        false => broker.topics.get(topic_name),
+    };
+    let Some(topic) = topic else {
         let remark = format!("topic[{topic_name}] not exist, apply first please! {FAQ}");
         return refuse(ResponseCode::TopicNotExist, remark);
     };
@@ -72,7 +86,7 @@ pub fn check(
         let remark = format!("the topic[{topic_name}] pulling message is forbidden");
         return refuse(ResponseCode::NoPermission, remark);
     }
-    if group.forbidden_topics.contains(topic_name) {
+    if group.forbidden_topics.contains(&topic.topic_name) {
         let remark =
             format!("the consumer group[{group_name}] is forbidden for topic[{topic_name}]");
         return refuse(ResponseCode::NoPermission, remark);

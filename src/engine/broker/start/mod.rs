@@ -9,21 +9,21 @@
 mod controller_mode;
 mod housekeeping;
 mod joining;
+mod listener;
 
 pub use super::released::start::*;
 
 use std::num::NonZeroU64;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use self::listener::Listener;
 use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::broker::config::live::LiveConfig;
 use crate::engine::broker::config::start_error::{
@@ -42,10 +42,8 @@ use crate::engine::broker::doors::requests::http::BrokerHttp;
 use crate::engine::broker::doors::requests::router::{BrokerRouter, Port};
 use crate::engine::broker::doors::timers::delay;
 use crate::engine::broker::doors::{failover, grpc, pull};
-use crate::engine::broker::operations::policies::keeping;
 use crate::engine::broker::operations::policies::mark_notes;
-use crate::engine::broker::operations::policies::purge;
-use crate::engine::broker::operations::{lifecycle, lite};
+use crate::engine::broker::operations::{lifecycle, light};
 use crate::engine::broker::operations::{pop::receive_modes, timers};
 use crate::engine::broker::parts::appends::Appender;
 use crate::engine::broker::parts::audit::Audit;
@@ -63,7 +61,6 @@ use crate::engine::broker::parts::registration::Registration;
 use crate::engine::broker::parts::registration::announcer::Announcer;
 use crate::engine::broker::parts::tables::opening::OpenedTables;
 use crate::engine::broker::parts::timers::Timers;
-use crate::engine::broker::parts::timers::levels::Delay;
 use crate::engine::broker::parts::transactions::Transactions;
 use crate::engine::broker::parts::waiting::lanes::BlockingLanes;
 use crate::engine::broker::parts::waiting::long_poll::{HeldPull, LongPolls, Wakeups};
@@ -73,7 +70,6 @@ use crate::engine::broker::stats::paces::Paces;
 use crate::engine::broker::{Broker, Phase, acl};
 use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
-use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::remoting::connection::Router;
 use crate::engine::remoting::exporter::{self, Exporter};
 use crate::engine::remoting::limits;
@@ -82,10 +78,7 @@ use crate::engine::remoting::server::{Admission, Ending, OnlyHttp, Server};
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::replication::master::Master;
 use crate::engine::store::inspect::unconverted_log;
-use crate::engine::store::{
-    Arrival, ArrivalListener, Arrivals, Disk, GROUP_DIR, OsDisk, Store, check_format,
-    check_supported,
-};
+use crate::engine::store::{Disk, GROUP_DIR, OsDisk, Store, check_format, check_supported};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{boxed, join_all, spawn_blocking};
 
@@ -94,61 +87,6 @@ pub use super::config::startable::check;
 /// Time for which a stopping broker refuses pulls before it resets its connections. A busy consumer
 /// always has a pull on its way, and pauses only after a refusal.
 const LAST_ANSWERS: Duration = Duration::from_millis(40);
-
-/// Notified by the store when messages become readable.
-struct Listener {
-    is_sync_master: bool,
-    broker: Arc<OnceLock<Weak<Broker>>>,
-    wakeups: Wakeups,
-    delay: Arc<Delay>,
-    timers: Arc<Timers>,
-    pops: Arc<Pops>,
-    /// On a slave only: notified of messages that were copied from the master.
-    copies: Option<(Arc<NewTopics>, Arc<Stats>)>,
-}
-
-impl ArrivalListener for Listener {
-    fn arrived(&self, arrivals: &[Arrivals], records: &dyn Fn(&Arrival) -> Option<Bytes>) {
-        self.wakeups.arrived(arrivals, records);
-        self.delay.arrived(arrivals);
-        self.timers.arrived(arrivals);
-        self.pops.arrived(arrivals);
-        if let Some((new_topics, stats)) = &self.copies
-            && new_topics.is_slave()
-        {
-            new_topics.arrived(arrivals);
-            for queue in arrivals.iter().map(Arrivals::queue) {
-                // The offsets that were copied from the master belong to the deleted topic.
-                if queue.has_restarted.swap(false, Ordering::Relaxed)
-                    && let Some(broker) = self.broker.get().and_then(Weak::upgrade)
-                {
-                    broker.offsets.restart_queue(queue.topic(), queue.id());
-                }
-            }
-            let copied = arrivals.iter().flat_map(Arrivals::messages);
-            let (messages, bytes) = copied.fold((0, 0), |(messages, bytes), arrival| {
-                (messages + 1, bytes + u64::from(arrival.size))
-            });
-            stats.copied(messages, bytes);
-        }
-    }
-
-    fn removing(&self, end: PhysicalOffset) -> bool {
-        // Cleaning can begin while the broker starts.
-        let Some(broker) = self.broker.get().and_then(Weak::upgrade) else { return false };
-        // The file may have the note that purges a rescued message. A damaged note must not fill the disk.
-        purge::follow_or_warn(&broker);
-        let may_go = !keeping::holds_log(&broker, end) && self.timers.keep_before(end);
-        if may_go {
-            broker.bookkeeper().before_cleaning(end);
-        }
-        may_go
-    }
-
-    fn expects_slave(&self) -> bool {
-        self.is_sync_master
-    }
-}
 
 /// Takes the router of a broker, and returns the one for the port that the broker shares.
 pub type SharePort<'s> = &'s (dyn Fn(Arc<dyn Router>) -> Arc<dyn Router> + Send + Sync);
@@ -292,7 +230,7 @@ impl Broker {
         let listener = Listener {
             is_sync_master: config.broker_role == BrokerRole::SyncMaster,
             broker: owner.clone(),
-            wakeups,
+            wakeups: wakeups.clone(),
             delay: delay.clone(),
             timers: timers.clone(),
             pops: pops.clone(),
@@ -338,24 +276,29 @@ impl Broker {
             phase: watch::Sender::new(Phase::Serving),
             stopping: Mutex::new(None),
         });
-        broker.take_up_state(&owner);
+        light::index::begin(&broker, wakeups);
+        let unstarted = Unstarted(&broker);
+        broker.take_up_state(&owner)?;
+        std::mem::forget(unstarted);
         Ok(broker)
     }
 
     /// Checks the loaded state, and then lets the store, which knows the broker as `owner`, delete old files.
-    fn take_up_state(self: &Arc<Self>, owner: &OnceLock<Weak<Self>>) {
+    fn take_up_state(self: &Arc<Self>, owner: &OnceLock<Weak<Self>>) -> Result<(), StartError> {
         let config = self.config();
         let was_used = match config.enable_dleger_commit_log {
             true => config.root().join(GROUP_DIR).join("state.json").exists(),
             false => self.store.max_physical_offset().0 > 0,
         };
         self.tables().check(was_used);
+        light::apache::take_over(self)?;
         self.begin_join(was_used);
         if !config.is_slave() {
             lifecycle::become_master(self);
         }
         drop(owner.set(Arc::downgrade(self)));
         self.timers.belong_to(self);
+        Ok(())
     }
 
     /// Opens the ports, and starts the periodic tasks and the registration with the name servers.
@@ -438,7 +381,7 @@ impl Broker {
         let mut tasks = JoinSet::new();
         tasks.spawn(boxed(housekeeping::run(self.clone(), stop.subscribe())));
         tasks.spawn(boxed(housekeeping::purge_regularly(self.clone())));
-        tasks.spawn(boxed(lite::upkeep::expire_regularly(self.clone())));
+        tasks.spawn(boxed(light::upkeep::run(self.clone())));
         tasks.spawn(boxed(flow_control::run(self.clone(), stop.subscribe())));
         tasks.spawn(boxed(grpc::expire(sessions)));
         if let Some(acl) = &self.acl {
@@ -514,10 +457,10 @@ impl Broker {
         self.tables().save_all();
         receive_modes::hand_over(&self.groups, &self.config());
         timers::apache::hand_over(&self);
-        if self.close_store()
-            && let Some(member) = member
-        {
-            member.closed();
+        light::apache::save_offsets(&self);
+        if self.close_store() {
+            member.inspect(|member| member.closed());
+            light::apache::hand_over_if_quick(&self);
         }
     }
 

@@ -18,6 +18,8 @@ use crate::engine::client::session::namespace::{with_namespace, without_namespac
 use crate::engine::protocol::bodies::groups::heartbeat::SubscriptionData;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use crate::engine::protocol::light::{is_light_queue, offset_in};
+use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::{ReceiveError, ReceivedMessage, decode_some};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::message::sys_flag;
@@ -133,7 +135,10 @@ async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
 impl Fetched {
     fn decode(self, pull: &Pull<'_>) -> PullResult {
         let Self { status, header, mut records } = self;
-        let (messages, error) = decode_some(&mut records, MAX_INFLATED_LEN);
+        let (mut messages, error) = decode_some(&mut records, MAX_INFLATED_LEN);
+        if is_light_queue(&pull.queue.topic) {
+            messages.iter_mut().for_each(|message| place_in(&pull.queue.topic, message));
+        }
         let (next_offset, unreadable) = match (error, messages.last()) {
             (Some(error), _) => after_unreadable(pull, &messages, &error),
             (None, Some(last)) if !records.is_empty() => (last.queue_offset.plus(1), 0),
@@ -149,6 +154,13 @@ impl Fetched {
             unreadable,
         }
     }
+}
+
+/// Gives `message` its offset in the light queue from which it was pulled.
+fn place_in(queue: &str, message: &mut ReceivedMessage) {
+    let queues = message.property(property::INNER_MULTI_DISPATCH).unwrap_or_default();
+    let offsets = message.property(property::INNER_MULTI_QUEUE_OFFSET).unwrap_or_default();
+    message.queue_offset = offset_in(queue, queues, offsets).unwrap_or(message.queue_offset);
 }
 
 /// Returns the offset of the first message in `queue` that was stored at or after `time`, or the end
@@ -196,10 +208,11 @@ fn after_unreadable(
     error: &ReceiveError,
 ) -> (QueueOffset, u64) {
     let offset = match (error, messages.last()) {
-        (ReceiveError::Body { offset, .. }, _) => *offset,
+        // The error has the offset in the queue of the topic, and not that in a light queue.
+        (ReceiveError::Body { offset, .. }, _) if !is_light_queue(&pull.queue.topic) => *offset,
         // The next pull begins with the unreadable record, and then skips it.
-        (ReceiveError::Record(_), Some(last)) => return (last.queue_offset.plus(1), 0),
-        (ReceiveError::Record(_), None) => pull.offset,
+        (_, Some(last)) => return (last.queue_offset.plus(1), 0),
+        (_, None) => pull.offset,
     };
     let MessageQueue { topic, broker_name, queue_id } = pull.queue;
     tracing::error!(%topic, broker = %broker_name, queue = %queue_id, %offset, %error,

@@ -15,6 +15,7 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::reports::FullRoute;
 use crate::engine::protocol::bodies::route::{BrokerData, MASTER_ID, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, PERM_READ, PERM_WRITE};
+use crate::engine::protocol::light::lite_parent;
 use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
 use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -178,7 +179,15 @@ impl RouteTable {
         namesrv: &NameServers,
         topic: &TopicName,
     ) -> Result<Arc<TopicRoute>> {
-        let data = fetch_route(namesrv, topic).await?;
+        let Some(parent) = lite_parent(topic) else {
+            return Ok(self.put(topic, fetch_route(namesrv, topic).await?));
+        };
+        // Each broker of the parent can have the lite topic, as one queue.
+        let mut data = fetch_route(namesrv, &parent.into()).await?;
+        for queues in &mut data.queue_datas {
+            queues.read_queue_nums = queues.read_queue_nums.min(1);
+            queues.write_queue_nums = 0;
+        }
         Ok(self.put(topic, data))
     }
 

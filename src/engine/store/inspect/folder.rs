@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::finding::{Finding, Findings, Severity};
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
 use crate::engine::store::disk::Disk;
 use crate::engine::store::error::{IoContext, StoreError};
@@ -82,6 +83,9 @@ pub(super) fn queue_folders(
     };
     let mut folders = Vec::new();
     for topic in disk.list(root).or_io("list", root)? {
+        if is_light_queue(&topic.name) {
+            continue;
+        }
         let topic_dir = root.join(&topic.name);
         if !topic.is_dir {
             findings.add(Finding::new(Severity::Info, &topic_dir, "a file among the topics"));

@@ -1,6 +1,6 @@
 //! Inspects and repairs a store while no broker uses it: `verify`, `dump`, `repair` and `rebuild`.
 //!
-//! Only `repair` and `rebuild` change files, and no state is kept between calls. The log is read
+//! Only `repair`, `rebuild` and `hand-over` change files, and no state is kept between calls. The log is read
 //! once, with `pread`, and is compared with the queues and the index during this read. The memory
 //! needed therefore depends on the number of queues, not on the number of messages.
 
@@ -10,6 +10,7 @@ mod dledger;
 mod dump;
 mod finding;
 mod folder;
+mod hand_over;
 mod index_entries;
 mod log_walk;
 mod queue_units;
@@ -27,6 +28,7 @@ pub(crate) use count::MessageCount;
 pub use dledger::{ConvertReport, convert, dledger_log, unconverted_log};
 pub use dump::{DumpFilter, DumpedEntry, DumpedMessage, DumpedRecord, DumpedTime, DumpedUnit};
 pub use finding::{Finding, MessagePlace, Severity};
+pub(crate) use hand_over::{HandOverReport, Readers};
 pub use rebuild::RebuildReport;
 pub use repair::{Repair, RepairReport};
 pub use sizes::StoreSizes;
@@ -92,7 +94,7 @@ impl Inspector {
         folder::log_files(&*self.disk, &dirs, size, findings)
     }
 
-    fn root(&self) -> &Path {
+    pub(crate) fn root(&self) -> &Path {
         &self.config.root_dir
     }
 }

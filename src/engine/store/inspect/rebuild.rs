@@ -27,6 +27,7 @@ use crate::engine::store::index::file::IndexShape;
 use crate::engine::store::layout::{
     CHECKPOINT_FILE, CONSUME_QUEUE_DIR, CheckpointTimes, INDEX_DIR, UNFINISHED,
 };
+use crate::engine::store::light::apache_folders;
 use crate::engine::store::log::scan::{Damage, ScanItem, ScannedRecord};
 use crate::engine::store::queues::Queues;
 use crate::engine::store::queues::deleted_topics::DeletedTopics;
@@ -105,6 +106,9 @@ fn build_and_swap(
         return Err(StoreError::Record { offset: building.log_min, what });
     }
     let mut times = building.finish(disk, &build, in_use)?;
+    if apache_folders::were_used(&**disk, root)? {
+        apache_folders::replace_by_barrier(&**disk, &build)?;
+    }
     for name in [CONSUME_QUEUE_DIR, INDEX_DIR] {
         let (new, old) = (build.join(name), root.join(name));
         if disk.exists(&new).or_io("look for", &new)? {

@@ -79,11 +79,13 @@ impl Follower {
             None => position.insert(self.begin()?),
         };
         let (before, limit) = (position.next, self.dispatched.to());
-        let result = self.read(position, limit);
+        let mut news = String::new();
+        let result = self.read(position, limit, &mut news);
         self.index.names.cover_to(position.next);
-        if result? && let Some(listener) = self.index.listener.get() {
-            listener();
+        if let Some(listener) = self.index.listener.get().filter(|_| !news.is_empty()) {
+            listener(&mut news.split_terminator(','));
         }
+        result?;
         let period = SNAPSHOT_EVERY.min(self.index.log.segments.file_size() / 4);
         let period = period.max(SNAPSHOT_SHARE * position.saved_len);
         if position.next.since(position.saved_at).unsigned_abs() >= period {
@@ -116,6 +118,7 @@ impl Follower {
             if is_damaged.load(Ordering::Acquire) { None } else { self.snapshots.load()? };
         let usable = snapshot.filter(|(_, extent)| {
             extent.covered.start <= from
+                && (extent.has_plain || !self.index.has_plain())
                 && self.fits_log(extent)
                 && units.open(extent.units.clone()).is_ok()
         });
@@ -153,12 +156,19 @@ impl Follower {
         Some(crc32fast::hash(&head))
     }
 
-    /// Reads one round of records before `limit`. Returns whether any is in a light queue.
-    fn read(&self, position: &mut Position, limit: PhysicalOffset) -> Result<bool, StoreError> {
+    /// Reads one round of records before `limit`. Adds their light queues to `news`, each with a comma.
+    fn read(
+        &self,
+        position: &mut Position,
+        limit: PhysicalOffset,
+        news: &mut String,
+    ) -> Result<(), StoreError> {
         let log = &*self.index.log;
         self.index.units.write_if_due()?;
         position.next = position.next.max(log.min());
-        let (mut records, mut has_news, mut damaged) = (0, false, None);
+        let has_plain = self.index.has_plain();
+        let mut records = 0;
+        let mut damaged = None;
         let mut scan = Scan::new(log, limit, false).at_damage(AtDamage::Search);
         let end = scan.run_noting(position.next, &mut |item| {
             let scanned = match item {
@@ -169,9 +179,11 @@ impl Follower {
                     return Ok(false);
                 }
             };
-            if let Some(place) = light::place(&scanned.record) {
-                self.add(&place, &scanned.record)?;
-                has_news = true;
+            for place in light::places(&scanned.record) {
+                if has_plain || !place.name.is_plain() {
+                    self.add(&place, &scanned.record)?;
+                    news.extend([place.queue, ","]);
+                }
             }
             position.last_record = Some(scanned.offset);
             position.next = scanned.offset.plus(scanned.len.into());
@@ -184,7 +196,7 @@ impl Follower {
             Some(_) => {}
             None => position.next = position.next.max(end.at),
         }
-        Ok(has_news)
+        Ok(())
     }
 
     fn add(&self, place: &Place<'_>, record: &Record<'_>) -> Result<(), StoreError> {
@@ -195,6 +207,8 @@ impl Follower {
             (table.head(place.name), table.generation)
         };
         let continued = match known {
+            // The record lists the queue twice, or is read again after an error with another of its queues.
+            Some(head) if head.last_at == at => return Ok(()),
             // The queue has expired, and begins again.
             Some(_) if place.offset.0 == 0 => None,
             known => known,
@@ -240,7 +254,9 @@ impl Follower {
         }
         let needed = units.flush(log.min())?;
         let covered = position.start..position.next;
-        let extent = Extent { covered, units: needed.clone(), last_record, last_record_sum };
+        let has_plain = self.index.has_plain();
+        let extent =
+            Extent { covered, units: needed.clone(), has_plain, last_record, last_record_sum };
         position.saved_len = self.snapshots.save(names, extent)?;
         units.remove_before(needed.start)
     }

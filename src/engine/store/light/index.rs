@@ -9,7 +9,8 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::names::{Blank, Head, Names, Table};
 use super::units::{LightMessage, Links, Units};
-use crate::engine::protocol::light::{self, Digest, LightName, UNNUMBERED};
+use crate::engine::protocol::light::{self, Digest, LightName, NO_PARENT, UNNUMBERED};
+use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{PhysicalOffset, TopicName};
 use crate::engine::store::append::group::Entries;
@@ -21,6 +22,9 @@ use crate::engine::store::log::CommitLog;
 /// A file has as many units as a log file has records of this size.
 const USUAL_RECORD_LEN: u64 = 256;
 
+/// Gets the names of the queues that have new messages.
+type Listener = Box<dyn Fn(&mut dyn Iterator<Item = &str>) + Send + Sync>;
+
 /// The index of all light queues.
 pub struct LightIndex {
     pub(super) log: Arc<CommitLog>,
@@ -30,9 +34,11 @@ pub struct LightIndex {
     /// The log offset from which on records may be in light queues. `None` while the store keeps none.
     pub(super) wanted_from: Mutex<Option<PhysicalOffset>>,
     pub(super) is_kept: AtomicBool,
+    /// Whether the index includes plain queues, and not only lite topics.
+    pub(super) has_plain: AtomicBool,
     /// Set when a unit is unreadable. The index is then built again.
     pub(super) is_damaged: AtomicBool,
-    pub(super) listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    pub(super) listener: OnceLock<Listener>,
 }
 
 impl LightIndex {
@@ -50,6 +56,7 @@ impl LightIndex {
             names: Arc::default(),
             wanted_from: Mutex::default(),
             is_kept: AtomicBool::new(false),
+            has_plain: AtomicBool::new(false),
             is_damaged: AtomicBool::new(false),
             listener: OnceLock::new(),
         }
@@ -62,8 +69,41 @@ impl LightIndex {
 
     /// Calls `listener` when light queues have new messages. It must not block. Only the first call has an
     /// effect.
-    pub fn on_news(&self, listener: impl Fn() + Send + Sync + 'static) {
-        drop(self.listener.set(Box::new(listener)));
+    pub fn on_news(&self, listener: Listener) {
+        drop(self.listener.set(listener));
+    }
+
+    /// Call it before the store is asked to keep light queues.
+    pub fn include_plain(&self) {
+        assert!(!self.is_kept());
+        self.has_plain.store(true, Ordering::Release);
+    }
+
+    pub fn has_plain(&self) -> bool {
+        self.has_plain.load(Ordering::Acquire)
+    }
+
+    /// Whether new messages can get their offsets in plain queues.
+    pub fn takes_plain(&self) -> bool {
+        self.names.lock().takes_plain()
+    }
+
+    /// Refuses messages for plain queues until [`LightIndex::open_plain`].
+    pub fn close_plain(&self) {
+        self.names.lock().era += 1;
+    }
+
+    /// Accepts messages for plain queues if they are refused, the index is current, and `check` succeeds.
+    pub fn open_plain<E>(&self, check: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+        let table = self.names.lock();
+        let era = table.era;
+        if table.takes_plain() || !table.is_current() {
+            return Ok(());
+        }
+        drop(table);
+        check()?;
+        self.names.lock().checked_era = Some(era);
+        Ok(())
     }
 
     /// Call it when this broker begins to append to a log that others may have written.
@@ -108,6 +148,11 @@ impl LightIndex {
         table.count() >= most && !table.exists(name)
     }
 
+    /// Whether the queue has a head, or a message on the way to it.
+    pub fn exists(&self, name: LightName<'_>) -> bool {
+        self.names.lock().exists(name)
+    }
+
     pub fn count(&self) -> usize {
         self.names.lock().count()
     }
@@ -118,10 +163,12 @@ impl LightIndex {
 
     /// The parents that have lite topics.
     pub fn parents(&self) -> Vec<TopicName> {
-        self.names.lock().parents()
+        let mut parents = self.names.lock().parents();
+        parents.retain(|parent| **parent != *NO_PARENT);
+        parents
     }
 
-    /// At most `max` lite topics of `parent` that follow the one with the digest `after`.
+    /// At most `max` queues of `parent` that follow the one with the digest `after`.
     pub fn page(&self, parent: &str, after: Option<Digest>, max: usize) -> Vec<(Digest, Head)> {
         self.names.lock().page(parent, after, max)
     }
@@ -132,20 +179,33 @@ impl LightIndex {
     }
 
     /// Lets the append thread number `record`, which is the last one of `entries` and ends at `end` in their
-    /// bytes. Its properties must be from [`light::with_place`].
+    /// bytes. Its properties must be from [`light::with_places`].
     pub fn number(&self, entries: &mut Entries, record: &Record<'_>, end: usize) {
-        let place = light::place(record).expect("the record has a place");
-        assert_eq!(place.digits, UNNUMBERED);
-        // The properties are the last field of a record.
-        let position = place.digits.as_ptr().addr() - record.properties.as_ptr().addr();
         let entry = entries.len() - 1;
-        let blank = Blank {
-            entry,
-            parent: entries.queue(&entries[entry]).topic().clone(),
-            digest: place.name.digest,
-            digits_at: end - record.properties.len() + position,
-        };
-        entries.blanks_mut(&self.names).push(blank);
+        for place in light::places(record) {
+            assert_eq!(place.digits, UNNUMBERED);
+            // The properties are the last field of a record.
+            let position = place.digits.as_ptr().addr() - record.properties.as_ptr().addr();
+            let parent = match place.name.is_plain() {
+                true => NO_PARENT.into(),
+                false => entries.queue(&entries[entry]).topic().clone(),
+            };
+            let digits_at = end - record.properties.len() + position;
+            let blank = Blank { entry, parent, digest: place.name.digest, digits_at };
+            entries.blanks_mut(&self.names).push(blank);
+        }
+    }
+
+    /// The properties with which the broker stores `record` itself, such as a delayed message that is due.
+    /// `None` if they stay as they are, and need no offsets.
+    pub fn properties_of_copy(&self, record: &Record<'_>) -> Option<String> {
+        let lists_queues = record.properties.contains(property::INNER_MULTI_DISPATCH)
+            && light::has_light_queues(record.topic);
+        lists_queues.then(|| {
+            // Only a message that no broker has checked can list a bad name.
+            let listed = light::listed_queues(record.properties).ok().filter(|_| self.has_plain());
+            light::with_places(record.properties, &listed.unwrap_or_default())
+        })
     }
 
     /// The queue `name`, with at least its messages before `end`. `None` if it does not exist. Fails while

@@ -8,6 +8,7 @@
 //! One thread follows the log and keeps the index (`follower.rs`). A store that was never asked for light
 //! queues has neither the thread nor the files.
 
+pub(super) mod apache_folders;
 mod follower;
 mod index;
 pub(super) mod names;

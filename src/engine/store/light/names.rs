@@ -1,7 +1,8 @@
 //! The table of light queues: where each one ends, and which offset its next message gets.
 //!
 //! Invariant: an offset is given out only while the table includes every light record of the log, either
-//! in a head or as a reservation. A wrong offset 0 would end the queue before it.
+//! in a head or as a reservation. A wrong offset 0 would end the queue before it. A plain queue also waits
+//! until the broker has checked the committed offsets: a reader beyond the end would skip new messages.
 //!
 //! The lock is never held across I/O, because the append thread takes it.
 
@@ -14,7 +15,7 @@ use std::time::Instant;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::light::{Digest, LightName, UNNUMBERED};
+use crate::engine::protocol::light::{Digest, LightName, NO_PARENT, UNNUMBERED};
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
 
@@ -60,6 +61,10 @@ pub(super) struct Table {
     unreserved_to: PhysicalOffset,
     /// The end of the newest record with a reservation.
     reserved_to: PhysicalOffset,
+    /// Counts the events after which queues can be shorter than before.
+    pub(super) era: u64,
+    /// The era in which the committed offsets were last checked against the ends of the queues.
+    pub(super) checked_era: Option<u64>,
 }
 
 impl Names {
@@ -110,6 +115,11 @@ impl Table {
     pub(super) fn is_current(&self) -> bool {
         self.covered_to().is_some_and(|end| end >= self.unreserved_to)
             && self.reserved.len() < MAX_RESERVED
+    }
+
+    /// Whether new messages can get their offsets in plain queues.
+    pub(super) fn takes_plain(&self) -> bool {
+        self.is_current() && self.checked_era == Some(self.era)
     }
 
     pub(super) fn exists(&self, name: LightName<'_>) -> bool {
@@ -165,6 +175,7 @@ impl Table {
 
     /// Forgets the reservations. The log up to `end` has records that this table has not numbered.
     pub(super) fn take_over(&mut self, end: PhysicalOffset) {
+        self.era += 1;
         self.reserved.clear();
         self.unreserved_to = end;
         self.reserved_to = end;
@@ -259,7 +270,9 @@ impl Blanks {
             return true;
         }
         let mut table = self.names.lock();
-        if !table.is_current() {
+        let has_plain = blanks.iter().any(|blank| *blank.parent == *NO_PARENT);
+        let is_ready = if has_plain { table.takes_plain() } else { table.is_current() };
+        if !is_ready {
             return false;
         }
         for blank in blanks {

@@ -32,6 +32,8 @@ const FRAME_LEN: usize = 8;
 pub struct Extent {
     pub covered: Range<PhysicalOffset>,
     pub units: Range<UnitId>,
+    /// Whether the heads include the plain queues of the covered records.
+    pub has_plain: bool,
     /// The newest covered record, which shows whether the log is still the same.
     pub last_record: PhysicalOffset,
     pub last_record_sum: u32,

@@ -9,6 +9,7 @@ use super::consume_queue::QueueFiles;
 use super::consume_queue::queue::Queue;
 use super::ends::QueueEnds;
 use super::scan::{Found, QueueScan};
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
 use crate::engine::store::disk::Disk;
 use crate::engine::store::error::{IoContext, StoreError};
@@ -39,7 +40,7 @@ impl Loading<'_> {
         let root = files.root();
         disk.create_dir(root).or_io("create", root)?;
         let mut topics = disk.list(root).or_io("list", root)?;
-        topics.retain(|entry| entry.is_dir);
+        topics.retain(|entry| entry.is_dir && !is_light_queue(&entry.name));
         let next = AtomicUsize::new(0);
         let work = || {
             let mut loaded = Vec::new();

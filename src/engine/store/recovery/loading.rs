@@ -14,6 +14,7 @@ use crate::engine::store::index::Index;
 use crate::engine::store::index::file::IndexShape;
 use crate::engine::store::layout;
 use crate::engine::store::layout::CheckpointTimes;
+use crate::engine::store::light::apache_folders;
 use crate::engine::store::log::CommitLog;
 use crate::engine::store::log::checksum_files::ChecksumFiles;
 use crate::engine::store::log::directories::LogDirs;
@@ -54,6 +55,7 @@ pub fn load(
     let root = config.root_dir.as_path();
     let ownership = Ownership::take(disk.clone(), root)?;
     segments::remove_unfinished(&**disk, root)?;
+    apache_folders::retire(&**disk, root)?;
     let clean = ownership.was_clean();
     let checkpoint = Checkpoint::load(disk.clone(), root)?;
     let is_sealed = checkpoint.times().seal.is_some();

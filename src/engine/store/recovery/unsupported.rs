@@ -24,9 +24,6 @@ const ROCKSDB_POP: &str = "unacknowledged POP messages are in RocksDB, which rmq
     this folder out of the store";
 const BATCH_QUEUES: &str = "the store has batch queues, which rmq lacks. With Apache, consume the \
     topics with queue.type=BatchCQ and delete them. Then move this folder out of the store";
-const LIGHT_QUEUES: &str = "rmq cannot take over the progress in Apache's light queues and lite topics. \
-    With Apache, consume them to their end. Then move the folders that begin with %LMQ% out of the \
-    store; lite groups begin again at the first message";
 const REPLACE_TOPIC: &str = "With Apache, move its producers and consumers to an ordinary topic, \
     and delete it with `mqadmin deleteTopic`";
 
@@ -58,7 +55,7 @@ impl Body for StaticTopics {}
 
 /// Fails if the store in `root` needs a feature that rmq lacks. The error names the steps to take.
 pub(crate) fn check_supported(root: &Path) -> Result<(), StoreError> {
-    match database(root).or_else(|| topic(root)).or_else(|| other_file(root)) {
+    match database(root).or_else(|| topic(root)).or_else(|| batch_queues(root)) {
         None => Ok(()),
         Some((path, problem)) => {
             Err(io::Error::new(io::ErrorKind::Unsupported, problem)).or_io("use", &path)
@@ -103,13 +100,9 @@ fn table<T: Body + Default>(path: &Path, keys: &[&str]) -> T {
     text_file::load(path, decode).ok().flatten().unwrap_or_default()
 }
 
-fn other_file(root: &Path) -> Option<Obstacle> {
+fn batch_queues(root: &Path) -> Option<Obstacle> {
     let entries = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten();
     let batches = root.join("batchconsumequeue");
-    if entries(&batches).any(|topic| entries(&topic.path()).next().is_some()) {
-        return Some((batches, BATCH_QUEUES.to_owned()));
-    }
-    let light = entries(&root.join(CONSUME_QUEUE_DIR))
-        .find(|topic| topic.file_name().as_encoded_bytes().starts_with(b"%LMQ%"))?;
-    Some((light.path(), LIGHT_QUEUES.to_owned()))
+    let has_queues = entries(&batches).any(|topic| entries(&topic.path()).next().is_some());
+    has_queues.then(|| (batches, BATCH_QUEUES.to_owned()))
 }

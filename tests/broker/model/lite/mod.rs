@@ -2,6 +2,7 @@
 //! group subscribe, receive and acknowledge, while names expire and machines fail.
 
 mod expected;
+mod plain;
 pub mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use rmq::engine::namesrv::Running;
 use rmq::engine::remoting::frame::Request;
 
 use self::expected::{EXPIRY_MS, Expected};
+use self::plain::PlainQueues;
 use self::steps::{Harm, NAMES, Step};
 use super::Finding;
 use super::machine::{Clock, Machine};
@@ -23,11 +25,12 @@ use super::steps::Stop;
 use crate::broker::lite::client::{
     Action, Delivery, GROUP, LiteClient, OK, PARENT, QUICK, Start, group, lite_message, parent,
 };
+use crate::broker::lite::plain::{KEYS, TOPIC};
 use crate::broker::lite::{pass_gradually, standing};
 use crate::broker::replication::start_namesrv;
 use crate::store::disk::Crash;
 use crate::support::damage::Damage;
-use crate::support::requests::purge;
+use crate::support::requests::{create_topic, purge};
 
 /// The answer while the index of the light queues is built.
 const BUSY: i32 = 42_900;
@@ -48,6 +51,7 @@ struct History {
     followers: Option<Members>,
     members: Vec<Member>,
     expected: Expected,
+    plain: PlainQueues,
     handles: Vec<Delivery>,
     /// The end of the log before each message, by its number.
     places: BTreeMap<usize, i64>,
@@ -75,7 +79,10 @@ pub async fn play(steps: &[Step], ports: Ports, patience: Duration) -> Result<()
 impl History {
     async fn begin(steps: &[Step], ports: Ports, patience: Duration) -> Self {
         let (clock, namesrv) = (Clock::new(), start_namesrv().await);
-        let role = format!("namesrvAddr={}\n{QUICK}", namesrv.local_addr());
+        let has_plain =
+            steps.iter().any(|step| matches!(step, Step::SendPlain(_) | Step::PullPlain(_)));
+        let light_keys = if has_plain { KEYS } else { "" };
+        let role = format!("namesrvAddr={}\n{QUICK}{light_keys}", namesrv.local_addr());
         let (machine, followers) = match steps.first() {
             Some(Step::FoundGroup) => {
                 let (leader, followers) = Members::found(&clock, ports, &role).await;
@@ -89,6 +96,7 @@ impl History {
             followers,
             members: Vec::new(),
             expected: Expected::default(),
+            plain: PlainQueues::new(patience),
             handles: Vec::new(),
             places: BTreeMap::new(),
             queues: 2,
@@ -101,10 +109,12 @@ impl History {
     async fn play(&mut self, steps: &[Step]) -> Result<(), Finding> {
         self.update_parent().await?;
         self.confirmed(group(GROUP, 1000, &[])).await?;
+        self.confirmed(create_topic(TOPIC)).await?;
         self.connect().await?;
         for step in steps {
             self.step(*step).await.map_err(|finding| format!("{step:?}: {finding}"))?;
         }
+        self.plain.read_all(&self.machine).await?;
         self.consume_all().await
     }
 
@@ -159,6 +169,8 @@ impl History {
         match step {
             Step::FoundGroup => {}
             Step::Send(name) => self.send(name).await?,
+            Step::SendPlain(bits) => self.plain.send(&self.machine, bits).await?,
+            Step::PullPlain(queue) => drop(self.plain.pull(&self.machine, queue).await?),
             Step::Subscribe { member, name } => self.change(member, Action::Add, name).await?,
             Step::Unsubscribe { member, name } => self.change(member, Action::Remove, name).await?,
             Step::Rewind(name) => self.rewind(name).await?,
@@ -271,6 +283,7 @@ impl History {
     fn note_start_of_log(&mut self) {
         let start = self.machine.running.broker.store.min_physical_offset().0;
         self.expected.take(|number| self.places[&number] < start);
+        self.plain.note_start_of_log(start);
     }
 
     fn flip(&self, prefix: &str) {

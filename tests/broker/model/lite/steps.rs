@@ -44,6 +44,10 @@ pub enum Step {
     Transfer(u8),
     CleanFollower(u8),
     ReplaceFollower(u8),
+    /// Sends a message to the plain light queues whose bits are set.
+    SendPlain(u8),
+    /// Pulls once from a plain light queue, and commits.
+    PullPlain(u8),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -69,7 +73,7 @@ pub fn for_single(seed: u64) -> Vec<Step> {
         3..8 => Step::Restart(one_of(random, stops)),
         8..12 => Step::Harm(one_of(random, &harms)),
         12 | 13 => Step::RotUnits,
-        _ => ordinary(random),
+        _ => ordinary(random, seed),
     };
     (0..STEPS).map(step).collect()
 }
@@ -82,13 +86,16 @@ pub fn for_group(seed: u64) -> Vec<Step> {
         8 if seed % 2 == 1 => Step::CleanFollower(random.random()),
         9 if seed % 4 == 3 => Step::ReplaceFollower(random.random()),
         10 => Step::RotUnits,
-        _ => ordinary(random),
+        _ => ordinary(random, seed),
     };
     [Step::FoundGroup].into_iter().chain((0..STEPS).map(step)).collect()
 }
 
-fn ordinary(random: &mut StdRng) -> Step {
+fn ordinary(random: &mut StdRng, seed: u64) -> Step {
     let (name, number) = (one_of(random, &NAMES), random.random());
+    if seed.is_multiple_of(3) && random.random_bool(0.4) {
+        return one_of(random, &[Step::SendPlain(number), Step::PullPlain(number)]);
+    }
     match random.random_range(0..100) {
         0..36 => Step::Send(name),
         36..46 => Step::Subscribe { member: number, name },

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::notes::{DEFAULT_NAME, Notes, Places};
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
 use crate::engine::admin::toolkit::transfer::error::CopyError;
+use crate::engine::admin::toolkit::transfer::light::LightContent;
 use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::admin::toolkit::transfer::tables::queues_of;
 use crate::engine::client::error::Result;
@@ -49,6 +50,10 @@ pub(crate) struct Unsettled {
     pub(crate) unacknowledged: i64,
     /// What brokers keep where no request can read it.
     pub(crate) hidden: Vec<String>,
+    /// The brokers with light queues that a copy does not have.
+    pub(crate) with_light_queues: Vec<BrokerName>,
+    /// The brokers on which lite groups may have finished messages after their committed offsets.
+    pub(crate) with_lite_progress: Vec<BrokerName>,
 }
 
 impl Site {
@@ -65,6 +70,16 @@ impl Site {
                 popped.filter(|((topic, _), _)| is_copied(topic)).map(|own| own.1).sum::<i64>();
             let hidden = self.hidden_state(&broker).await?;
             all.hidden.extend(hidden.iter().map(|what| format!("{what} of {broker}")));
+            let has_lite =
+                catalog.topics.values().flat_map(BTreeMap::values).any(TopicConfig::is_lite);
+            match self.light_content(&broker, has_lite).await? {
+                LightContent::Unknown => all.with_light_queues.push(broker),
+                LightContent::Known { plain, unfinished_names } => {
+                    all.with_light_queues.extend((plain.count > 0).then(|| broker.clone()));
+                    all.with_lite_progress
+                        .extend((has_lite && unfinished_names > 0).then_some(broker));
+                }
+            }
         }
         Ok(all)
     }

@@ -3,6 +3,7 @@
 mod dispatch;
 pub(crate) mod error;
 pub(crate) mod holdings;
+pub(crate) mod light;
 mod purged;
 pub(crate) mod reading;
 pub(crate) mod site;

@@ -4,7 +4,7 @@
 //! in [`if_strict`], as with Apache 5.5.0.
 
 use super::policy::{Actions, Kind, Need};
-use crate::engine::broker::acl::needs::{Fields, retried_topic};
+use crate::engine::broker::acl::needs::{Fields, topic_behind};
 use crate::engine::protocol::bodies::groups::assignment::{QueryAssignmentBody, ReceiveModeBody};
 use crate::engine::protocol::bodies::groups::batch_ack::BatchAckBody;
 use crate::engine::protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData};
@@ -181,7 +181,7 @@ pub(in crate::engine::broker::acl) fn for_each_need(
         |name: &str| fields.get(name).map(|value| &**value).filter(|value| !value.is_empty());
     places.iter().try_for_each(|place| match *place {
         Named::Field(Kind::Topic, name) => {
-            let topic = retried_topic(request, field(name), field("consumerGroup"));
+            let topic = topic_behind(request, field(name), field("consumerGroup"));
             topic.or(field(name)).map_or(Ok(()), |topic| check_name(Kind::Topic, topic))
         }
         Named::Field(kind, name) => field(name).map_or(Ok(()), |name| check_name(kind, name)),

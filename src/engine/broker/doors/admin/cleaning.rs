@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::lifecycle;
-use crate::engine::protocol::light::LIGHT_QUEUE_PREFIX;
+use crate::engine::broker::operations::{lifecycle, light};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
@@ -18,6 +17,9 @@ pub fn expired_queues(
     _: &Frame,
 ) -> Result<Reply, Reply> {
     let queues = broker.store.remove_expired_queues().map_err(refused)?;
+    if !broker.config().is_slave() {
+        light::plain::remove_expired(broker).map_err(refused)?;
+    }
     tracing::info!(queues, from = %connection.peer(), "expired queues removed");
     Ok(Reply::success())
 }
@@ -44,10 +46,7 @@ pub fn unused_topics(
         let name = topic.as_str();
         // The broker stores messages in some of its own topics before they have settings, such as
         // half messages.
-        if broker.topics.system().contains(name)
-            || name.starts_with(LIGHT_QUEUE_PREFIX)
-            || broker.topics.get(name).is_some()
-        {
+        if broker.topics.system().contains(name) || broker.topics.get(name).is_some() {
             continue;
         }
         tracing::info!(%topic, from = %connection.peer(), "queues of an unknown topic are removed");

@@ -6,6 +6,7 @@ use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::light::plain;
 use crate::engine::broker::operations::lite::find::{Room, find, store_time};
 use crate::engine::broker::operations::lite::subscribe::position;
 use crate::engine::broker::parts::lite::Reading;
@@ -72,10 +73,11 @@ fn groups_of(broker: &Broker, parent: &str) -> Vec<GroupName> {
 }
 
 /// GET_BROKER_LITE_INFO (200074).
-pub fn broker(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub fn broker(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
     let (_, most) = broker.live_config.added().light_queue_limit(&broker.config());
     let mut info = LiteBroker {
         store_type: "default".to_owned(),
+        plain_queues: plain::count(broker)?,
         max_lmq_num: most as i64,
         current_lmq_num: broker.store.light().count() as i64,
         cq_table_size: broker.store.topics().len() as i64,
@@ -93,7 +95,7 @@ pub fn broker(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
         info.group_meta.insert(name.clone(), groups_of(broker, name));
     }
     info.group_meta.retain(|_, groups| !groups.is_empty());
-    Reply::with_body(info.encode())
+    Ok(Reply::with_body(info.encode()))
 }
 
 /// GET_PARENT_TOPIC_INFO (200075).

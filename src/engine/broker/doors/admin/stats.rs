@@ -8,7 +8,9 @@ use std::sync::Arc;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::doors::pull::query::await_dispatch;
+use crate::engine::broker::operations::light::read::OpenQueue;
 use crate::engine::broker::operations::progress::waiting_offsets;
+use crate::engine::broker::parts::catalog::light_offsets::Reader;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::reports::{
     FIELDS_OF_5, GroupStats, QueueProgress, TopicStats,
@@ -20,6 +22,7 @@ use crate::engine::protocol::bodies::stats::{
 use crate::engine::protocol::headers::admin::ViewBrokerStatsHeader;
 use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
 use crate::engine::protocol::headers::topics::TopicHeader;
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
@@ -38,6 +41,9 @@ pub(super) const MAX_ROWS: usize = MAX_FRAME_LEN / 64;
 /// GET_TOPIC_STATS_INFO (202).
 pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let TopicHeader { topic } = request.header()?;
+    if is_light_queue(&topic) {
+        return of_light_queue(broker, &topic);
+    }
     let Some(settings) = broker.topics.get(&topic) else {
         let remark = format!("topic[{topic}] not exist");
         return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
@@ -57,6 +63,30 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     let puts = broker.stats.figures(&broker.config().broker_cluster_name, "TOPIC_PUT_NUMS", &topic);
     let topic_put_tps = puts.map_or(0.0, |puts| puts.stats_minute.tps);
     Ok(Reply::with_body(TopicStats { offset_table, topic_put_tps }.encode()))
+}
+
+fn of_light_queue(broker: &Broker, name: &TopicName) -> Result<Reply, Reply> {
+    await_dispatch(&broker.store);
+    let queue = OpenQueue::open(broker, name)?;
+    let offsets = TopicOffset {
+        last_update_timestamp: queue.head().map(|head| head.last_stored).unwrap_or_default(),
+        max_offset: queue.end(),
+        min_offset: queue.start()?,
+    };
+    let offset_table = queues_of(&broker.config(), name, 1).map(|queue| (queue, offsets)).collect();
+    Ok(Reply::with_body(TopicStatsTable { offset_table }.encode()))
+}
+
+fn progress_in_light_queue(broker: &Broker, reader: Reader<'_>) -> Result<OffsetWrapper, Reply> {
+    let queue = OpenQueue::open(broker, reader.queue)?;
+    let committed = broker.offsets.light.get(reader).unwrap_or_default();
+    let start = queue.start()?;
+    let last = if committed > start { queue.store_time(committed.plus(-1))? } else { None };
+    Ok(OffsetWrapper {
+        broker_offset: queue.end(),
+        consumer_offset: committed.max(start),
+        last_timestamp: last.unwrap_or_default(),
+    })
 }
 
 /// GET_CONSUME_STATS (208).
@@ -112,6 +142,12 @@ pub fn consume_stats(
     let subscribed = broker.consumers.topics_of(group).filter(|topics| !topics.is_empty());
     let mut stats = ConsumeStats::default();
     for topic in topics {
+        if is_light_queue(topic) {
+            let progress = progress_in_light_queue(broker, Reader { queue: topic, group })?;
+            for queue in queues_of(&broker.config(), topic, 1) {
+                stats.offset_table.insert(queue, progress);
+            }
+        }
         let Some(settings) = broker.topics.get(topic) else { continue };
         if subscribed.as_ref().is_some_and(|subscribed| !subscribed.contains(topic)) {
             continue;

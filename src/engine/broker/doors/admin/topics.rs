@@ -11,7 +11,7 @@ use super::{check_list_len, check_master, check_queues, not_saved};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::failover::settings::{confirm, share};
 use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::{lifecycle, lite};
+use crate::engine::broker::operations::{lifecycle, light, lite};
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
 use crate::engine::protocol::bodies::Body;
@@ -24,7 +24,7 @@ use crate::engine::protocol::bodies::topic_config::{
     MESSAGE_TYPE, TopicConfig, TopicConfigList, TopicFilterType, TopicType,
 };
 use crate::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
-use crate::engine::protocol::light::has_light_queues;
+use crate::engine::protocol::light::{check_plain_name, has_light_queues, is_light_queue};
 use crate::engine::protocol::names::TopicName;
 use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
@@ -171,7 +171,7 @@ fn store(
     let changed = broker.topics.table().try_put(topics).map_err(not_saved)?;
     drop(folders);
     if has_parent {
-        lite::index::keep_and_wait(broker);
+        light::index::keep_and_wait(broker);
     }
     Ok(changed)
 }
@@ -251,7 +251,13 @@ pub fn delete(
 ) -> Result<Reply, Reply> {
     let TopicHeader { topic } = request.header()?;
     check_master(broker)?;
-    check_name(&broker.topics, &topic)?;
+    if is_light_queue(&topic) {
+        light::read::settings(broker, &topic)?;
+        check_plain_name(&topic)
+            .map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
+    } else {
+        check_name(&broker.topics, &topic)?;
+    }
     check_removal(broker, &Caller::of(&broker.acl, connection, request), &topic)?;
     remove(broker, connection, topic).map(|()| Reply::success())
 }
@@ -294,6 +300,7 @@ fn remove(broker: &Broker, connection: &Connection, topic: TopicName) -> Result<
         Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
     })?;
     lite::expiry::forget_deleted(broker, &topic);
+    light::plain::forget_deleted(broker);
     if broker.config().auto_delete_unused_stats {
         broker.stats.forget_topic(&topic);
     }

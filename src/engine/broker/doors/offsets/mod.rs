@@ -1,5 +1,6 @@
 //! Handles the requests that read and change committed offsets (request codes 14 and 15).
 
+mod light;
 pub mod reset_offsets;
 pub(super) mod trouble;
 
@@ -9,6 +10,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::operations::progress::{begins_at_first, start_of};
+use crate::engine::broker::parts::catalog::light_offsets::Reader;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::protocol::bodies::survey::LossCause;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
@@ -16,6 +18,7 @@ use crate::engine::protocol::headers::offsets::{
     OffsetReply, QueryConsumerOffsetHeader, UpdateConsumerOffsetHeader,
 };
 use crate::engine::protocol::headers::own::IS_PROGRESS;
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -62,25 +65,39 @@ pub fn query(
 ) -> Result<Reply, Reply> {
     let header: QueryConsumerOffsetHeader = request.header()?;
     let QueryConsumerOffsetHeader { consumer_group, topic, queue_id } = header;
+    let wants_default =
+        request.fields().get("setZeroIfNotFound")?.is_none_or(|text| text != "false");
+    if is_light_queue(&topic) {
+        let reader = Reader { queue: &topic, group: &consumer_group };
+        return light::committed(broker, reader, wants_default)?
+            .map(offset_reply)
+            .ok_or_else(not_found);
+    }
     // A negative offset counts as none, as in Apache's ConsumerManageProcessor.
     let stored = broker.offsets.get(&consumer_group, &topic, queue_id);
     if let Some(offset) = stored.filter(|offset| offset.0 >= 0) {
-        return Ok(Reply::with_header(&OffsetReply { offset: Some(offset) }));
+        return Ok(offset_reply(offset));
     }
-    let wants_default =
-        request.fields().get("setZeroIfNotFound")?.is_none_or(|text| text != "false");
     // The Java client 5.0 wants none, and would skip the messages that a mark has kept for its group.
     let is_kept = || {
         is_member(&broker.consumers, &consumer_group, connection)
             && begins_at_first(broker, &consumer_group, &topic)
     };
     if (wants_default || is_kept())
-        && let offset @ Some(_) = start_of(broker, (&consumer_group, &topic, queue_id))
+        && let Some(offset) = start_of(broker, (&consumer_group, &topic, queue_id))
     {
-        return Ok(Reply::with_header(&OffsetReply { offset }));
+        return Ok(offset_reply(offset));
     }
+    Err(not_found())
+}
+
+fn offset_reply(offset: QueueOffset) -> Reply {
+    Reply::with_header(&OffsetReply { offset: Some(offset) })
+}
+
+fn not_found() -> Reply {
     let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
-    Err(Reply::refuse(ResponseCode::QueryNotFound, remark).and_fields(FieldList::default()))
+    Reply::refuse(ResponseCode::QueryNotFound, remark).and_fields(FieldList::default())
 }
 
 /// Whether the sender of a commit is a member of the consumer group.
@@ -101,6 +118,8 @@ pub(crate) fn serve_update(broker: &Arc<Broker>, connection: &Arc<Connection>, r
     let may_move = !request.is_oneway() && !broker.config().is_slave();
     let header = may_move.then(|| request.header::<UpdateConsumerOffsetHeader>().ok()).flatten();
     let moved = header
+        // The clients of light queues commit without being members.
+        .filter(|header| !is_light_queue(&header.topic))
         .filter(|header| !is_member(&broker.consumers, &header.consumer_group, connection))
         .inspect(|header| broker.offsets.note_move(&header.consumer_group, &header.topic));
     if moved.as_ref().is_some_and(|header| {
@@ -137,6 +156,10 @@ pub fn update(
 ) -> Result<Reply, Reply> {
     let UpdateConsumerOffsetHeader { consumer_group, topic, queue_id, commit_offset } =
         request.header()?;
+    if is_light_queue(&topic) {
+        light::commit(broker, Reader { queue: &topic, group: &consumer_group }, commit_offset)?;
+        return Ok(Reply::success().and_fields(FieldList::default()));
+    }
     let place = (&*consumer_group, &*topic, queue_id);
     if broker.offsets.resets.is_pending(place) {
         // A commit that another broker passes on has no member, but operators wait for an answer.

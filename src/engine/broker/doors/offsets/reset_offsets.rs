@@ -21,6 +21,7 @@ use crate::engine::protocol::bodies::groups::offsets::{ConsumerStatusBody, Reset
 use crate::engine::protocol::bodies::json::queue_map::QueueMap;
 use crate::engine::protocol::headers::clients::ConsumerStatusHeader;
 use crate::engine::protocol::headers::offsets::{ResetOffsetHeader, ResetQueueHeader};
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
 use crate::engine::protocol::request::table::RequestCode;
@@ -39,6 +40,10 @@ const STATUS_PATIENCE: Duration = Duration::from_secs(5);
 /// INVOKE_BROKER_TO_RESET_OFFSET (222).
 pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: ResetOffsetHeader = request.header()?;
+    if is_light_queue(&header.topic) {
+        let remark = "a group cannot be reset in a light queue; let its client commit the offset";
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    }
     if broadcasts(&broker.consumers, &header) && has_pull_consumer(&broker.consumers, &header) {
         let remark = format!(
             "the group {} broadcasts to pull consumers, whose offsets only the application can change",

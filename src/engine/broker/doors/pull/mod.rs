@@ -2,6 +2,7 @@
 //! until a message arrives (`broker.md` 5.5).
 
 pub mod by_time;
+mod light;
 mod limited;
 mod moved;
 pub mod offset_moved;
@@ -15,6 +16,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
+use self::light::LightPull;
 use self::own_filter::Filters;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
@@ -28,6 +30,7 @@ use crate::engine::broker::stats::counter::Count;
 use crate::engine::broker::stats::reads::LastPull;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::QueueOffset;
 use crate::engine::protocol::request::ext::{FieldSink, Header, Spelling};
@@ -132,6 +135,10 @@ fn run(
     let config = broker.config();
     let (topic_config, group, filter) = check(broker, &config, &header, connection.peer())?;
     let (topic, queue, group_name) = (&*header.topic, header.queue_id, &*header.consumer_group);
+    if is_light_queue(topic) {
+        let pull = LightPull { broker, connection, frame, header: &header, attempt, thread };
+        return pull.run(&config, &topic_config, &group, filter);
+    }
     check_not_moved(broker, &header)?;
     let filters = Filters::of(broker, connection.id(), &header, filter);
     let is_first = attempt == Attempt::First;
@@ -347,7 +354,10 @@ fn hold(
     };
     let (topic, queue) = (&*header.topic, header.queue_id);
     broker.long_polls.hold(topic, queue, pull)?;
-    let max_offset = broker.store.max_offset(topic, queue);
+    let max_offset = match is_light_queue(topic) {
+        true => light::end_or_doubt(broker, topic),
+        false => broker.store.max_offset(topic, queue),
+    };
     if max_offset > header.queue_offset {
         wake(broker, broker.long_polls.take_from((topic, queue), |pull| pull.offset < max_offset));
     }

@@ -9,7 +9,9 @@ use bytes::{Bytes, BytesMut};
 use super::by_time::with_tag;
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Actions;
+use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::caller::Caller;
+use crate::engine::broker::operations::light::read::OpenQueue;
 use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
@@ -22,6 +24,7 @@ use crate::engine::protocol::headers::offsets::{
     EarliestStoreTimeReply, OffsetReply, SearchOffsetHeader, TopicQueueHeader,
 };
 use crate::engine::protocol::headers::own::HAS_MORE;
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::hides_messages;
 use crate::engine::protocol::names::QueueOffset;
@@ -189,11 +192,15 @@ pub fn search_offset(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let SearchOffsetHeader { topic, queue_id, timestamp } = request.header()?;
-    let since = |time| broker.store.first_stored_since((&topic, queue_id), time);
+    let light = is_light_queue(&topic).then(|| OpenQueue::open(broker, &topic)).transpose()?;
+    let since = |time| match &light {
+        Some(queue) => queue.first_stored_since(time),
+        None => broker.store.first_stored_since((&topic, queue_id), time),
+    };
     // Clients of RocketMQ 4 ask for the nearest message. Those of RocketMQ 5 ask for the first message
     // since the time, or for the last one until then; before 5.2, they name no boundary.
     Ok(offset_reply(match request.fields().get("boundaryType")? {
-        None if request.version < VERSION_5 => {
+        None if request.version < VERSION_5 && light.is_none() => {
             broker.store.search_time(&topic, queue_id, timestamp)?
         }
         Some(boundary) if boundary.eq_ignore_ascii_case("upper") => {
@@ -215,12 +222,30 @@ pub fn await_dispatch(store: &Store) {
 pub fn max_offset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: TopicQueueHeader = request.header()?;
     await_dispatch(&broker.store);
+    if is_light_queue(&header.topic) {
+        return Ok(offset_reply(OpenQueue::open(broker, &header.topic)?.end()));
+    }
     Ok(offset_reply(broker.store.max_offset(&header.topic, header.queue_id)))
+}
+
+/// Serves GET_MIN_OFFSET (31). Only a light queue needs a blocking thread.
+pub(crate) fn serve_min_offset(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
+    let answer = |broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame| {
+        connection.reply(&request, &min_offset(broker, connection, &request).into());
+    };
+    if request.header::<TopicQueueHeader>().is_ok_and(|header| is_light_queue(&header.topic)) {
+        run_blocking(broker, connection, request, answer);
+    } else {
+        answer(broker, connection, request);
+    }
 }
 
 /// GET_MIN_OFFSET (31).
 pub fn min_offset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: TopicQueueHeader = request.header()?;
+    if is_light_queue(&header.topic) {
+        return Ok(offset_reply(OpenQueue::open(broker, &header.topic)?.start()?));
+    }
     let mut reply = offset_reply(broker.store.min_offset(&header.topic, header.queue_id));
     // Tools tell purged messages from those that were deleted with their log file.
     let purged_to = broker.store.purged_to(&header.topic, header.queue_id);
@@ -237,7 +262,10 @@ pub fn earliest_store_time(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let TopicQueueHeader { topic, queue_id } = request.header()?;
-    let first = broker.store.earliest_store_time_of(&topic, queue_id);
+    let first = match is_light_queue(&topic) {
+        true => OpenQueue::open(broker, &topic)?.store_time(QueueOffset(0))?,
+        false => broker.store.earliest_store_time_of(&topic, queue_id),
+    };
     let timestamp = first.unwrap_or(TimestampMs(-1));
     Ok(Reply::with_header(&EarliestStoreTimeReply { timestamp }))
 }

@@ -8,8 +8,8 @@ pub mod notes;
 
 use std::time::Duration;
 
-use super::lite;
 use super::pop::{apache_deliveries, save_progress};
+use super::{light, lite};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::policies::{mark_notes, purge};
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
@@ -33,8 +33,10 @@ pub fn become_master(broker: &Broker) {
     broker.users.as_ref().inspect(|users| users.create_deferred());
     broker.delay.check_against(&broker.store);
     broker.store.light().take_over();
-    lite::index::keep_and_wait(broker);
+    light::index::keep_and_wait(broker);
+    light::plain::open(broker);
     lite::save::load(broker);
+    lite::follow::begin_groups_of_apache(broker);
     save_progress::load(broker);
     let end = |topic: &str, queue| broker.store.max_offset(topic, queue);
     let lowered = broker.offsets.limit_to(&end);
@@ -60,6 +62,11 @@ pub fn confirm_moves(
     group: &GroupName,
     topics: &[TopicName],
 ) -> Result<(), Reply> {
+    let is_lite = broker.groups.get(group).is_some_and(|own| own.lite_parent().is_some());
+    if is_lite {
+        // What the group has consumed from Apache may be due again.
+        broker.offsets.light.retain(|reader| *reader.group != **group);
+    }
     broker.offsets.touch();
     let has_cursors_saved = save_moves(broker);
     if let Some(place) = broker.group.get().filter(|_| !broker.config().is_slave()) {
@@ -68,7 +75,6 @@ pub fn confirm_moves(
         place.changes.confirm()?;
     }
     // After a restart, the saved cursors would move the group back.
-    let is_lite = broker.groups.get(group).is_some_and(|own| own.lite_parent().is_some());
     let has_cursors = is_lite || topics.iter().any(|topic| broker.pops.get(topic, group).is_some());
     if has_cursors && !has_cursors_saved {
         let remark =

@@ -2,10 +2,12 @@
 //! deleted ones, and commits the offsets. The functions block.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use super::find::pass_deleted;
 use crate::engine::broker::Broker;
+use crate::engine::broker::parts::catalog::light_offsets::Reader;
 use crate::engine::broker::parts::lite::Reading;
 use crate::engine::broker::parts::lite::backlog::{Backlog, QueueProgress};
 use crate::engine::protocol::light::{self, Digest};
@@ -26,6 +28,20 @@ pub fn reading_of(broker: &Broker, parent: &TopicName, group: &GroupName) -> Arc
     begin_queues(broker, &reading);
     broker.lite.news.notify_one();
     reading
+}
+
+/// Gives a backlog to each lite group that has offsets in single names, which only Apache leaves.
+pub fn begin_groups_of_apache(broker: &Broker) {
+    let Ok(()) = broker.offsets.light.for_each::<Infallible>(&mut |reader, _| {
+        if let Some(parent) = light::lite_parent(reader.queue)
+            && broker.lite.get(parent, reader.group).is_none()
+            && broker.topics.get(parent).is_some()
+            && broker.groups.get(reader.group).is_some_and(|own| own.is_bound_to(parent))
+        {
+            reading_of(broker, &parent.into(), &reader.group.into());
+        }
+        Ok(())
+    });
 }
 
 /// Gives the group its progress in every queue that the parent has now.
@@ -116,11 +132,19 @@ fn name_of(
         }
         return Ok(None);
     };
-    let Some(light::Place { name, .. }) = light::place(&record) else {
+    let Some(light_place) = light::lite_place(&record) else {
         // It was stored before the topic became a parent.
         broker.bookkeeper().count_filtered(place, &[arrival.offset]);
         return Ok(None);
     };
+    let reader = Reader { queue: light_place.queue, group: &reading.group };
+    if light_place.is_numbered_by_apache()
+        && broker.offsets.light.get(reader) > Some(light_place.offset)
+    {
+        // The group has consumed it from Apache.
+        return Ok(None);
+    }
+    let name = light_place.name;
     let queue = store.light().queue(name, arrival.at.plus(1))?;
     let has_expired = queue.is_none_or(|queue| arrival.at < queue.head.first_at);
     Ok((!has_expired).then_some(name.digest))

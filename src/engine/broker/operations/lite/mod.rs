@@ -7,7 +7,6 @@ pub mod acknowledge;
 pub mod expiry;
 pub mod find;
 pub mod follow;
-pub mod index;
 pub mod receive;
 pub mod save;
 pub mod standing;

@@ -1,4 +1,4 @@
-//! The tasks that keep lite topics going: one for all groups of a master, and one for the expiry.
+//! The task that keeps all lite groups of a master going.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use super::acknowledge::LiteDeliveries;
 use super::follow::{read_on, reading_of};
 use super::save::commit_and_save;
-use super::{expiry, index};
 use crate::engine::broker::Broker;
 use crate::engine::util::generics::spawn_blocking;
 
@@ -17,8 +16,6 @@ use crate::engine::util::generics::spawn_blocking;
 const TICK: Duration = Duration::from_millis(100);
 /// Pause between two saves.
 const SAVE_PERIOD: Duration = Duration::from_secs(1);
-/// Pause between two looks for parent topics that a broker has got from its master.
-const TOPICS_PERIOD: Duration = Duration::from_secs(2);
 
 /// Follows the parent topics and saves the progress until `stop` is true. Only for a master.
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
@@ -89,31 +86,5 @@ fn begin_groups(broker: &Broker) {
         {
             reading_of(broker, parent, group);
         }
-    }
-}
-
-/// Keeps the index of the light queues, and ends idle names, until the task is aborted. For every role.
-pub async fn expire_regularly(broker: Arc<Broker>) {
-    let (began, mut expired) = (Instant::now(), Instant::now());
-    loop {
-        let keys = Arc::clone(&broker.live_config.added());
-        let period = Duration::from_millis(keys.lite_ttl_check_interval.max(100));
-        tokio::time::sleep(period.min(TOPICS_PERIOD)).await;
-        let is_due = expired.elapsed() >= period;
-        if is_due {
-            expired = Instant::now();
-        }
-        // After a long stop, producers and consumers get time to return.
-        let may_expire = began.elapsed() >= Duration::from_millis(keys.min_lite_ttl);
-        let broker = broker.clone();
-        let round = spawn_blocking(move || {
-            index::keep(&broker);
-            broker.lite.members.lock().expire();
-            if is_due {
-                expiry::expire(&broker, may_expire);
-            }
-        });
-        // A panic is already reported. The next round tries again.
-        drop(round.await);
     }
 }

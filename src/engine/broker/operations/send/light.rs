@@ -1,4 +1,4 @@
-//! Decides whether a message goes to a lite topic, and gives it the properties for that.
+//! Decides whether a message goes to a lite topic or to plain light queues, and gives it the properties for that.
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::waiting::busy::busy;
@@ -11,6 +11,8 @@ use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
+
+const CATCHING_UP: &str = "the index of the light queues is catching up with the commit log";
 
 fn illegal(remark: impl Into<String>) -> Reply {
     Reply::refuse(ResponseCode::MessageIllegal, remark.into())
@@ -43,18 +45,37 @@ pub fn in_lite_topic(
     let keys = broker.live_config.added();
     check_lite_name(name, keys.max_lite_topic_size).map_err(|error| illegal(error.to_string()))?;
     check_room(broker, LightName::lite(parent, name))?;
-    Ok(light::with_place(properties, &lite_queue(parent, name)))
+    Ok(light::with_places(properties, &[&lite_queue(parent, name)]))
+}
+
+/// The `properties` of a message for an ordinary topic, with its places in the light queues that they list.
+/// Offsets from the producer are dropped, because they could end a queue.
+pub fn in_listed_queues(broker: &Broker, properties: &str) -> Result<String, Reply> {
+    let config = broker.config();
+    if !config.enable_multi_dispatch {
+        return Ok(light::with_places(properties, &[]));
+    }
+    let queues = light::listed_queues(properties).map_err(|error| illegal(error.to_string()))?;
+    if !queues.is_empty() && !config.enable_lmq {
+        return Err(illegal("light queues need enableLmq beside enableMultiDispatch"));
+    }
+    if !queues.is_empty() && !broker.store.light().takes_plain() {
+        return Err(busy(CATCHING_UP));
+    }
+    let mut names = queues.iter().filter_map(|queue| LightName::parse(queue));
+    names.try_for_each(|name| check_room(broker, name))?;
+    Ok(light::with_places(properties, &queues))
 }
 
 /// Refuses a message that the store cannot number now, or whose queue would be one too many.
 fn check_room(broker: &Broker, name: LightName<'_>) -> Result<(), Reply> {
     let index = broker.store.light();
     if !index.is_current() {
-        return Err(busy("the index of the light queues is catching up with the commit log"));
+        return Err(busy(CATCHING_UP));
     }
     let (key, most) = broker.live_config.added().light_queue_limit(&broker.config());
     if index.would_exceed(name, most) {
-        let remark = format!("the broker has {most} lite topics ({key})");
+        let remark = format!("the broker has {most} light queues and lite topics ({key})");
         return Err(Reply::refuse(ResponseCode::LIGHT_QUEUE_QUOTA, remark));
     }
     Ok(())

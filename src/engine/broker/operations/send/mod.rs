@@ -24,6 +24,7 @@ use crate::engine::broker::parts::limiters::{Exceeded, LONGEST_HOLD};
 use crate::engine::broker::parts::timers;
 use crate::engine::broker::parts::waiting::busy::busy_for;
 use crate::engine::broker::parts::waiting::lanes::Class;
+use crate::engine::protocol::light::has_light_queues;
 use crate::engine::protocol::message::batch::decode_batch;
 use crate::engine::protocol::message::properties::{
     PROPERTY_SEPARATOR, properties, property, property_value, property_values, push_property,
@@ -236,6 +237,9 @@ impl<'b, R> Sends<'b, R> {
         if facts.names_lite_topic {
             light::check_copy(self.broker, &send.topic.topic_name)?;
         }
+        let listed = facts.lists_light_queues && has_light_queues(&send.topic.topic_name);
+        let with_places = listed.then(|| light::in_listed_queues(self.broker, sent)).transpose()?;
+        let sent = with_places.as_deref().unwrap_or(sent);
         let cluster = self.config.broker_cluster_name.as_str();
         let region = self.config.region_id.as_str();
 
@@ -374,7 +378,7 @@ impl<'b, R> Sends<'b, R> {
                 "a property has 512 or more NUL characters in a row; put binary data into the body";
             return Err(Reply::refuse(ResponseCode::MessageIllegal, remark));
         }
-        let is_light = self.add_light_place(send, &facts)?;
+        let is_light = self.add_light_places(send, &facts)?;
         self.body_bytes += part.body.len();
         let header = &send.header;
         let before = self.records.len();
@@ -415,8 +419,8 @@ impl<'b, R> Sends<'b, R> {
         Ok(())
     }
 
-    /// Adds the place of a message in its lite topic to `text`. Returns whether it has one.
-    fn add_light_place(&mut self, send: &Accepted<'_>, facts: &Facts) -> Result<bool, Reply> {
+    /// Adds the places of a message in light queues to `text`. Returns whether it may have any.
+    fn add_light_places(&mut self, send: &Accepted<'_>, facts: &Facts) -> Result<bool, Reply> {
         if send.topic.is_lite() {
             self.text = light::in_lite_topic(self.broker, &send.topic, &self.text, send.sys_flag)?;
             return Ok(true);
@@ -424,7 +428,11 @@ impl<'b, R> Sends<'b, R> {
         if facts.names_lite_topic {
             light::check_copy(self.broker, &send.topic.topic_name)?;
         }
-        Ok(false)
+        let is_listed = facts.lists_light_queues && has_light_queues(&send.topic.topic_name);
+        if is_listed {
+            self.text = light::in_listed_queues(self.broker, &self.text)?;
+        }
+        Ok(is_listed)
     }
 
     /// Whether the group is large enough to be submitted.
@@ -485,6 +493,7 @@ struct Facts {
     /// Whether the producer has set a time for the delivery.
     is_timed: bool,
     names_lite_topic: bool,
+    lists_light_queues: bool,
 }
 
 impl Facts {
@@ -505,6 +514,7 @@ impl Facts {
             | property::TIMER_DELAY_MS
             | property::TIMER_DELIVER_MS => self.is_timed = true,
             property::LITE_TOPIC => self.names_lite_topic = true,
+            property::INNER_MULTI_DISPATCH => self.lists_light_queues = true,
             _ => {}
         }
     }
@@ -518,6 +528,7 @@ impl Facts {
         self.delay_level = later.delay_level.or(self.delay_level);
         self.is_timed |= later.is_timed;
         self.names_lite_topic |= later.names_lite_topic;
+        self.lists_light_queues |= later.lists_light_queues;
     }
 
     fn is_half(&self) -> bool {

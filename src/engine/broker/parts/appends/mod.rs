@@ -152,9 +152,12 @@ impl Puts<'_> {
     }
 
     fn push(&mut self, record: &Record<'_>, joined: bool) -> Result<(), RecordLimit> {
+        let store = &self.appender.store;
+        let light_properties = store.light().properties_of_copy(record);
+        let properties = light_properties.as_deref().unwrap_or(record.properties);
+        let record = &Record { properties, ..record.clone() };
         let before = self.records.len();
         record.encode(&mut self.records)?;
-        let store = &self.appender.store;
         let queue = self.entries.place(record.topic, record.queue_id, || {
             store
                 .find_queue(record.topic, record.queue_id)
@@ -169,6 +172,9 @@ impl Puts<'_> {
             waits_for_flush: self.waits_for_flush,
             joined,
         });
+        if light_properties.is_some() {
+            store.light().number(&mut self.entries, record, self.records.len());
+        }
         Ok(())
     }
 

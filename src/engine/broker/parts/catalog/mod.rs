@@ -5,6 +5,7 @@
 mod found_files;
 pub mod groups;
 mod joining;
+pub mod light_offsets;
 pub mod losses;
 pub mod new_topics;
 pub mod offsets;
@@ -35,6 +36,7 @@ use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::topic_config::{
     MAX_QUEUES, PERM_INHERIT, TopicConfig, TopicConfigTable,
 };
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
 use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
 
@@ -126,7 +128,7 @@ impl Topics {
         queue_nums: i32,
         unit_mode: bool,
     ) -> Option<TopicConfig> {
-        if self.keeps_producers_away() {
+        if self.keeps_producers_away() || is_light_queue(topic) {
             return None;
         }
         let sys_flag = if unit_mode { SYS_FLAG_UNIT } else { 0 };

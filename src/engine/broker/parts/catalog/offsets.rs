@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
+use super::light_offsets::{LightOffsets, LightPart, LightTable};
 use super::resets::{ResetList, Resets};
 use super::slave_progress::{Consumed, MasterVersions, SlaveProgress};
 use super::table_file::{TableFile, TableFolder};
@@ -25,6 +26,7 @@ use crate::engine::protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR,
 };
 use crate::engine::protocol::bodies::json::fastjson::Form;
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName, check_len};
 use crate::engine::remoting::frame::MAX_FRAME_LEN;
 use crate::engine::store::Store;
@@ -67,9 +69,28 @@ pub(in crate::engine::broker) struct MarkedTable {
     consumed_on_slave: Vec<Consumed>,
     #[serde(skip_serializing_if = "Option::is_none")]
     master_versions: Option<MasterVersions>,
+    /// This key and the next are the offsets in light queues. Apache has the first one too.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lmq_offset_table: LightTable,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lmq_is_partial: bool,
 }
 
 impl Body for MarkedTable {}
+
+impl MarkedTable {
+    /// Takes out the offsets in light queues. Apache sorts them by the name of the group instead.
+    pub fn take_light(&mut self) -> LightPart {
+        let mut offsets = std::mem::take(&mut self.lmq_offset_table);
+        for (key, queues) in self.offset_table.extract_if(.., |key, _| is_light_queue(key)) {
+            offsets.extend(queues.get(&QueueId(0)).map(|offset| (key, *offset)));
+        }
+        for (key, offset) in offsets.extract_if(.., |key, _| !is_light_queue(key)) {
+            self.offset_table.entry(key).or_insert_with(|| [(QueueId(0), offset)].into());
+        }
+        LightPart { offsets, is_partial: self.lmq_is_partial }
+    }
+}
 
 /// The committed offsets of all consumer groups.
 pub struct Offsets {
@@ -78,6 +99,7 @@ pub struct Offsets {
     pub(in crate::engine::broker) resets: Resets,
     pub(in crate::engine::broker) losses: Losses,
     pub(in crate::engine::broker) starts: Starts,
+    pub(in crate::engine::broker) light: LightOffsets,
     /// Locked before `table`.
     on_slave: Mutex<SlaveProgress>,
     /// The groups and topics that operators have moved since the start. An empty name stands for all.
@@ -105,13 +127,17 @@ impl Offsets {
         config: &BrokerConfig,
     ) -> io::Result<Self> {
         let mut file = folder.file("consumerOffset.json");
-        let (saved, unknown_keys) = file.load_json::<MarkedTable>()?;
+        let (mut saved, unknown_keys) = file.load_json::<MarkedTable>()?;
+        let light = LightOffsets::default();
+        light.adopt(saved.take_light());
+        light.take_changed();
         let MarkedTable { offset_table, agrees_with_cursors, resets, master_versions, .. } = saved;
         let offsets = Self {
             file,
             resets: Resets::default(),
             losses: Losses::default(),
             starts: Starts::default(),
+            light,
             on_slave: Mutex::default(),
             moved: Mutex::default(),
             unknown_keys,
@@ -373,6 +399,9 @@ impl Offsets {
 
     /// Removes the offsets of all groups in `topic`.
     pub(in crate::engine::broker) fn remove_topic(&self, topic: &str) {
+        if is_light_queue(topic) {
+            self.light.retain(|reader| reader.queue != topic);
+        }
         if self.table.read().contains_key(topic) {
             self.retain(&|own, _| own != topic);
         }
@@ -436,6 +465,7 @@ impl Offsets {
 
     /// Removes all offsets of `group`.
     pub fn remove_group(&self, group: &str) {
+        self.light.retain(|reader| reader.group != group);
         self.retain(&|_, own| own != group);
     }
 
@@ -445,7 +475,7 @@ impl Offsets {
     /// large for one frame, the answer contains only a part of it, which starts at a random entry.
     /// Over time, slaves receive all parts.
     pub fn to_answer(&self) -> Vec<u8> {
-        let table = self.marked();
+        let table = self.marked(self.light.part());
         let body = table.encode();
         if body.len() <= MAX_ANSWER_LEN {
             return body;
@@ -492,7 +522,7 @@ impl Offsets {
         self.save_after(&|| store.flush_log());
     }
 
-    fn marked(&self) -> MarkedTable {
+    fn marked(&self, light: LightPart) -> MarkedTable {
         let agrees_with_cursors = self.agrees_with_cursors();
         let offset_table = self.to_table().offset_table;
         let VersionedLosses { version, losses } = self.losses.to_versioned();
@@ -502,6 +532,8 @@ impl Offsets {
             resets: self.resets.to_list(),
             losses,
             losses_version: (version > 0).then_some(version),
+            lmq_offset_table: light.offsets,
+            lmq_is_partial: light.is_partial,
             ..MarkedTable::default()
         }
     }
@@ -509,10 +541,11 @@ impl Offsets {
     /// Like [`Offsets::save`]. Copies the table, calls `prepare`, and writes the copy if that succeeds.
     pub(in crate::engine::broker) fn save_after(&self, prepare: &dyn Fn() -> bool) {
         let _saving = self.saving.lock();
-        if !self.changed.swap(false, Ordering::AcqRel) && self.file.is_saved() {
+        let is_changed = self.changed.swap(false, Ordering::AcqRel) | self.light.take_changed();
+        if !is_changed && self.file.is_saved() {
             return;
         }
-        let mut table = self.marked();
+        let mut table = self.marked(self.light.whole());
         table.consumed_on_slave = self.consumed_on_slave();
         table.master_versions = self.master_versions();
         let text = self.unknown_keys.added_to(table.encode_as(Form::Pretty));

@@ -6,6 +6,7 @@ use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::topic_config::{
     PERM_INHERIT, PERM_READ, PERM_WRITE, TopicConfig,
 };
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::name_rules::{
     AUTO_CREATE_TOPIC, BENCHMARK_TOPIC, NameError, OFFSET_MOVED_TOPIC, SCHEDULE_TOPIC,
     SELF_TEST_TOPIC, SYSTEM_TOPIC_PREFIX, SYSTEM_TOPICS, check_topic, reply_topic,
@@ -40,7 +41,7 @@ impl SystemTopics {
     /// Checks that `topic` is a valid name and not reserved.
     pub fn check(&self, topic: &str) -> Result<(), NameError> {
         check_topic(topic)?;
-        if self.contains(topic) {
+        if self.contains(topic) || is_light_queue(topic) {
             return Err(NameError::SystemTopic(topic.to_owned()));
         }
         Ok(())

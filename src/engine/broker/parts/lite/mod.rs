@@ -85,6 +85,8 @@ pub struct Lite {
     pub journal: Mutex<Option<Written>>,
     /// Wakes the task that reads the parent topics.
     pub news: Arc<Notify>,
+    /// An outer lock, held while the offsets in plain light queues are checked or dropped.
+    pub plain_upkeep: Mutex<()>,
 }
 
 impl Lite {

@@ -22,7 +22,7 @@ use std::time::Duration;
 use self::others::Others;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::catalog::system_topics::PERM_READ_WRITE;
@@ -101,6 +101,8 @@ pub struct Registration {
     /// Topics that are registered without write permission.
     read_only: Mutex<BTreeSet<TopicName>>,
     routes: Routes,
+    /// Notified when an attempt to register has ended.
+    attempted: Notify,
     pub(in crate::engine::broker) others: Others,
 }
 
@@ -116,6 +118,7 @@ impl Registration {
             client,
             wake,
             servers,
+            attempted: Notify::new(),
             master,
             ha_master,
             runtime,
@@ -208,7 +211,9 @@ impl Registration {
 
     /// Sets whether the broker is registered with `server`, and returns the previous value.
     fn now_knows(&self, server: &str, knows: bool) -> Option<bool> {
-        self.with_server(server, |known| known.knows.replace(knows))?
+        let before = self.with_server(server, |known| known.knows.replace(knows));
+        self.attempted.notify_waiters();
+        before?
     }
 
     /// Calls `visit` with the state of `server`, unless that has left the list.

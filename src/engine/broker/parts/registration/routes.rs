@@ -75,9 +75,9 @@ impl Announcer<'_> {
 
     /// Clients can return to a broker some milliseconds before a name server knows it again.
     async fn await_first_registration(&self) {
-        let deadline = Instant::now() + FIRST_REGISTRATION;
-        while self.registration.is_beginning() && Instant::now() < deadline {
-            tokio::time::sleep(FIRST_REGISTRATION / 100).await;
+        let attempted = self.registration.attempted.notified();
+        if self.registration.is_beginning() {
+            drop(tokio::time::timeout(FIRST_REGISTRATION, attempted).await);
         }
     }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{NotApplied, Table, Tables};
+use crate::engine::broker::parts::catalog::light_offsets::LightPart;
 use crate::engine::broker::parts::catalog::losses::LossList;
 use crate::engine::broker::parts::catalog::table_file::TableFile;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
@@ -19,6 +20,8 @@ pub struct Returned {
     pub(super) losses: LossList,
     #[serde(default, rename = "lossesVersion")]
     pub(super) losses_version: Option<u64>,
+    #[serde(default, rename = "lightOffsets", skip_serializing_if = "LightPart::is_empty")]
+    pub(super) light_offsets: LightPart,
 }
 
 impl Tables<'_> {

@@ -175,6 +175,7 @@ impl LongPolls {
 }
 
 /// Receives arrivals from the store, and forwards the pulls that waited for them.
+#[derive(Clone)]
 pub struct Wakeups {
     polls: Arc<LongPolls>,
     woken: UnboundedSender<Vec<HeldPull>>,
@@ -190,7 +191,25 @@ impl Wakeups {
     /// Forwards the pulls that select one of `arrivals`. Runs on the dispatch thread and must not
     /// block.
     pub fn arrived(&self, arrivals: &[Arrivals], records: &dyn Fn(&Arrival) -> Option<Bytes>) {
-        let pulls = self.polls.woken_by(arrivals, records);
+        self.forward(self.polls.woken_by(arrivals, records));
+    }
+
+    /// Forwards the pulls that wait for these light queues. Must not block.
+    pub(in crate::engine::broker) fn arrived_in_light_queues(
+        &self,
+        names: &mut dyn Iterator<Item = &str>,
+    ) {
+        if self.polls.held.load(Ordering::SeqCst) == 0 {
+            return;
+        }
+        // Only its deadline wakes a pull that a rate limit holds.
+        let waits_for_message = |pull: &HeldPull| pull.offset.0 < i64::MAX;
+        let woken =
+            names.flat_map(|name| self.polls.take_from((name, QueueId(0)), waits_for_message));
+        self.forward(woken.collect());
+    }
+
+    fn forward(&self, pulls: Vec<HeldPull>) {
         if !pulls.is_empty() {
             // Without a receiver, the broker is stopping.
             if let Err(SendError(pulls)) = self.woken.send(pulls) {

@@ -23,9 +23,20 @@ pub struct LiteBroker {
     pub max_lmq_num: i64,
     pub offset_table_size: i64,
     pub order_info_count: i64,
+    /// Only from rmq, and only if the broker has plain light queues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plain_queues: Option<PlainQueues>,
     pub store_type: String,
     /// Minutes after which an idle lite topic expires, by parent topic.
     pub topic_meta: BTreeMap<TopicName, i64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PlainQueues {
+    pub count: u64,
+    /// Number of committed offsets that are before a message which still exists.
+    pub readers_behind: u64,
 }
 
 /// Body of the answer to GET_PARENT_TOPIC_INFO (200075).

@@ -5,8 +5,6 @@ pub type Row = (&'static str, &'static str, &'static str);
 
 const ROCKSDB_TABLES: &str = "rmq has no RocksDB store. While Apache runs, export its tables with \
     `mqadmin rocksDBConfigToJson -c CLUSTER`, and remove the setting";
-const LIGHT_QUEUES: &str = "remove the setting: the lite topics of rmq need none. rmq has no light \
-    queues for remoting clients such as rocketmq-mqtt; with Apache, consume them to their end first";
 const MORE_SLAVES: &str = "a master of rmq waits for one slave at most. Set 2, or use a group of five \
     brokers (enableDLegerCommitLog=true), which stores each message three times before it answers";
 const ACTING_MASTER: &str = "a slave of rmq does not act as a master. Remove the setting; a group \
@@ -22,7 +20,12 @@ const RENEWAL: &str = "rmq always renews the messages of push consumers, for up 
 
 /// With these, a broker would lose data or accept messages that it must not accept.
 pub const VITAL: &[Row] = &[
-    ("storeType", "default", ROCKSDB_TABLES),
+    // The recipes for lite topics name RocksDB. A store that has such a database is refused by its files.
+    (
+        "storeType",
+        "default|defaultRocksDB",
+        "set `default`: rmq keeps its tables and queues in files",
+    ),
     ("configManagerVersion", "v1", ROCKSDB_TABLES),
     (
         "timerRocksDBEnable",
@@ -51,8 +54,6 @@ pub const VITAL: &[Row] = &[
     ("minInSyncReplicas", "1|2", MORE_SLAVES),
     ("enableSlaveActingMaster", "false", ACTING_MASTER),
     ("enableRemoteEscape", "false", ACTING_MASTER),
-    ("enableLmq", "false", LIGHT_QUEUES),
-    ("enableMultiDispatch", "false", LIGHT_QUEUES),
 ];
 
 pub const BROKER: &[Row] = &[

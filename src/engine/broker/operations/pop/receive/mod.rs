@@ -30,6 +30,7 @@ use crate::engine::broker::stats::counter::Count;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::topic_config::TopicType;
 use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::{
     ClientId, QueueId, QueueOffset, pop_retry_topics, retry_topic, topic_of_pop_retries,
@@ -211,6 +212,10 @@ pub async fn admit(
         return Err(not_serving());
     }
     let Subscription { topic, group, only, filter: (kind, expression), peer } = subscription;
+    if is_light_queue(topic) {
+        let remark = "a light queue can only be pulled, not received by POP or gRPC";
+        return Err(Reply::refuse(ResponseCode::RequestCodeNotSupported, remark));
+    }
     let pull = PullMessageHeader {
         consumer_group: group.into(),
         topic: topic.into(),

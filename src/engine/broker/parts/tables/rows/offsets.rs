@@ -52,11 +52,13 @@ impl Table for Offsets {
         let VersionedLosses { version, losses } = self.losses.to_versioned();
         returned.losses = losses;
         returned.losses_version = Some(version);
+        returned.light_offsets = self.light.part();
     }
 
     fn restore(&self, returned: &mut Returned) -> Result<(), NotApplied> {
         if self.file.is_lost() {
             self.adopt_losses(mem::take(&mut returned.losses), returned.losses_version);
+            self.light.adopt(mem::take(&mut returned.light_offsets));
         }
         Ok(())
     }
@@ -85,7 +87,9 @@ impl Table for Offsets {
 
     fn apply_entry(&self, entry: &mut Entry, follower: Follower<'_>) -> Result<(), NotApplied> {
         if let Some(progress) = entry.progress() {
-            let MarkedTable { offset_table, resets, .. } = Body::decode(&progress.offsets)?;
+            let mut table = MarkedTable::decode(&progress.offsets)?;
+            self.light.adopt(table.take_light());
+            let MarkedTable { offset_table, resets, .. } = table;
             adopt_from_entry(self, follower.changes, ConsumerOffsetTable { offset_table }, resets);
         }
         let moved = mem::take(&mut entry.added.offsets);
@@ -133,7 +137,8 @@ fn decode_copy(answers: &[Bytes]) -> Result<MasterCopy, BodyError> {
 
 /// Adopts the offsets of the master, and drops those of topics and groups that it has deleted. Keeps
 /// those that it did not list in its previous table: the group consumes on this broker only.
-fn adopt_copy(Tables { topics, groups, offsets, .. }: Tables<'_>, table: MarkedTable) {
+fn adopt_copy(Tables { topics, groups, offsets, .. }: Tables<'_>, mut table: MarkedTable) {
+    offsets.light.adopt(table.take_light());
     let MarkedTable { offset_table, agrees_with_cursors, resets, losses, losses_version, .. } =
         table;
     offsets.adopt_losses(losses, losses_version);

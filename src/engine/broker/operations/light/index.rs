@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::parts::waiting::long_poll::Wakeups;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::store::Store;
@@ -11,20 +12,37 @@ use crate::engine::store::Store;
 /// Longest wait for the index. Afterwards, sends to light queues are refused until it has caught up.
 const CATCH_UP: Duration = Duration::from_secs(3);
 
-/// Lets the store keep the light queues of all parent topics.
+/// Tells the store which light queues the broker serves, and who waits for their messages. Call it once.
+pub fn begin(broker: &Broker, pulls: Wakeups) {
+    let config = broker.config();
+    let index = broker.store.light();
+    if config.enable_lmq && config.enable_multi_dispatch {
+        index.include_plain();
+    }
+    let lite_groups = broker.lite.news.clone();
+    index.on_news(Box::new(move |queues| {
+        lite_groups.notify_one();
+        pulls.arrived_in_light_queues(queues);
+    }));
+    keep(broker);
+}
+
+/// Lets the store keep the plain light queues, and those of all parent topics.
 pub fn keep(broker: &Broker) {
     let store = &broker.store;
     let end = store.dispatched_to();
     let parents = broker.topics.table().select(TopicConfig::is_lite);
     let oldest = |parent: &Arc<TopicConfig>| oldest_in(store, &parent.topic_name).unwrap_or(end);
-    let Some(from) = parents.iter().map(oldest).min() else { return };
-    let news = broker.lite.news.clone();
-    store.light().on_news(move || news.notify_one());
+    let from = match store.light().has_plain() {
+        true => Some(store.min_physical_offset()),
+        false => parents.iter().map(oldest).min(),
+    };
+    let Some(from) = from else { return };
     let was_kept = store.light().is_kept();
     match store.keep_light_queues(from) {
         Ok(()) if !was_kept => broker.lite.news.notify_one(),
         Ok(()) => {}
-        Err(error) => tracing::warn!(%error, "lite topics are not served yet"),
+        Err(error) => tracing::warn!(%error, "light queues are not served yet"),
     }
 }
 

@@ -1,0 +1,51 @@
+//! `rmq store hand-over`: prepare the light queues of a store for Apache's broker.
+
+use super::WhichStore;
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::output::progress::Bar;
+use crate::commands::output::view::{Column, View};
+use crate::engine::node::offline_store::HandOverReport;
+
+/// Prepare light queues and lite topics for Apache's broker
+///
+/// Reads the commit log, and writes a folder for each light queue and lite topic, and the offsets of
+/// all groups in config/lmqConsumerOffset.json. Run it after rmq has stopped, and before Apache's
+/// broker opens the store with enableLmq=true. A store without light queues does not need it.
+#[derive(Debug, clap::Args)]
+pub(crate) struct StoreHandOver {
+    #[command(flatten)]
+    store: WhichStore,
+}
+
+impl Command for StoreHandOver {
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq store hand-over ~/store", "rmq store hand-over ~/store -c conf/broker.conf"];
+    const EXITS: &'static [Kind] = &[Kind::Failed, Kind::NotFound];
+    const JSON: &'static [JsonForm] = &[JsonForm::one::<HandOverReport>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let report = self.store.options().hand_over(|total| {
+            let mut bar = Bar::of_bytes(&cli.out, total);
+            move |done| bar.set(done)
+        })?;
+        cli.out.item(&report, || {
+            let HandOverReport { messages, queues } = report;
+            format!("{messages} messages in {queues} light queues; Apache can open the store")
+        })
+    }
+}
+
+impl View for HandOverReport {
+    fn columns() -> Vec<Column<Self>> {
+        vec![
+            Column::number("QUEUES", |r: &Self| r.queues.to_string()),
+            Column::number("MESSAGES", |r| r.messages.to_string()),
+        ]
+    }
+
+    fn name(&self) -> String {
+        self.queues.to_string()
+    }
+}

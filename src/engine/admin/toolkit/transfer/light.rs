@@ -1,0 +1,44 @@
+//! Asks a broker for what it has in light queues, which no list of topics or offsets shows.
+
+use super::site::Site;
+use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::five::lite::{LiteBroker, PlainQueues};
+use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::properties;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LightContent {
+    /// A broker of Apache has light queues enabled, and does not tell what is unread there.
+    Unknown,
+    Known {
+        plain: PlainQueues,
+        /// Number of lite topics with unfinished messages, counted for each group.
+        unfinished_names: i64,
+    },
+}
+
+impl Site {
+    /// Asks for the lite topics only if the caller `needs_lite`.
+    pub(crate) async fn light_content(
+        &self,
+        broker: &BrokerName,
+        needs_lite: bool,
+    ) -> Result<LightContent> {
+        let settings = self.settings(broker).await?;
+        let value = |key| properties::value(&settings, key);
+        let is_enabled =
+            value("enableLmq") == Some("true") && value("enableMultiDispatch") == Some("true");
+        let is_rmq = value("maxLightQueues").is_some();
+        let info = match is_rmq {
+            false if is_enabled => return Ok(LightContent::Unknown),
+            true if is_enabled || needs_lite => {
+                self.body(broker, &Request::bare(RequestCode::GetBrokerLiteInfo)).await?
+            }
+            _ => LiteBroker::default(),
+        };
+        let plain = info.plain_queues.unwrap_or_default();
+        Ok(LightContent::Known { plain, unfinished_names: info.offset_table_size })
+    }
+}

@@ -1,0 +1,29 @@
+//! Reads and changes the committed offsets in light queues. Nothing in this module blocks.
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::light::read::{OpenQueue, settings};
+use crate::engine::broker::parts::catalog::light_offsets::Reader;
+use crate::engine::protocol::names::QueueOffset;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Reply;
+
+/// Where `reader` continues. `None` leaves that to the client.
+pub fn committed(
+    broker: &Broker,
+    reader: Reader<'_>,
+    wants_default: bool,
+) -> Result<Option<QueueOffset>, Reply> {
+    settings(broker, reader.queue)?;
+    let stored = broker.offsets.light.get(reader).filter(|offset| offset.0 >= 0);
+    if stored.is_some() || !wants_default {
+        return Ok(stored);
+    }
+    let is_young = OpenQueue::as_indexed(broker, reader.queue)?.is_young();
+    Ok((is_young || broker.offsets.file.is_lost()).then_some(QueueOffset(0)))
+}
+
+pub fn commit(broker: &Broker, reader: Reader<'_>, offset: QueueOffset) -> Result<(), Reply> {
+    settings(broker, reader.queue)?;
+    let committed = broker.offsets.light.commit(reader, offset);
+    committed.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))
+}

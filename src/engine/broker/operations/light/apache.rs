@@ -1,0 +1,212 @@
+//! Exchanges light queues and their offsets with Apache. The functions block.
+//!
+//! With `enableLmq`, Apache keeps the offsets of all groups in `lmqConsumerOffset.json`, also those in
+//! ordinary topics. rmq adopts this file if Apache has written it, and writes it at each stop.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::start_error::StartError;
+use crate::engine::broker::parts::catalog::light_offsets::{LightTable, Reader};
+use crate::engine::broker::parts::catalog::offsets::{MarkedTable, key_of};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
+use crate::engine::protocol::bodies::json::fastjson::Form;
+use crate::engine::protocol::light::{Place, is_light_queue};
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset};
+use crate::engine::store::StoreError;
+use crate::engine::store::inspect::{HandOverReport, Inspector, OnProgress, Readers};
+use crate::engine::util::text_file;
+
+const OFFSETS_FILE: &str = "config/lmqConsumerOffset.json";
+/// A stop writes the folders of a store from Apache up to these sizes, which takes about two seconds.
+const QUICK_LOG_LEN: i64 = 256 << 20;
+const QUICK_QUEUES: usize = 5000;
+
+type Queues = BTreeMap<QueueId, QueueOffset>;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct OffsetsFile {
+    offset_table: BTreeMap<String, Queues>,
+    /// The offsets of the groups whose names begin with `%LMQ%`.
+    lmq_offset_table: LightTable,
+    /// Apache drops this key when it writes the file.
+    is_from_rmq: bool,
+}
+
+impl Body for OffsetsFile {}
+
+impl OffsetsFile {
+    fn of(offset_table: BTreeMap<String, Queues>, light: LightTable) -> Self {
+        let mut file = Self { offset_table, is_from_rmq: true, ..Self::default() };
+        for (key, offset) in light {
+            if is_light_queue(Reader::of_key(&key).group) {
+                file.lmq_offset_table.insert(key, offset);
+            } else {
+                file.offset_table.insert(key, [(QueueId(0), offset)].into());
+            }
+        }
+        file
+    }
+
+    fn save(&self, root: &Path) -> io::Result<()> {
+        let text = self.encode_as(Form::Pretty);
+        text_file::replace(&root.join(OFFSETS_FILE), &String::from_utf8_lossy(&text))
+    }
+}
+
+fn load<T: Body>(path: &Path) -> io::Result<Option<T>> {
+    text_file::load(path, |text| T::decode(text.as_bytes()))
+}
+
+/// Replaces all offsets by those of Apache, if it has written its file after rmq. Call it at the start.
+pub fn take_over(broker: &Broker) -> Result<(), StartError> {
+    let config = broker.config();
+    let path = config.root().join(OFFSETS_FILE);
+    let file = match config.enable_lmq {
+        true => load::<OffsetsFile>(&path).map_err(|source| StartError::Table { path, source })?,
+        false => None,
+    };
+    let Some(file) = file.filter(|file| !file.is_from_rmq) else { return Ok(()) };
+    let mut table = MarkedTable::default();
+    table.offset_table = file.offset_table;
+    table.lmq_offset_table = file.lmq_offset_table;
+    let offsets = &broker.offsets;
+    offsets.light.adopt(table.take_light());
+    offsets.retain(&|_, _| false);
+    offsets.adopt(ConsumerOffsetTable { offset_table: table.offset_table });
+    offsets.set_agrees_with_cursors(false);
+    offsets.touch();
+    offsets.save_behind(&broker.store);
+    if offsets.file.is_saved() {
+        save_offsets(broker);
+    }
+    Ok(())
+}
+
+/// Writes Apache's file of offsets, if Apache would read it.
+pub fn save_offsets(broker: &Broker) {
+    let config = broker.config();
+    if !config.enable_lmq {
+        return;
+    }
+    let offsets = &broker.offsets;
+    let file = OffsetsFile::of(offsets.to_table().offset_table, offsets.light.whole().offsets);
+    if let Err(error) = file.save(config.root()) {
+        tracing::warn!(%error, "the offsets are not saved for Apache");
+    }
+}
+
+/// Prepares a small store that came from Apache with light queues. Call it when the store is closed.
+pub fn hand_over_if_quick(broker: &Broker) {
+    let store = &broker.store;
+    let log_len = store.max_physical_offset().since(store.min_physical_offset());
+    let is_quick = log_len <= QUICK_LOG_LEN && store.light().count() <= QUICK_QUEUES;
+    if !is_quick || !broker.config().enable_lmq {
+        return;
+    }
+    let prepared = Inspector::open(broker.config().store_config()).and_then(|closed| {
+        if closed.had_light_folders()? { hand_over(closed, &mut drop).map(drop) } else { Ok(()) }
+    });
+    if let Err(error) = prepared {
+        tracing::warn!(%error, "Apache needs `rmq store hand-over` before it opens this store again");
+    }
+}
+
+/// Writes the folders of all light queues, and the offsets.
+pub fn hand_over(store: Inspector, progress: OnProgress<'_>) -> Result<HandOverReport, StoreError> {
+    let mut readers = SavedReaders::load(store.root())?;
+    store.write_light_folders(&mut readers, progress)
+}
+
+/// The saved offsets, to which those of lite groups in single names are added.
+struct SavedReaders {
+    root: PathBuf,
+    offsets: BTreeMap<String, Queues>,
+    light: LightTable,
+    /// By parent.
+    lite_groups: HashMap<String, Vec<LiteGroup>>,
+}
+
+struct LiteGroup {
+    name: GroupName,
+    /// In the queues of the parent.
+    committed: Queues,
+    /// By the full names of the lite topics.
+    positions: HashMap<String, Position>,
+}
+
+#[derive(Clone, Copy)]
+enum Position {
+    /// All messages so far are finished.
+    End(QueueOffset),
+    /// The message at this offset may be unfinished.
+    Open(QueueOffset),
+}
+
+fn failed(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
+    let path = path.to_owned();
+    move |source| StoreError::Io { what, path, source }
+}
+
+impl SavedReaders {
+    fn load(root: &Path) -> Result<Self, StoreError> {
+        let path = root.join(OFFSETS_FILE);
+        let of_apache = load::<OffsetsFile>(&path).map_err(failed("read", &path))?;
+        if of_apache.is_some_and(|file| !file.is_from_rmq) {
+            let problem = "it has offsets of Apache that rmq has not adopted. If Apache has served \
+                           this store last, nothing is to do. Otherwise move the file away";
+            return Err(failed("replace", &path)(io::Error::other(problem)));
+        }
+        let path = root.join("config/consumerOffset.json");
+        let table = load::<MarkedTable>(&path).map_err(failed("read", &path))?;
+        let mut table = table.unwrap_or_default();
+        let light = table.take_light().offsets;
+        let path = root.join("config/subscriptionGroup.json");
+        let groups = load::<SubscriptionGroupTable>(&path).map_err(failed("read", &path))?;
+        let mut lite_groups = HashMap::<String, Vec<LiteGroup>>::new();
+        for (name, settings) in groups.unwrap_or_default().subscription_group_table {
+            if let Some(parent) = settings.lite_parent()
+                && let Some(committed) = table.offset_table.get(&key_of(parent, &name)).cloned()
+            {
+                let group = LiteGroup { name, committed, positions: HashMap::new() };
+                lite_groups.entry(parent.to_owned()).or_default().push(group);
+            }
+        }
+        Ok(Self { root: root.to_owned(), offsets: table.offset_table, light, lite_groups })
+    }
+}
+
+impl Readers for SavedReaders {
+    fn note(&mut self, record: &Record<'_>, place: &Place<'_>) {
+        for group in self.lite_groups.get_mut(place.name.parent).into_iter().flatten() {
+            let is_finished = group.committed.get(&record.queue_id) > Some(&record.queue_offset);
+            let position = match group.positions.get(place.queue) {
+                // Offset 0 begins the name again.
+                Some(Position::Open(_)) if place.offset.0 > 0 => continue,
+                _ if is_finished => Position::End(place.offset.plus(1)),
+                _ => Position::Open(place.offset),
+            };
+            group.positions.insert(place.queue.to_owned(), position);
+        }
+    }
+
+    fn save(&mut self) -> Result<(), StoreError> {
+        let mut light = std::mem::take(&mut self.light);
+        for group in self.lite_groups.values().flatten() {
+            for (queue, position) in &group.positions {
+                let (Position::End(offset) | Position::Open(offset)) = *position;
+                light.insert(Reader { queue, group: &group.name }.key(), offset);
+            }
+        }
+        let file = OffsetsFile::of(std::mem::take(&mut self.offsets), light);
+        file.save(&self.root).map_err(failed("write", &self.root.join(OFFSETS_FILE)))
+    }
+}

@@ -1,0 +1,49 @@
+//! The task that looks after the light queues of a broker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{index, plain};
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::lite::expiry;
+use crate::engine::util::generics::spawn_blocking;
+
+/// Pause between two looks for parent topics that a broker has got from its master.
+const TOPICS_PERIOD: Duration = Duration::from_secs(2);
+
+/// Keeps the index of the light queues, and ends idle names, until the task is aborted. For every role.
+pub async fn run(broker: Arc<Broker>) {
+    let (began, mut expired) = (Instant::now(), Instant::now());
+    loop {
+        let keys = Arc::clone(&broker.live_config.added());
+        let period = Duration::from_millis(keys.lite_ttl_check_interval.max(100));
+        tokio::time::sleep(period.min(TOPICS_PERIOD)).await;
+        let is_due = expired.elapsed() >= period;
+        if is_due {
+            expired = Instant::now();
+        }
+        // After a long stop, producers and consumers get time to return.
+        let may_expire = began.elapsed() >= Duration::from_millis(keys.min_lite_ttl);
+        let broker = broker.clone();
+        let round = spawn_blocking(move || {
+            index::keep(&broker);
+            broker.lite.members.lock().expire();
+            let is_master = *broker.pops.is_ready.borrow();
+            if is_master {
+                plain::open(&broker);
+            }
+            if is_due {
+                expiry::expire(&broker, may_expire);
+                plain::forget_deleted(&broker);
+            }
+            if is_due && is_master {
+                // It fails only while the index is catching up.
+                drop(plain::forget_expired_lite(&broker));
+            }
+        });
+        // A panic is already reported. The next round tries again.
+        drop(round.await);
+    }
+}

@@ -1,0 +1,72 @@
+//! Passes the events of the store to the parts of the broker.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
+
+use bytes::Bytes;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::policies::{keeping, purge};
+use crate::engine::broker::parts::catalog::new_topics::NewTopics;
+use crate::engine::broker::parts::pop::Pops;
+use crate::engine::broker::parts::timers::Timers;
+use crate::engine::broker::parts::timers::levels::Delay;
+use crate::engine::broker::parts::waiting::long_poll::Wakeups;
+use crate::engine::broker::stats::Stats;
+use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::store::{Arrival, ArrivalListener, Arrivals};
+
+/// Notified by the store when messages become readable.
+pub(super) struct Listener {
+    pub is_sync_master: bool,
+    pub broker: Arc<OnceLock<Weak<Broker>>>,
+    pub wakeups: Wakeups,
+    pub delay: Arc<Delay>,
+    pub timers: Arc<Timers>,
+    pub pops: Arc<Pops>,
+    /// On a slave only: notified of messages that were copied from the master.
+    pub copies: Option<(Arc<NewTopics>, Arc<Stats>)>,
+}
+
+impl ArrivalListener for Listener {
+    fn arrived(&self, arrivals: &[Arrivals], records: &dyn Fn(&Arrival) -> Option<Bytes>) {
+        self.wakeups.arrived(arrivals, records);
+        self.delay.arrived(arrivals);
+        self.timers.arrived(arrivals);
+        self.pops.arrived(arrivals);
+        if let Some((new_topics, stats)) = &self.copies
+            && new_topics.is_slave()
+        {
+            new_topics.arrived(arrivals);
+            for queue in arrivals.iter().map(Arrivals::queue) {
+                // The offsets that were copied from the master belong to the deleted topic.
+                if queue.has_restarted.swap(false, Ordering::Relaxed)
+                    && let Some(broker) = self.broker.get().and_then(Weak::upgrade)
+                {
+                    broker.offsets.restart_queue(queue.topic(), queue.id());
+                }
+            }
+            let copied = arrivals.iter().flat_map(Arrivals::messages);
+            let (messages, bytes) = copied.fold((0, 0), |(messages, bytes), arrival| {
+                (messages + 1, bytes + u64::from(arrival.size))
+            });
+            stats.copied(messages, bytes);
+        }
+    }
+
+    fn removing(&self, end: PhysicalOffset) -> bool {
+        // Cleaning can begin while the broker starts.
+        let Some(broker) = self.broker.get().and_then(Weak::upgrade) else { return false };
+        // The file may have the note that purges a rescued message. A damaged note must not fill the disk.
+        purge::follow_or_warn(&broker);
+        let may_go = !keeping::holds_log(&broker, end) && self.timers.keep_before(end);
+        if may_go {
+            broker.bookkeeper().before_cleaning(end);
+        }
+        may_go
+    }
+
+    fn expects_slave(&self) -> bool {
+        self.is_sync_master
+    }
+}
