@@ -23,6 +23,7 @@ mod filters;
 mod five;
 mod flow_control;
 mod forwarding;
+mod gathering;
 mod golden;
 mod grpc;
 mod grpc_client;

@@ -44,6 +44,8 @@ class System:
     kind: str
     # Only for rmq.
     binary: Path = Path()
+    # Only for rmq: the words of a program that runs the broker.
+    runner: tuple[str, ...] = ()
 
     def prepare(self) -> str:
         """Builds or fetches the system. Returns a text that changes with its version."""
@@ -193,7 +195,8 @@ def broker_settings(cluster: Cluster, ports: list[int], number: int) -> dict[str
 def rocketmq_command(cluster: Cluster, role: str, name: str, config: Path) -> list[object]:
     kind = cluster.system.kind
     if kind == "rmq":
-        return [cluster.system.binary, role, "-c", config]
+        runner = cluster.system.runner if role == "broker" else ()
+        return [*runner, cluster.system.binary, role, "-c", config]
     java = tools.java(tools.jars(kind), cluster.home / name, "128m" if role == "namesrv" else "2g")
     if role == "namesrv" or kind == "apache4":
         return [*java, f"org.apache.rocketmq.{role}.{role.title()}Startup", "-c", config]

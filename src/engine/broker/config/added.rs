@@ -24,6 +24,7 @@ config_keys! {
     "optionalGrpcPort" optional_grpc_port: u16 = 0, Port, Start, "A further port for gRPC clients, which the broker opens if it is free; 0 for none (rmq only).";
     "fetchNameSrvAddrByDnsLookup" fetch_name_srv_addr_by_dns_lookup: bool = false, None, Start, "Register at every address of each name in namesrvAddr. With TLS, the certificates must have these addresses (a key of Apache 5).";
     "autoJoinCluster" auto_join_cluster: bool = false, None, Start, "A broker with a new store gets the topics, groups and rights of the other masters before it takes messages (rmq only).";
+    "gatherMessagesMillis" gather_messages_millis: u64 = 1, Milliseconds, Live, "Pause of a waiting consumer that finds only a few messages in a busy queue, so that it gets more at once. At most 100; 0 for none (rmq only).";
     "strictAuthorization" strict_authorization: bool = false, None, Start, "With access control, lists of all topics, groups, offsets and settings need a right (rmq only).";
     "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers and consoles whose word about the address of a client counts, separated by `;` (rmq only).";
     "grpcClientConsumerMinLongPollingTimeoutMillis" grpc_client_consumer_min_long_polling_timeout_millis: u64 = 5000, Milliseconds, Live, "Shortest wait of a gRPC consumer (a key of Apache 5).";

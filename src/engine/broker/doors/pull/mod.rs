@@ -2,6 +2,7 @@
 //! until a message arrives (`broker.md` 5.5).
 
 pub mod by_time;
+mod gathering;
 mod light;
 mod limited;
 mod moved;
@@ -54,6 +55,8 @@ const WOKEN_BY_TASK: usize = 64;
 enum Attempt {
     /// The pull was just received: it may commit an offset, and may be held.
     First,
+    /// The pull has paused for more messages, after it committed its offset. It may still be held.
+    Gathered,
     /// The pull was held before: it waits for no further message.
     Woken,
 }
@@ -161,6 +164,10 @@ fn run(
         return Ok(Outcome::Held);
     }
     let limits = meter.narrow(read_limits(&config, header.max_msg_nums));
+    if is_first && gathering::put_off(broker, connection, frame, &header, &limits) {
+        commit();
+        return Ok(Outcome::Held);
+    }
     let place = (topic, queue, header.queue_offset);
     let wanted = broker.bookkeeper().reading((group_name, topic, queue), Some(&filters.of_read));
     let mut read = if thread == Thread::Blocking {
@@ -180,7 +187,8 @@ fn run(
     meter.charge_records(read.records.iter());
     count(broker, &header, &read, began);
     note_pull(broker, &header, pulled(read.next_offset), filters.tags());
-    let may_wait = is_first && header.sys_flag & sys_flag::PULL_SUSPEND != 0;
+    let was_held = attempt == Attempt::Woken;
+    let may_wait = !was_held && header.sys_flag & sys_flag::PULL_SUSPEND != 0;
     if may_wait && code == ResponseCode::PullNotFound {
         hold(broker, &config, connection, frame, &header, filters.of_read)?;
         return Ok(Outcome::Held);
@@ -194,7 +202,7 @@ fn run(
         min_offset: read.min_offset,
         max_offset: read.max_offset,
     };
-    let form = if is_first { frame.form } else { HeaderForm::Json };
+    let form = if was_held { HeaderForm::Json } else { frame.form };
     Ok(Outcome::Answer(Answer { form, code, header, read }))
 }
 

@@ -66,7 +66,7 @@ pub fn has_finished(
     }
     let unit = broker.store.units(topic, queue, offset, 1).ok()?.pop()?;
     let bytes = broker.store.record_of(&unit).ok()??;
-    let digest = light::place(&Record::decode(&bytes).ok()?)?.name.digest;
+    let digest = light::lite_place(&Record::decode(&bytes).ok()?)?.name.digest;
     let name = broker.lite.get(topic, group)?.backlog().name(digest);
     Some(name.is_none_or(|name| unit.physical_offset < name.from))
 }

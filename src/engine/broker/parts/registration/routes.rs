@@ -1,7 +1,7 @@
 //! Asks the name servers for routes, and remembers the last ones.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join, select_ok};
 

@@ -26,6 +26,7 @@ use crate::engine::broker::parts::pop::cursor::{Cursor, Delivery, Recipient, Sel
 use crate::engine::broker::parts::pop::member_filters::{Asking, OpenRequest, Roster};
 use crate::engine::broker::parts::pop::{Pops, Progress};
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
+use crate::engine::broker::parts::waiting::gathering::Arriving;
 use crate::engine::broker::stats::counter::Count;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::topic_config::TopicType;
@@ -175,6 +176,9 @@ pub async fn receive(
         group,
         filter,
     });
+    if let Some(pause) = request.pause_to_gather(wish.deadline) {
+        tokio::time::sleep(pause).await;
+    }
     let sources = [&request.own, &request.retries];
     let is_gone = || connection.is_closed() || (was_member && !is_member());
     match poll(&broker.pops, sources, wish.deadline, &is_gone, || request.look()).await {
@@ -326,6 +330,30 @@ struct Request {
 }
 
 impl Request {
+    /// How long the request waits for more messages before its first search.
+    fn pause_to_gather(&self, deadline: Instant) -> Option<Duration> {
+        // The next message of a message group comes only after an acknowledgement, so a pause would add up.
+        if self.selection == Selection::InOrder {
+            return None;
+        }
+        let Broker { store, offsets, .. } = &*self.broker;
+        let waiting_in = |id| {
+            let next = self.own.inspect(offsets, id, Cursor::next)?;
+            Some(store.max_offset(&self.own.topic, id).since(next))
+        };
+        let wanted = i64::from(self.max);
+        let mut waiting = 0;
+        for id in self.queues(&self.own).filter(|id| self.only.is_none_or(|only| only == *id)) {
+            waiting += waiting_in(id)?;
+            if waiting >= wanted {
+                return None;
+            }
+        }
+        let pause = Arriving { wanted, waiting }
+            .pause(self.broker.live_config.added().gather_messages_millis)?;
+        (Instant::now() + pause < deadline).then_some(pause)
+    }
+
     /// Searches the retry topics, and then the topic itself.
     async fn look(self: &Arc<Self>) -> Looked<Receipt> {
         let mut next_visible = None;

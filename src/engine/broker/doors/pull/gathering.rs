@@ -1,0 +1,43 @@
+//! Puts off a pull for a busy queue, so that its answer carries more messages.
+
+use std::sync::Arc;
+
+use super::{Attempt, Thread, serve_on};
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::waiting::gathering::Arriving;
+use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::remoting::connection::Connection;
+use crate::engine::remoting::frame::Frame;
+use crate::engine::store::ReadLimits;
+use crate::engine::util::generics::spawn;
+
+/// Returns whether the pull will run again in a moment. If not, the caller serves it now.
+pub fn put_off(
+    broker: &Arc<Broker>,
+    connection: &Arc<Connection>,
+    frame: &Frame,
+    header: &PullMessageHeader<'_>,
+    limits: &ReadLimits,
+) -> bool {
+    if header.sys_flag & sys_flag::PULL_SUSPEND == 0 {
+        return false;
+    }
+    let arriving = Arriving {
+        wanted: limits.max_messages.min(limits.memory_count) as i64,
+        waiting: broker.store.max_offset(&header.topic, header.queue_id).since(header.queue_offset),
+    };
+    let Some(pause) = arriving.pause(broker.live_config.added().gather_messages_millis) else {
+        return false;
+    };
+    let frame = frame.without_body();
+    let Some(room) = broker.long_polls.room_for(frame.wire_len()) else { return false };
+    let broker = broker.clone();
+    let connection = connection.clone();
+    spawn(async move {
+        tokio::time::sleep(pause).await;
+        serve_on(&broker, &connection, frame, Attempt::Gathered, Thread::OfConnection);
+        drop(room);
+    });
+    true
+}
