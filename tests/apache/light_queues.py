@@ -15,7 +15,9 @@ class Scene:
         self.broker = nodes.broker(self.names, base + 5, **nodes.lite_keys(apache))
 
     def rmq(self, *words):
-        return subprocess.run([nodes.RMQ, *map(str, words)], capture_output=True, text=True, check=True).stdout
+        result = subprocess.run([nodes.RMQ, *map(str, words)], capture_output=True, text=True, check=False)
+        assert result.returncode == 0, result.stdout + result.stderr + self.broker.log()[-3000:]
+        return result.stdout
 
     def serve(self, program):
         """The client checks what the earlier turns have left, and adds to it."""

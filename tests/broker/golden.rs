@@ -283,6 +283,7 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
         ("liteTtlCheckInterval", "120000"),
         ("enableLmqQuota", "false"),
         ("maxLightQueues", "4000000"),
+        ("gatherMessagesMillis", "1"),
         ("enableControllerMode", "false"),
         ("fetchControllerAddrByDnsLookup", "false"),
         ("allAckInSyncStateSet", "false"),

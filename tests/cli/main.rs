@@ -42,6 +42,7 @@ mod messaging;
 mod mqadmin;
 mod mqadmin_for_apache;
 mod offsets;
+mod old_name_server;
 mod policies;
 mod released;
 mod selection;

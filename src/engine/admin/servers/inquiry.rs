@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
 use crate::engine::admin::{Admin, Answers, Gap};
-use crate::engine::client::error::{ClientError, Result, none_on, unreadable_body};
+use crate::engine::client::error::{ClientError, Result, none_on};
 use crate::engine::client::session::config::ClientConfig;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::survey::{AbsentBroker, NamesrvSurvey, SurveyPage};
@@ -14,7 +14,18 @@ use crate::engine::protocol::headers::register::BrokerNameHeader;
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
-use crate::engine::remoting::frame::Request;
+use crate::engine::remoting::frame::{Frame, Request};
+use crate::engine::util::generics::join_all;
+use crate::engine::util::properties;
+
+/// A setting that only the name servers of rmq have.
+const KEY_OF_RMQ: &str = "monitorEnable";
+
+/// A name server of Apache 4 never answers a request that it does not know. So a request of rmq is sent only
+/// to a name server whose answer to this one has [`KEY_OF_RMQ`].
+fn ask_for_settings() -> Request {
+    Request::bare(RequestCode::GetNamesrvConfig)
+}
 
 impl Admin {
     pub(crate) fn for_inquiry(config: ClientConfig) -> Self {
@@ -71,23 +82,32 @@ impl Admin {
     pub(in crate::engine::admin) async fn survey_name_server(
         &self,
     ) -> Result<Option<NamesrvSurvey>> {
-        let answer = self.body_of_namesrv(&Request::bare(RequestCode::SurveyNamesrv)).await;
-        none_on(ResponseCode::RequestCodeNotSupported, answer)
+        let (settings, address) = self.session.namesrv.call(&ask_for_settings()).await?;
+        self.survey_at(&address, &settings).await
     }
 
     /// What each name server remembers; `None` for one that remembers no brokers.
     pub(crate) async fn survey_name_servers(&self) -> Vec<(String, Result<Option<NamesrvSurvey>>)> {
-        let code = RequestCode::SurveyNamesrv;
-        let answers = self.ask_each_namesrv(Request::bare(code)).await.into_iter().map(
-            |(address, answer)| {
-                let survey = answer.and_then(|frame| {
-                    <NamesrvSurvey as Body>::decode(frame.body())
-                        .map_err(unreadable_body(code, &address))
-                });
-                (address, none_on(ResponseCode::RequestCodeNotSupported, survey))
-            },
-        );
-        answers.collect()
+        let answers = self.ask_each_namesrv(ask_for_settings()).await;
+        let surveys = answers.into_iter().map(|(address, settings)| async move {
+            let survey = match settings {
+                Ok(settings) => self.survey_at(&address, &settings).await,
+                Err(error) => none_on(ResponseCode::RequestCodeNotSupported, Err(error)),
+            };
+            (address, survey)
+        });
+        join_all(surveys).await
+    }
+
+    /// `settings` is the answer of the name server to [`ask_for_settings`].
+    async fn survey_at(&self, address: &str, settings: &Frame) -> Result<Option<NamesrvSurvey>> {
+        let keys = properties::parse(&String::from_utf8_lossy(settings.body()));
+        if keys.iter().all(|property| property.key != KEY_OF_RMQ) {
+            return Ok(None);
+        }
+        let request = Request::bare(RequestCode::SurveyNamesrv);
+        let survey = self.body_of(address, None, &request, self.timeout()).await;
+        none_on(ResponseCode::RequestCodeNotSupported, survey)
     }
 
     /// Makes the name server at `address` forget the vanished broker with this [`AbsentBroker::label`].
@@ -106,10 +126,17 @@ impl Admin {
         let header = BrokerNameHeader { broker_name: name.clone() };
         let mut request = Request::new(RequestCode::ForgetBroker, &header);
         request.fields.set(IS_RETIRED, true.to_string());
-        let mut outcomes = self.on_each_namesrv(request).await;
-        // Name servers of Apache miss no broker.
-        let unknown = Some(ResponseCode::RequestCodeNotSupported.code());
-        outcomes.retain(|outcome| outcome.error.as_ref().is_none_or(|own| own.code != unknown));
+        let mut outcomes = Vec::new();
+        for (address, survey) in self.survey_name_servers().await {
+            let result = match survey {
+                Ok(Some(_)) => self.session.ask(&address, None, &request).await.map(drop),
+                // This name server misses no broker.
+                Ok(None) => continue,
+                Err(error) => Err(error),
+            };
+            let error = result.err().as_ref().map(Failure::from);
+            outcomes.push(Outcome { address, broker_name: None, error });
+        }
         outcomes.extend(self.forget_missed(&|broker, _| broker == name).await?);
         Ok(outcomes)
     }

@@ -276,15 +276,19 @@ impl Broker {
             phase: watch::Sender::new(Phase::Serving),
             stopping: Mutex::new(None),
         });
-        light::index::begin(&broker, wakeups);
-        let unstarted = Unstarted(&broker);
-        broker.take_up_state(&owner)?;
-        std::mem::forget(unstarted);
+        broker.take_up_state(&owner, wakeups)?;
         Ok(broker)
     }
 
     /// Checks the loaded state, and then lets the store, which knows the broker as `owner`, delete old files.
-    fn take_up_state(self: &Arc<Self>, owner: &OnceLock<Weak<Self>>) -> Result<(), StartError> {
+    /// Closes the store if it fails.
+    fn take_up_state(
+        self: &Arc<Self>,
+        owner: &OnceLock<Weak<Self>>,
+        wakeups: Wakeups,
+    ) -> Result<(), StartError> {
+        let unstarted = Unstarted(self);
+        light::index::begin(self, wakeups);
         let config = self.config();
         let was_used = match config.enable_dleger_commit_log {
             true => config.root().join(GROUP_DIR).join("state.json").exists(),
@@ -298,6 +302,7 @@ impl Broker {
         }
         drop(owner.set(Arc::downgrade(self)));
         self.timers.belong_to(self);
+        std::mem::forget(unstarted);
         Ok(())
     }
 

@@ -38,7 +38,7 @@ use crate::engine::protocol::request::ext::{FieldSink, Header, Spelling};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Head, HeaderForm, Reply};
-use crate::engine::store::{ReadResult, ReadStatus};
+use crate::engine::store::{ReadLimits, ReadResult, ReadStatus, StoreError};
 use crate::engine::util::generics::spawn;
 
 /// Interval at which held pulls are checked for timeouts.
@@ -168,17 +168,12 @@ fn run(
         commit();
         return Ok(Outcome::Held);
     }
-    let place = (topic, queue, header.queue_offset);
-    let wanted = broker.bookkeeper().reading((group_name, topic, queue), Some(&filters.of_read));
-    let mut read = if thread == Thread::Blocking {
-        broker.store.load_queue(topic, queue, header.queue_offset);
-        broker.store.try_read(place, &limits, &wanted).inspect_err(|_| note_no_read())?
-    } else if filters.of_read.needs_record()
-        && broker.store.max_offset(topic, queue) > header.queue_offset
-    {
-        return Err(NotServed::MayWait);
-    } else {
-        broker.store.read_in_memory(place, &limits, &wanted).ok_or(NotServed::MayWait)?
+    let mut read = match thread {
+        Thread::Blocking => read_from_disk(broker, &header, &filters.of_read, &limits)
+            .inspect_err(|_| note_no_read())?,
+        Thread::OfConnection => {
+            read_in_memory(broker, &header, &filters.of_read, &limits).ok_or(NotServed::MayWait)?
+        }
     };
     filters.remove_foreign(broker, &header, &mut read);
     moved::remove_unwanted(broker, &header, &mut read);
@@ -196,14 +191,48 @@ fn run(
     if code == ResponseCode::PullOffsetMoved {
         report_out_of_range(broker, &config, &header, &read);
     }
-    let header = PullMessageReply {
-        suggest_which_broker_id: suggested_broker(&config, &group, &read),
+    let form = if was_held { HeaderForm::Json } else { frame.form };
+    Ok(Outcome::Answer(Answer { form, code, header: reply_header(&config, &group, &read), read }))
+}
+
+/// `None` if the read may have to wait for the disk.
+fn read_in_memory(
+    broker: &Broker,
+    header: &PullMessageHeader<'_>,
+    filter: &MessageFilter,
+    limits: &ReadLimits,
+) -> Option<ReadResult> {
+    let PullMessageHeader { consumer_group, topic, queue_id, queue_offset, .. } = header;
+    if filter.needs_record() && broker.store.max_offset(topic, *queue_id) > *queue_offset {
+        return None;
+    }
+    let wanted = broker.bookkeeper().reading((consumer_group, topic, *queue_id), Some(filter));
+    broker.store.read_in_memory((topic, *queue_id, *queue_offset), limits, &wanted)
+}
+
+fn read_from_disk(
+    broker: &Broker,
+    header: &PullMessageHeader<'_>,
+    filter: &MessageFilter,
+    limits: &ReadLimits,
+) -> Result<ReadResult, StoreError> {
+    let PullMessageHeader { consumer_group, topic, queue_id, queue_offset, .. } = header;
+    let wanted = broker.bookkeeper().reading((consumer_group, topic, *queue_id), Some(filter));
+    broker.store.load_queue(topic, *queue_id, *queue_offset);
+    broker.store.try_read((topic, *queue_id, *queue_offset), limits, &wanted)
+}
+
+fn reply_header(
+    config: &BrokerConfig,
+    group: &SubscriptionGroupConfig,
+    read: &ReadResult,
+) -> PullMessageReply {
+    PullMessageReply {
+        suggest_which_broker_id: suggested_broker(config, group, read),
         next_begin_offset: read.next_offset,
         min_offset: read.min_offset,
         max_offset: read.max_offset,
-    };
-    let form = if was_held { HeaderForm::Json } else { frame.form };
-    Ok(Outcome::Answer(Answer { form, code, header, read }))
+    }
 }
 
 fn report_out_of_range(
