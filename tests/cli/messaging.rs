@@ -231,3 +231,14 @@ fn delayed_messages_go_in_batches_and_keep_their_delay_and_order() {
         "{metrics}"
     );
 }
+
+#[test]
+fn a_light_queue_is_printed_once_although_its_parent_has_several_queues() {
+    let world = World::with_cluster();
+    world.ok("topic create Chats --type lite --queues 4");
+    world.ok("produce Chats --lite session hello");
+    let printed = world.ok("mqadmin printMsg -t %LMQ%$Chats$session -l Chats");
+    assert_eq!(printed.matches("BODY: hello").count(), 1, "{printed}");
+    let refusal = world.tried("consume %LMQ%$Chats$session --exit-at-end").unwrap_err();
+    assert!(refusal.contains("a light queue has no route"), "{refusal}");
+}

@@ -2,6 +2,7 @@
 
 use super::error::{CommandError, Kind};
 use crate::engine::client::error::{ClientError, Obstacle};
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::util::text::escaping::quoted;
@@ -87,6 +88,10 @@ fn hint(error: &ClientError) -> Option<String> {
         ClientError::NoNameServer { .. } | ClientError::AddressServer(_) => {
             Some("-n names another name server; `rmq up` starts a local cluster".to_owned())
         }
+        ClientError::NoRoute { topic, .. } if is_light_queue(topic) => Some(format!(
+            "a light queue has no route; read it with `rmq mqadmin printMsg -t {} -l TOPIC`",
+            quoted(topic)
+        )),
         ClientError::NoRoute { topic, .. } => Some(match topic.strip_prefix(RETRY_TOPIC_PREFIX) {
             Some(group) => format!(
                 "no consumer of group {group} has been there; `rmq group list` shows the groups"

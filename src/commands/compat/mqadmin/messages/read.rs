@@ -12,6 +12,7 @@ use crate::engine::client::consume::subscription::Filter;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
@@ -93,7 +94,12 @@ pub fn print_topic(call: &Call<'_>) -> CommandResult {
     let times = TimeRange::parse(call, 'b', 'e')?;
     let bodies = bodies(call, true)?;
     with_consumer(call, TOOLS_GROUP, async |consumer| {
-        for queue in consumer.queues(&call.get('l').unwrap_or(&topic).into()).await? {
+        let mut queues = consumer.queues(&call.get('l').unwrap_or(&topic).into()).await?;
+        if is_light_queue(&topic) {
+            // It is one queue on each broker of the parent.
+            queues.retain(|queue| queue.queue_id == QueueId(0));
+        }
+        for queue in queues {
             let queue = MessageQueue { topic: topic.clone(), ..queue };
             let (mut offset, max) = times.offsets(consumer, &queue).await?;
             call.line(format_args!("minOffset={offset}, maxOffset={max}, {queue}"));
