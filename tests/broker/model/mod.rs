@@ -119,6 +119,13 @@ fn no_failover_loses_or_reorders_a_lite_message() {
 }
 
 #[test]
+fn a_purged_lite_message_is_in_the_ledger_after_a_power_cut() {
+    use lite::steps::Step::{Purge, Receive, Restart, Send};
+    let steps = [Send("d"), Receive { member: 0, max: 1 }, Purge, Restart(steps::Stop::PowerCut)];
+    assert_eq!(run(&steps, free_ports(), PATIENCE), Ok(()));
+}
+
+#[test]
 fn a_retention_moves_no_abandoned_message_that_another_group_keeps_in_its_queue() {
     let receive = |group| Step::Receive { group, topic: "T", max: 32, member: 0 };
     let steps = [

@@ -7,6 +7,7 @@ use std::ops::Range;
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::lifecycle::loss_notes;
+use crate::engine::broker::operations::lite;
 use crate::engine::broker::operations::lite::standing::Standing;
 use crate::engine::broker::operations::policies::keeping::{kept_topics, readers_of};
 use crate::engine::broker::operations::progress::{is_of_users, oldest_unfinished};
@@ -99,9 +100,9 @@ impl<'b> Bookkeeper<'b> {
             return;
         }
         let cursor = self.inspect(place, Cursor::clone);
-        let lite = Standing::of(broker, place);
-        let unfinished = |part: Range<QueueOffset>| match (&cursor, lite) {
-            (_, Some(lite)) => lite.lost_in(part, cause),
+        let standing = Standing::of(broker, place);
+        let unfinished = |part: Range<QueueOffset>| match (&cursor, standing) {
+            (_, Some(standing)) => standing.lost_in(part, cause),
             (Some(cursor), None) => cursor.unfinished_in(part),
             (None, None) => part.end.since(part.start),
         };
@@ -192,6 +193,7 @@ impl<'b> Bookkeeper<'b> {
                 self.count(place, LossCause::Expired, QueueOffset(0)..kept);
             }
         });
+        lite::save::before_deletion(self.0);
         self.publish();
     }
 
@@ -230,6 +232,7 @@ impl<'b> Bookkeeper<'b> {
                 }
             }
         }
+        lite::save::before_deletion(self.0);
         self.publish();
     }
 

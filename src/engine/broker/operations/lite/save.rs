@@ -36,6 +36,14 @@ pub fn commit_and_save(broker: &Broker) -> bool {
     save(broker)
 }
 
+/// Call it before messages are deleted. A name counts its lost messages when it passes them, so it must
+/// outlast a crash. A full disk must not prevent the deletion, so a failure is only logged.
+pub fn before_deletion(broker: &Broker) {
+    if !broker.lite.all().is_empty() && save(broker) {
+        broker.store.flush_log();
+    }
+}
+
 /// Saves the changes of all backlogs. Returns whether the log has them. A failure is logged, and the next
 /// call tries again.
 pub fn save(broker: &Broker) -> bool {

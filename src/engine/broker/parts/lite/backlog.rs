@@ -69,6 +69,8 @@ impl Name {
 pub struct SavedName {
     pub name: Name,
     pub cursor: Vec<Change>,
+    /// The open messages that are acknowledged, and wait for an earlier one.
+    pub acknowledged: Vec<QueueOffset>,
 }
 
 /// Messages of one name that are delivered together.
@@ -356,25 +358,29 @@ impl Backlog {
     /// What to save of a name; `None` if it is finished.
     pub fn save(&mut self, digest: Digest) -> Option<SavedName> {
         let name = self.name(digest)?;
-        let cursor = self.delivered.get_mut(&digest).map(|delivered| {
-            delivered.was_saved = true;
-            delivered.cursor.forget_saved();
-            delivered.cursor.take_changes()
-        });
-        Some(SavedName { name, cursor: cursor.unwrap_or_default() })
+        let Some(Delivered { cursor, was_saved, .. }) = self.delivered.get_mut(&digest) else {
+            return Some(SavedName { name, cursor: Vec::new(), acknowledged: Vec::new() });
+        };
+        *was_saved = true;
+        let open = cursor.open().keys().copied();
+        let acknowledged = open.filter(|offset| cursor.is_acknowledged(*offset)).collect();
+        cursor.forget_saved();
+        Some(SavedName { name, cursor: cursor.take_changes(), acknowledged })
     }
 
     /// Applies what [`Backlog::save`] has returned. `now` is the time of loading.
     pub fn load(&mut self, digest: Digest, saved: Option<SavedName>, now: TimestampMs) {
         self.replace(digest, saved.as_ref().map(|saved| saved.name));
         self.unsaved.clear();
+        let Some(saved) = saved else { return };
         let mut cursor = Cursor::default();
-        for change in saved.into_iter().flat_map(|saved| saved.cursor) {
+        for change in saved.cursor {
             cursor.apply(change, now);
         }
         if cursor.has_open() && self.names.contains_key(&digest) {
             let offsets = Vec::from_iter(cursor.open().keys().copied());
             cursor.keep_order(&offsets);
+            cursor.mark_acknowledged(&saved.acknowledged);
             self.begin_delivery(digest, cursor, true);
         }
     }
@@ -449,6 +455,16 @@ mod tests {
         assert!(release(&mut backlog, 5));
         let name = backlog.deliverable(digest("x")).unwrap();
         assert_eq!([0, 1, 2].map(|index| name.deliveries_of(index)), [2, 2, 0]);
+    }
+
+    #[test]
+    fn a_loaded_name_knows_which_messages_were_acknowledged_early() {
+        let mut backlog = delivered();
+        acknowledge(&mut backlog, 20);
+        let mut loaded = Backlog::default();
+        loaded.load(digest("x"), backlog.save(digest("x")), TimestampMs(1));
+        assert_eq!(acknowledge(&mut loaded, 10).freed, Some(digest("x")));
+        assert_eq!(loaded.floor(), Some(PhysicalOffset(30)));
     }
 
     #[test]

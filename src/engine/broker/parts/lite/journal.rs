@@ -13,7 +13,7 @@ use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset, Top
 use crate::engine::util::clock::TimestampMs;
 
 /// First byte of a note.
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 
 /// What the queue of notes contains.
 #[derive(Default)]

@@ -331,6 +331,13 @@ impl Cursor {
         self.open.get(&offset).is_some_and(|open| open.order == Order::Acknowledged)
     }
 
+    /// Restores [`Cursor::is_acknowledged`] for these open messages of a loaded cursor.
+    pub(crate) fn mark_acknowledged(&mut self, offsets: &[QueueOffset]) {
+        for offset in offsets {
+            self.open.entry(*offset).and_modify(|open| open.order = Order::Acknowledged);
+        }
+    }
+
     /// Keeps the new message at `offset` open without delivering it.
     pub fn postpone(&mut self, offset: QueueOffset, order_key: i32) {
         self.set(offset, Open { order_key, ..Open::default() });
