@@ -126,6 +126,15 @@ fn a_purged_lite_message_is_in_the_ledger_after_a_power_cut() {
 }
 
 #[test]
+fn a_rebuilt_index_passes_the_attempts_of_a_purged_lite_message_to_no_other() {
+    use lite::steps::Harm::Lose;
+    use lite::steps::Step::{Harm, Purge, Receive, Send, Subscribe};
+    let delivered = [Send("a"), Subscribe { member: 0, name: "a" }, Receive { member: 0, max: 1 }];
+    let steps = [&delivered[..], &[Purge, Send("a"), Harm(Lose("light"))]].concat();
+    assert_eq!(run(&steps, free_ports(), PATIENCE), Ok(()));
+}
+
+#[test]
 fn a_retention_moves_no_abandoned_message_that_another_group_keeps_in_its_queue() {
     let receive = |group| Step::Receive { group, topic: "T", max: 32, member: 0 };
     let steps = [

@@ -65,14 +65,11 @@ pub fn find(
     room: Room,
 ) -> Result<Found, StoreError> {
     let end = name.last.plus(1);
-    let is_cleaned = |at| at < broker.store.min_physical_offset();
+    let all_gone =
+        |cause| Found { gone: Gone { count: name.count, cause }, messages: Vec::new(), next: end };
+    let why_unindexed = || why_unindexed(broker, light.parent, name);
     let Some(queue) = broker.store.light().queue(light, end)? else {
-        let cause = if is_cleaned(name.last) { LossCause::Expired } else { LossCause::Damaged };
-        return Ok(Found {
-            gone: Gone { count: name.count, cause },
-            messages: Vec::new(),
-            next: end,
-        });
+        return Ok(all_gone(why_unindexed()));
     };
     let (mut from, mut cause) = (name.from, None);
     while let Some(first) = queue.first(|message| message.at >= from)?.filter(|own| own.at < end) {
@@ -83,7 +80,8 @@ pub fn find(
             match read(broker, message.at)? {
                 Err(why) => (from, cause) = (message.at.plus(1), Some(why)),
                 Ok(stored) => {
-                    let cause = cause.or(is_cleaned(name.from).then_some(LossCause::Expired));
+                    let indexed_from = queue.head.first_at.max(broker.store.min_physical_offset());
+                    let cause = cause.or_else(|| (name.from < indexed_from).then(why_unindexed));
                     let gone = count_gone(&queue, name, *message, cause)?;
                     let mut found =
                         Found { gone, messages: vec![stored], next: message.at.plus(1) };
@@ -93,9 +91,26 @@ pub fn find(
             }
         }
     }
-    let cause = cause.or(is_cleaned(name.from).then_some(LossCause::Expired));
-    let gone = Gone { count: name.count, cause: cause.unwrap_or(LossCause::Damaged) };
-    Ok(Found { gone, messages: Vec::new(), next: end })
+    Ok(all_gone(cause.unwrap_or_else(why_unindexed)))
+}
+
+/// Why the index lacks messages of `name`. A rebuilt index begins after those that are purged.
+fn why_unindexed(broker: &Broker, parent: &str, name: &Name) -> LossCause {
+    if name.from < broker.store.min_physical_offset() {
+        LossCause::Expired
+    } else if broker.store.purged_to(parent, name.queue) > QueueOffset(0) {
+        cause_of_purge(broker, parent)
+    } else {
+        LossCause::Damaged
+    }
+}
+
+/// A retention deletes messages by purging them.
+fn cause_of_purge(broker: &Broker, parent: &str) -> LossCause {
+    match broker.topics.get(parent).and_then(|topic| retention_of(&topic.attributes)) {
+        Some(_) => LossCause::Expired,
+        None => LossCause::Purged,
+    }
 }
 
 /// Adds the `later` messages to `found`, up to one that cannot be read. The next search begins with that one.
@@ -143,10 +158,10 @@ pub fn read(broker: &Broker, at: PhysicalOffset) -> Result<Result<Stored, LossCa
         return Ok(Err(LossCause::Deleted));
     }
     if offset < store.min_offset(record.topic, queue) {
-        let settings = broker.topics.get(record.topic);
-        let has_retention = settings.is_some_and(|own| retention_of(&own.attributes).is_some());
-        let is_purged = store.is_purged(&record) && !has_retention;
-        return Ok(Err(if is_purged { LossCause::Purged } else { LossCause::Expired }));
+        return Ok(Err(match store.is_purged(&record) {
+            true => cause_of_purge(broker, record.topic),
+            false => LossCause::Expired,
+        }));
     }
     Ok(Ok(Stored { at, queue, offset, record: bytes.clone() }))
 }
