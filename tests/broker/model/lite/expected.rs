@@ -121,7 +121,15 @@ impl Expected {
     pub fn pass_time(&mut self, now: i64) {
         for own in self.names.values_mut() {
             self.may_overcount |= own.open.values().any(|is_acknowledged| *is_acknowledged);
-            own.open.clear();
+            // A message that was delivered less often than the first one counts from the start again.
+            let mut open = std::mem::take(&mut own.open).into_keys();
+            let of_first = open.next().map(|first| own.messages[first].deliveries);
+            for index in open {
+                let sent = &mut own.messages[index];
+                if Some(sent.deliveries) != of_first {
+                    sent.deliveries = 0;
+                }
+            }
             if now - own.last_sent > EXPIRY_MS {
                 own.messages.iter_mut().for_each(|sent| sent.may_be_gone = true);
             }
