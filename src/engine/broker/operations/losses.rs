@@ -100,7 +100,7 @@ impl<'b> Bookkeeper<'b> {
             return;
         }
         let cursor = self.inspect(place, Cursor::clone);
-        let standing = Standing::of(broker, place);
+        let standing = Standing::before_loss(broker, place, cause, offsets.end);
         let unfinished = |part: Range<QueueOffset>| match (&cursor, standing) {
             (_, Some(standing)) => standing.lost_in(part, cause),
             (Some(cursor), None) => cursor.unfinished_in(part),

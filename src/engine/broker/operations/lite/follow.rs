@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Instant;
 
 use super::find::pass_deleted;
 use crate::engine::broker::Broker;
@@ -160,6 +161,10 @@ pub fn read_on(broker: &Broker, reading: &Reading) -> Result<bool, StoreError> {
         .try_for_each(|arrival| name_of(broker, reading, arrival).map(|name| names.push(name)));
     let mut offered = Vec::new();
     let mut backlog = reading.backlog();
+    let now = Instant::now();
+    if step.arrivals.iter().any(|arrival| backlog.is_doomed(arrival.queue, arrival.offset, now)) {
+        return Ok(false);
+    }
     for (arrival, name) in step.arrivals.iter().zip(names) {
         offered.extend(name.filter(|digest| backlog.add(*digest, arrival.queue, arrival.at)));
         backlog.queues.entry(arrival.queue).and_modify(|queue| queue.next = arrival.offset.plus(1));

@@ -1,13 +1,18 @@
 //! Where a lite group stands in the queues of its parent, for the ledger and for operators.
 
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
+use crate::engine::broker::parts::lite::backlog::Doomed;
 use crate::engine::protocol::bodies::survey::LossCause;
 use crate::engine::protocol::light;
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::QueueOffset;
+
+/// Longest time from the entry of messages in the ledger to their deletion.
+const DELETION: Duration = Duration::from_secs(5);
 
 /// The progress of a lite group in one queue.
 #[derive(Clone, Copy, Debug)]
@@ -20,13 +25,36 @@ pub struct Standing {
 
 impl Standing {
     /// `None` unless the group has a backlog in this topic, and its committed offset is that of the backlog.
-    pub fn of(broker: &Broker, (group, topic, queue): GroupQueue<'_>) -> Option<Self> {
+    pub fn of(broker: &Broker, place: GroupQueue<'_>) -> Option<Self> {
+        Self::with_doomed(broker, place, None)
+    }
+
+    /// Like [`Standing::of`], for a caller that enters the messages before `end` into the ledger.
+    pub fn before_loss(
+        broker: &Broker,
+        place: GroupQueue<'_>,
+        cause: LossCause,
+        end: QueueOffset,
+    ) -> Option<Self> {
+        let is_deletion = matches!(cause, LossCause::Expired | LossCause::Purged);
+        let doomed = is_deletion.then(|| Doomed { end, until: Instant::now() + DELETION });
+        Self::with_doomed(broker, place, doomed)
+    }
+
+    fn with_doomed(
+        broker: &Broker,
+        (group, topic, queue): GroupQueue<'_>,
+        doomed: Option<Doomed>,
+    ) -> Option<Self> {
         if !broker.store.light().is_kept() {
             return None;
         }
         let reading = broker.lite.get(topic, group)?;
-        let backlog = reading.backlog();
-        let progress = backlog.queues.get(&queue)?;
+        let mut backlog = reading.backlog();
+        let progress = *backlog.queues.get(&queue)?;
+        if let Some(doomed) = doomed.filter(|doomed| doomed.end > progress.next) {
+            backlog.doomed.insert(queue, doomed);
+        }
         let is_current = broker.offsets.get(group, topic, queue) == Some(progress.committed);
         is_current.then(|| Self { next: progress.next, unfinished: backlog.unfinished_in(queue) })
     }

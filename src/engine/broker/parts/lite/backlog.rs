@@ -13,6 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +39,15 @@ pub struct QueueProgress {
 }
 
 pub type Queues = BTreeMap<QueueId, QueueProgress>;
+
+/// Messages of a queue that are about to be deleted, and that the ledger has counted before the group has
+/// looked at them. Their names would count them again, so the group leaves them alone.
+#[derive(Clone, Copy, Debug)]
+pub struct Doomed {
+    pub end: QueueOffset,
+    /// If they still exist then, the deletion has failed, and the group gets them after all.
+    pub until: Instant,
+}
 
 /// The unfinished messages of one name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,6 +119,7 @@ pub struct Backlog {
     pub checked_starts: BTreeMap<QueueId, QueueOffset>,
     /// Whether a name has moved back, so that the committed offsets may do so too.
     pub is_rewound: bool,
+    pub doomed: BTreeMap<QueueId, Doomed>,
     names: BTreeMap<Digest, Name>,
     delivered: BTreeMap<Digest, Delivered>,
     /// The names of the messages in `delivered`.
@@ -152,6 +163,10 @@ impl Backlog {
     /// Number of messages in a queue that the group has looked at and not finished.
     pub fn unfinished_in(&self, queue: QueueId) -> i64 {
         self.unfinished.get(&queue).copied().unwrap_or(0)
+    }
+
+    pub fn is_doomed(&self, queue: QueueId, offset: QueueOffset, now: Instant) -> bool {
+        self.doomed.get(&queue).is_some_and(|doomed| offset < doomed.end && now < doomed.until)
     }
 
     /// Number of messages that are delivered and not acknowledged.
