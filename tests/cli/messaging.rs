@@ -239,6 +239,6 @@ fn a_light_queue_is_printed_once_although_its_parent_has_several_queues() {
     world.ok("produce Chats --lite session hello");
     let printed = world.ok("mqadmin printMsg -t %LMQ%$Chats$session -l Chats");
     assert_eq!(printed.matches("BODY: hello").count(), 1, "{printed}");
-    let refusal = world.tried("consume %LMQ%$Chats$session --exit-at-end").unwrap_err();
+    let refusal = world.tried("consume %LMQ%device --exit-at-end").unwrap_err();
     assert!(refusal.contains("a light queue has no route"), "{refusal}");
 }

@@ -33,8 +33,9 @@ fn relay(
     });
 }
 
-fn without_key_of_rmq(mut answer: Vec<u8>) -> Option<Vec<u8>> {
-    let key = b"monitorEnable";
+/// Makes the settings of the name server differ from those of rmq.
+fn disguised(mut answer: Vec<u8>) -> Option<Vec<u8>> {
+    let key = b"orderMessageEnable=";
     if let Some(at) = answer.windows(key.len()).position(|text| text == key) {
         answer[at] = b'#';
     }
@@ -48,7 +49,7 @@ fn old_name_server(real: String, dropped: Sender<i32>) -> String {
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let server = TcpStream::connect(&real).unwrap();
-            relay(server.try_clone().unwrap(), client.try_clone().unwrap(), without_key_of_rmq);
+            relay(server.try_clone().unwrap(), client.try_clone().unwrap(), disguised);
             let dropped = dropped.clone();
             relay(client, server, move |request| {
                 let code = Frame::decode(request.clone().into()).unwrap().code;

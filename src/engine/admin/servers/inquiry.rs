@@ -18,11 +18,12 @@ use crate::engine::remoting::frame::{Frame, Request};
 use crate::engine::util::generics::join_all;
 use crate::engine::util::properties;
 
-/// A setting that only the name servers of rmq have.
-const KEY_OF_RMQ: &str = "monitorEnable";
+/// The name servers of rmq list these settings in a row. Those of Apache use the order of a hash table.
+const ORDER_OF_RMQ: [&str; 4] =
+    ["clusterTest", "orderMessageEnable", "listenPort", "serverWorkerThreads"];
 
 /// A name server of Apache 4 never answers a request that it does not know. So a request of rmq is sent only
-/// to a name server whose answer to this one has [`KEY_OF_RMQ`].
+/// to a name server whose answer to this one has [`ORDER_OF_RMQ`].
 fn ask_for_settings() -> Request {
     Request::bare(RequestCode::GetNamesrvConfig)
 }
@@ -101,8 +102,9 @@ impl Admin {
 
     /// `settings` is the answer of the name server to [`ask_for_settings`].
     async fn survey_at(&self, address: &str, settings: &Frame) -> Result<Option<NamesrvSurvey>> {
-        let keys = properties::parse(&String::from_utf8_lossy(settings.body()));
-        if keys.iter().all(|property| property.key != KEY_OF_RMQ) {
+        let settings = properties::parse(&String::from_utf8_lossy(settings.body()));
+        let keys = Vec::from_iter(settings.iter().map(|property| property.key.as_str()));
+        if !keys.windows(ORDER_OF_RMQ.len()).any(|row| row == ORDER_OF_RMQ) {
             return Ok(None);
         }
         let request = Request::bare(RequestCode::SurveyNamesrv);
