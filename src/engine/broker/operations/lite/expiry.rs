@@ -110,6 +110,9 @@ impl Readers {
             } else if has_begun || keeps_unread {
                 let oldest = backlog(broker, parent, group).map(|backlog| backlog.oldest);
                 readers.needed_from = readers.needed_from.into_iter().chain(oldest).min();
+            } else if !is_master {
+                // The group may have begun on the master since the offsets were copied.
+                readers.needed_from = Some(PhysicalOffset(0));
             }
         }
         readers

@@ -85,8 +85,14 @@ impl Table {
     }
 
     fn retain(&mut self, is_kept: impl Fn(&str) -> bool) -> bool {
-        let removed = self.offsets.extract_if(.., |key, _| !is_kept(key));
-        let freed: usize = removed.map(|(key, _)| len_of(&key)).sum();
+        let mut freed = 0;
+        self.offsets.retain(|key, _| {
+            let stays = is_kept(key);
+            if !stays {
+                freed += len_of(key);
+            }
+            stays
+        });
         self.len -= freed;
         freed > 0
     }

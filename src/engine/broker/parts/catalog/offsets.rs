@@ -82,12 +82,22 @@ impl MarkedTable {
     /// Takes out the offsets in light queues. Apache sorts them by the name of the group instead.
     pub fn take_light(&mut self) -> LightPart {
         let mut offsets = std::mem::take(&mut self.lmq_offset_table);
-        for (key, queues) in self.offset_table.extract_if(.., |key, _| is_light_queue(key)) {
-            offsets.extend(queues.get(&QueueId(0)).map(|offset| (key, *offset)));
-        }
-        for (key, offset) in offsets.extract_if(.., |key, _| !is_light_queue(key)) {
-            self.offset_table.entry(key).or_insert_with(|| [(QueueId(0), offset)].into());
-        }
+        self.offset_table.retain(|key, queues| {
+            let is_light = is_light_queue(key);
+            if is_light && let Some(offset) = queues.get(&QueueId(0)) {
+                offsets.insert(key.clone(), *offset);
+            }
+            !is_light
+        });
+        offsets.retain(|key, offset| {
+            let is_light = is_light_queue(key);
+            if !is_light {
+                self.offset_table
+                    .entry(key.clone())
+                    .or_insert_with(|| [(QueueId(0), *offset)].into());
+            }
+            is_light
+        });
         LightPart { offsets, is_partial: self.lmq_is_partial }
     }
 }
