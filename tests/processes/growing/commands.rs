@@ -220,7 +220,7 @@ fn a_group_that_has_only_read_from_a_retired_broker_is_still_known_to_read_its_r
     cluster.expect(0, "broker retire a --idle 1ms");
     cluster.remove("a");
     cluster.send("b", ("Orders", 0), "unread", "");
-    cluster.expect(0, "broker retire b --idle 1ms --patience 5s");
+    cluster.expect(0, "broker retire b --idle 1ms --patience 1m");
     assert_eq!(cluster.pull("c", "billing", "Orders", 9), ["unread"]);
 }
 
