@@ -34,8 +34,9 @@ const TICK: Duration = Duration::from_secs(1);
 /// Most bytes of the log that a reader scans to rebuild units. The thread does longer rebuilds.
 const READER_SCANS: i64 = 64 << 20;
 
-/// Most bytes in a step of the scrubber, and bytes after which its progress is saved.
-const STEP: u64 = 1 << 20;
+/// Most bytes in a step of the scrubber. A request can have to wait for the core during a whole step.
+const STEP: u64 = 128 << 10;
+/// Bytes after which the progress of the scrubber is saved.
 const SAVED_STEP: i64 = 1 << 30;
 
 /// Time for slaves to connect to a store that has no notes about its copies yet.
