@@ -86,19 +86,13 @@ impl MessageFilter {
         self.subscription.data.class_filter_mode
     }
 
-    /// Whether `test` holds for one of the filters that [`MessageFilter::or`] has joined. `None` for
-    /// a single filter.
-    fn any_joined(&self, test: &dyn Fn(&Self) -> bool) -> Option<bool> {
-        let By::Either { own, others } = &self.by else { return None };
-        Some(test(own) || others.iter().any(test))
-    }
-
     /// Whether a record is selected, by its exact tag and its properties.
     pub(in crate::engine::broker) fn selects(&self, record: &[u8]) -> bool {
-        self.any_joined(&|one| one.selects(record)).unwrap_or_else(|| {
-            let properties = Record::decode(record).map_or("", |record| record.properties);
-            self.wants_tag(property_value(properties, property::TAGS)) && self.wants_record(record)
-        })
+        if let By::Either { own, others } = &self.by {
+            return own.selects(record) || others.iter().any(|one| one.selects(record));
+        }
+        let properties = Record::decode(record).map_or("", |record| record.properties);
+        self.wants_tag(property_value(properties, property::TAGS)) && self.wants_record(record)
     }
 
     /// On a retry topic, checks each message with the filter for its original topic instead
@@ -116,7 +110,7 @@ impl MessageFilter {
             By::Either { own, others } => {
                 own.wants_code(tags_code) || others.iter().any(|one| one.wants_code(tags_code))
             }
-            _ => !self.subscription.data.is_tag() || self.subscription.wants_code(tags_code),
+            _ => self.subscription.wants_code(tags_code) || !self.subscription.data.is_tag(),
         }
     }
 
@@ -140,8 +134,13 @@ impl MessageFilter {
 
     /// Whether the record must be checked too.
     pub fn needs_record(&self) -> bool {
-        self.any_joined(&Self::needs_record)
-            .unwrap_or(!matches!(self.by, By::Nothing) && !self.is_by_class())
+        match &self.by {
+            By::Nothing => false,
+            By::Expression(_) | By::RealTopic(_) => !self.is_by_class(),
+            By::Either { own, others } => {
+                own.needs_record() || others.iter().any(Self::needs_record)
+            }
+        }
     }
 
     /// Whether a record is selected. A record that cannot be decoded counts as one without
@@ -172,6 +171,6 @@ impl Wanted for MessageFilter {
     }
 
     fn by_record(&self, record: &[u8]) -> bool {
-        self.wants_record(record)
+        matches!(self.by, By::Nothing) || self.wants_record(record)
     }
 }

@@ -447,6 +447,7 @@ fn text<'a>(field: &'static str, bytes: &'a [u8]) -> Result<&'a str, RecordError
 
 /// Topic, queue and offset of a record, several times faster than [`Record::decode`]. Checks nothing
 /// else. `None` if the record is cut short or belongs to no queue.
+#[inline]
 pub(crate) fn peek_place(record: &[u8]) -> Option<(&[u8], QueueId, QueueOffset)> {
     let int = |at: usize| Some(i32::from_be_bytes(*record.get(at..)?.first_chunk()?));
     let flags = int(SYS_FLAG_AT).filter(|flags| sys_flag::is_queued(*flags))?;

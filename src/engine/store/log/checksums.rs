@@ -38,6 +38,7 @@ impl Sum {
         Self { len: record.len() as u32, crc: crc32fast::hash(record), unit }
     }
 
+    #[inline]
     pub fn matches(self, record: &[u8]) -> bool {
         record.len() == self.len as usize && crc32fast::hash(record) == self.crc
     }
@@ -57,6 +58,7 @@ impl Sum {
     }
 
     /// `None` if the entry is damaged, or if its record does not begin at `start`.
+    #[inline]
     fn decode(entry: &Entry, start: u32) -> Option<Self> {
         let [_, _, _, _, c0, c1, c2, c3, k0, k1, k2, k3, unit @ ..] = *entry;
         let len = end_of(entry).checked_sub(start).filter(|len| *len > 0)?;
@@ -131,6 +133,7 @@ impl Cursor {
     }
 
     /// The checksum of the record that begins at `position`.
+    #[inline]
     pub fn get(&mut self, position: u32) -> Option<Sum> {
         Sum::decode(&self.entry_after(position)?, position)
     }
@@ -140,14 +143,15 @@ impl Cursor {
         self.entry_after(position).as_ref().map(end_of)
     }
 
+    #[inline]
     fn entry_after(&mut self, position: u32) -> Option<Entry> {
         loop {
-            if let Some(entry) = self.hints[0].search(self.saved.as_chunks().0, position) {
+            if let Some(entry) = self.hints[0].find(self.saved.as_chunks().0, position) {
                 return Some(entry);
             }
             let table = self.table.read();
             if table.saved.len() == self.saved.len() {
-                return self.hints[1].search(&table.unsaved, position);
+                return self.hints[1].find(&table.unsaved, position);
             }
             self.saved = table.saved.clone();
         }
@@ -156,10 +160,24 @@ impl Cursor {
 
 impl Hint {
     /// The first entry whose record ends after `position`.
-    fn search(&mut self, entries: &[Entry], position: u32) -> Option<Entry> {
+    #[inline(always)]
+    fn find(&mut self, entries: &[Entry], position: u32) -> Option<Entry> {
+        let last_end = Some(end_of(entries.last()?)).filter(|end| *end > position)?;
+        // The messages of a queue tend to be evenly spaced.
+        let expected = self.index + self.stride;
+        if let Some([.., before, entry]) = entries.get(..=expected)
+            && (end_of(before)..end_of(entry)).contains(&position)
+        {
+            self.index = expected;
+            return Some(*entry);
+        }
+        self.search(entries, position, last_end)
+    }
+
+    /// Searches outwards from a guess. The last of `entries` ends at `last_end`, after `position`.
+    fn search(&mut self, entries: &[Entry], position: u32, last_end: u32) -> Option<Entry> {
         let is_before = |entry: &Entry| end_of(entry) <= position;
-        let last_end = end_of(entries.last().filter(|last| !is_before(last))?);
-        // The messages of a queue tend to be evenly spaced, and records tend to have similar lengths.
+        // Records tend to have similar lengths.
         let guess = match self.index {
             0 => (entries.len() as u64 * u64::from(position) / u64::from(last_end)) as usize,
             index => (index + self.stride).min(entries.len() - 1),
@@ -193,6 +211,18 @@ mod tests {
             changed[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(Sum::decode(&changed, 1000), None, "bit {bit}");
         }
+    }
+
+    #[test]
+    fn a_reader_finds_its_records_when_their_distance_changes() {
+        let sum = |n: u32| Sum::of(&[n as u8; 100]);
+        let entries: Vec<Entry> = (0..100).map(|n| sum(n).encode(n * 100)).collect();
+        let table = Table { saved: entries[..50].concat().into(), unsaved: entries[50..].to_vec() };
+        let mut cursor = Cursor::new(&Arc::new(table.into()));
+        for n in [0, 1, 2, 3, 7, 11, 15, 15, 16, 40, 44, 48, 52, 56, 60, 61, 80, 99, 2] {
+            assert_eq!(cursor.get(n * 100), Some(sum(n)), "record {n}");
+        }
+        assert_eq!(cursor.get(10_000), None);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Reads records through the mapping of the commit log, and checks each before it is served or copied.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -27,7 +28,40 @@ pub enum Stored {
 /// A series of reads, fastest in the order of the log.
 pub struct Records<'a> {
     log: &'a CommitLog,
-    file: Option<(Arc<Segment>, Cursor)>,
+    file: Option<OpenFile>,
+}
+
+/// The file of the last read.
+struct OpenFile {
+    segment: Arc<Segment>,
+    offsets: Range<PhysicalOffset>,
+    sums: Cursor,
+}
+
+// A pull calls these for each message. Without inlining, passing on the results costs more than the checksum.
+impl OpenFile {
+    fn find(log: &CommitLog, at: PhysicalOffset) -> Option<Self> {
+        let segment = log.segments.find(at)?;
+        let offsets = segment.base..segment.end();
+        Some(Self { sums: Cursor::new(&segment.sums), offsets, segment })
+    }
+
+    #[inline(always)]
+    fn sum(&mut self, at: PhysicalOffset) -> Option<Sum> {
+        let sum = self.sums.get(self.segment.position(at) as u32)?;
+        (at.plus(sum.len.into()) <= self.offsets.end).then_some(sum)
+    }
+
+    /// The record that `sum` describes. `None` if it is damaged, which is noted for the repair.
+    #[inline(always)]
+    fn verified(&self, log: &CommitLog, at: PhysicalOffset, sum: Sum) -> Option<Bytes> {
+        let bytes = self.segment.slice(at, sum.len as usize)?;
+        if sum.matches(&bytes) || is_lost_record(&bytes) {
+            return Some(bytes);
+        }
+        log.damaged.add(at..at.plus(sum.len.into()), WRONG_SUM);
+        None
+    }
 }
 
 impl<'a> Records<'a> {
@@ -35,45 +69,41 @@ impl<'a> Records<'a> {
         Self { log, file: None }
     }
 
-    fn file(&mut self, at: PhysicalOffset) -> Option<&mut (Arc<Segment>, Cursor)> {
-        if !self.file.as_ref().is_some_and(|(file, _)| (file.base..file.end()).contains(&at)) {
-            self.file =
-                self.log.segments.find(at).map(|file| (file.clone(), Cursor::new(&file.sums)));
+    #[inline(always)]
+    fn file(&mut self, at: PhysicalOffset) -> Option<&mut OpenFile> {
+        if !self.file.as_ref().is_some_and(|file| file.offsets.contains(&at)) {
+            self.file = OpenFile::find(self.log, at);
         }
         self.file.as_mut()
     }
 
     /// The checksum of the record at `at`. Does not read the log.
     pub fn sum(&mut self, at: PhysicalOffset) -> Option<Sum> {
-        let (file, sums) = self.file(at)?;
-        sums.get(file.position(at) as u32).filter(|sum| at.plus(sum.len.into()) <= file.end())
+        self.file(at)?.sum(at)
     }
 
     /// Reads and checks the record at `at`. May wait for the disk.
+    #[inline]
     pub fn get(&mut self, at: PhysicalOffset) -> Stored {
         let (log, end) = (self.log, self.log.readable_end());
         if at >= end {
             return Stored::Outside;
         }
-        if let Some(sum) = self.sum(at).filter(|sum| !sum.is_blank()) {
-            return self.verified(at, sum).map_or(Stored::Damaged, Stored::Record);
+        if let Some(file) = self.file(at)
+            && let Some(sum) = file.sum(at).filter(|sum| !sum.is_blank())
+        {
+            return file.verified(log, at, sum).map_or(Stored::Damaged, Stored::Record);
         }
-        let Some(rest) = log.slice_before(end, at, usize::MAX) else { return Stored::Outside };
+        self.get_without_sum(at, end)
+    }
+
+    fn get_without_sum(&self, at: PhysicalOffset, end: PhysicalOffset) -> Stored {
+        let Some(rest) = self.log.slice_before(end, at, usize::MAX) else { return Stored::Outside };
         match consistent_record(&rest, at) {
-            _ if log.damaged.contains(at) => Stored::Damaged,
+            _ if self.log.damaged.contains(at) => Stored::Damaged,
             Ok(record) => Stored::Record(rest.slice(..record.encoded_len())),
             Err(problem) => Stored::Unclear(problem),
         }
-    }
-
-    /// The record that `sum` describes. `None` if it is damaged, which is noted for the repair.
-    fn verified(&mut self, at: PhysicalOffset, sum: Sum) -> Option<Bytes> {
-        let bytes = self.file(at)?.0.slice(at, sum.len as usize)?;
-        if sum.matches(&bytes) || is_lost_record(&bytes) {
-            return Some(bytes);
-        }
-        self.log.damaged.add(at..at.plus(sum.len.into()), WRONG_SUM);
-        None
     }
 }
 
@@ -86,22 +116,23 @@ impl CommitLog {
         offset: PhysicalOffset,
         max: usize,
     ) -> Option<Bytes> {
-        let mut records = Records::new(self);
-        let file = records.file(offset)?.0.clone();
-        let end = end.min(file.end()).min(offset.plus(max.min(file.len as usize) as i64));
+        let mut file = OpenFile::find(self, offset)?;
+        let most = max.min(file.segment.len as usize);
+        let end = end.min(file.offsets.end).min(offset.plus(most as i64));
         let mut end = self.damaged.first_in(offset..end).map_or(end, |damaged| damaged.start);
         let mut at = offset;
         while at < end {
-            match records.sum(at) {
-                Some(sum) if records.verified(at, sum).is_some() => at = at.plus(sum.len.into()),
+            match file.sum(at) {
+                Some(sum) if file.verified(self, at, sum).is_some() => at = at.plus(sum.len.into()),
                 Some(_) => end = at,
                 None => {
-                    let next = records.file(at)?.1.next_end(file.position(at) as u32);
-                    at = next.map_or(end, |next| file.base.plus(next.into()));
+                    let next = file.sums.next_end(file.segment.position(at) as u32);
+                    at = next.map_or(end, |next| file.offsets.start.plus(next.into()));
                 }
             }
         }
-        file.slice(offset, usize::try_from(end.since(offset)).ok().filter(|len| *len > 0)?)
+        let len = usize::try_from(end.since(offset)).ok().filter(|len| *len > 0)?;
+        file.segment.slice(offset, len)
     }
 }
 

@@ -88,6 +88,7 @@ impl Segment {
 
     /// `len` bytes from `offset` on as a slice of the mapped file; `None` if they are not all in
     /// this file.
+    #[inline]
     pub fn slice(&self, offset: PhysicalOffset, len: usize) -> Option<Bytes> {
         let start = usize::try_from(offset.since(self.base)).ok()?;
         let end = start.checked_add(len)?;

@@ -36,6 +36,7 @@ impl<'a> UnitReader<'a> {
     }
 
     /// Follows `unit`, which is at `offset` in the queue. May wait for the disk.
+    #[inline]
     pub fn follow(&mut self, offset: QueueOffset, unit: &Unit) -> Target {
         if unit.is_blank() {
             return Target::Lost;
@@ -48,6 +49,11 @@ impl<'a> UnitReader<'a> {
         if peek_place(&bytes) == Some((self.queue.topic().as_bytes(), self.queue.id(), offset)) {
             return Target::Message(bytes);
         }
+        self.follow_unusual(offset, bytes)
+    }
+
+    /// For a record that does not name `offset` of this queue as its place.
+    fn follow_unusual(&self, offset: QueueOffset, bytes: Bytes) -> Target {
         match Record::decode(&bytes) {
             Ok(record) if is_of(self.queue, offset, &record) => {
                 if record.is_lost() {

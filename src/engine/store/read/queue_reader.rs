@@ -42,6 +42,8 @@ struct Progress<'a> {
     newest_seen: PhysicalOffset,
     /// End of the part of the log that was last found in memory.
     loaded_to: PhysicalOffset,
+    /// End of the record of the last unit that was read from the queue.
+    needed_to: PhysicalOffset,
     /// The records of the units before this offset are known to be cleaned.
     held_from: QueueOffset,
     /// Tags codes that the filter has rejected, and that [`Progress::is_doubtful`] need not check again.
@@ -183,6 +185,7 @@ impl QueueReader<'_> {
             held_from: offset,
             rejected: [0; 16],
             loaded_to: PhysicalOffset(0),
+            needed_to: PhysicalOffset(0),
             units: UnitReader::new(self.log, queue),
         };
         let mut chunk = [0; CHUNK_UNITS * UNIT_LEN];
@@ -200,9 +203,8 @@ impl QueueReader<'_> {
                 // The next read begins here, and reports the error.
                 Err(_) => break,
             };
-            if len < UNIT_LEN {
-                break;
-            }
+            let Some(last) = chunk[..len].as_chunks().0.last() else { break };
+            progress.needed_to = Unit::decode(last).end();
             if scanned == 0 {
                 progress.result.records.reserve(len / UNIT_LEN);
             }
@@ -262,7 +264,9 @@ impl Progress<'_> {
     fn is_loaded(&mut self, log: &CommitLog, unit: &Unit) -> bool {
         let end = unit.physical_offset.plus(unit.size.into());
         if end > self.loaded_to {
-            self.loaded_to = log.loaded_until(unit.physical_offset, MOST_LOOKED_AT);
+            let needed = self.needed_to.max(end).since(unit.physical_offset);
+            let looked_at = usize::try_from(needed).unwrap_or(0).min(MOST_LOOKED_AT);
+            self.loaded_to = log.loaded_until(unit.physical_offset, looked_at);
         }
         end <= self.loaded_to
     }
