@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from . import tools
 from .clusters import ADMINISTRATOR, APPLICATION, KINDS, Setup
 from .loads import Sample, Turn, read_line
 from .processes import Failure
@@ -34,8 +35,10 @@ class Case:
     setup: Setup = "one"
     # The case needs a new cluster and no warm-up.
     is_cold: bool = False
-    # The case runs only once.
+    # The case runs only once, whatever `--rounds` says.
     is_long: bool = False
+    # Turns of each system without `--rounds`.
+    rounds: int = 3
     java_load: str | None = None
 
 
@@ -182,6 +185,37 @@ def start_and_idle(turn: Turn, secs: float) -> Sample:
     return Sample({"start_secs": turn.cluster.start_secs, "idle_mib": memory, "idle_cpu_ms": idle})
 
 
+def list_cluster(turn: Turn, _secs: float) -> Sample:
+    """Each system is asked with its own tool."""
+    cluster = turn.cluster
+    command: list[object] = [turn.rmq, "cluster-list"]
+    if cluster.system.kind != "rmq":
+        home = cluster.home / "mqadmin"
+        java = tools.java(tools.jars(cluster.system.kind), home, "1g")
+        command = [*java, f"-Drocketmq.home.dir={home}", "org.apache.rocketmq.tools.command.MQAdminStartup", "clusterList"]
+    command += ["-n", f"127.0.0.1:{cluster.namesrv_port}"]
+    # The first run loads the files of the tool, and the code of the servers.
+    turn.run(command)
+    began = time.monotonic()
+    output = turn.run(command)
+    millis = (time.monotonic() - began) * 1e3
+    if "broker-a" not in output:
+        raise Failure(f"the broker is not listed: {output}")
+    return Sample({"command_ms": millis})
+
+
+def start_local_cluster(turn: Turn, _secs: float) -> Sample:
+    # Where the usual ports are taken, a cluster with a name of its own chooses free ones.
+    name = "--name=figures"
+    folder = f"--dir={turn.cluster.home / 'local'}"
+    try:
+        began = time.monotonic()
+        turn.run([turn.rmq, "up", name, folder, "--topology=2m-2s-sync"])
+        return Sample({"command_ms": (time.monotonic() - began) * 1e3})
+    finally:
+        turn.run([turn.rmq, "down", folder])
+
+
 def start_with_many_topics(turn: Turn, _secs: float) -> Sample:
     topics = 100_000
     checked(turn.load("send", 300, topic="Many", topics=topics, count=topics))
@@ -191,6 +225,8 @@ def start_with_many_topics(turn: Turn, _secs: float) -> Sample:
 # In the order in which they run. The cases of Kafka are neighbours, so that it does not idle beside the others.
 CASES = [
     Case("start", ("rmq", "apache4", "apache5", "nats", "kafka"), start_and_idle, is_cold=True),
+    Case("cluster-list", ("rmq", "apache4"), list_cluster, is_cold=True),
+    Case("up", ("rmq",), start_local_cluster, is_cold=True),
     Case("send128", KINDS, sends()),
     Case("bench", ("rmq", "apache4"), bench_command),
     Case("rtt", KINDS, sends(connections=1, window=1)),
@@ -209,7 +245,7 @@ CASES = [
     Case("orders", BROKERS, application("plain"), "defaults"),
     Case("delayed", BROKERS, application("delayed"), "defaults"),
     Case("transactions", BROKERS, application("transactions"), "defaults"),
-    Case("java4", ("rmq", "apache4"), java_clients("RemotingLoad"), "defaults", java_load="RemotingLoad"),
+    Case("java4", ("rmq", "apache4"), java_clients("RemotingLoad"), "defaults", rounds=5, java_load="RemotingLoad"),
     Case("java5", ("rmq", "apache5"), java_clients("SdkLoad"), "defaults", java_load="SdkLoad"),
     Case("secured", ("rmq", "apache4"), java_clients("RemotingLoad"), "secured", java_load="RemotingLoad"),
     Case("sustained", ("rmq",), sustained, "cleaning", is_long=True),

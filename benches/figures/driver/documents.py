@@ -15,6 +15,7 @@ RMQ = "rmq"
 ROCKETMQ = ["apache4", "apache5", RMQ, "floor"]
 LOADS = ["send128", "send1k", "send4k", "rtt", "batch32", "conns256", "pull", "syncflush"]
 GRPC_LOADS = ["grpc-send", "grpc-receive"]
+REPLICATED_LOADS = [f"{setup}{load}" for load in ("rtt", "send128") for setup in ("", "pair-", "witness-", "three-")]
 PERCENTILES = ["p50_us", "p99_us", "p999_us"]
 # The pages of each language. Together, they have every table.
 PAGES = [["docs/benchmarks.md", "docs/reference/measurements.md"], ["docs/benchmarks.zh-CN.md"]]
@@ -88,6 +89,7 @@ class Page:
             "delivery": self.by_figure(["latency", "groups1000", "consumers1000"], PERCENTILES, ROCKETMQ),
             "start": self.by_figure(["start"], ["start_secs", "idle_mib", "idle_cpu_ms"], [*ROCKETMQ, "nats", "kafka"]),
             "java": self.by_figure(["java4", "secured", "java5"], ["rate", "cpu_us", "p99_us", "rejected"], ROCKETMQ),
+            "waits": self.by_figure(["cluster-list", "up"], ["command_ms"], ROCKETMQ),
             "commands": self.by_figure(["bench", "produce", "produce-delay"], ["rate"], ROCKETMQ),
             "peers": self.by_figure(["send128", "rtt", "three-send128", "three-rtt"], ["rate", "cpu_us", "p50_us"], others),
             "scale": self.by_figure(
@@ -95,7 +97,7 @@ class Page:
                 ["cpu_against_one_topic", "p99_alone_us", "p99_against_alone", "start_secs"],
                 [RMQ, "floor"],
             ),
-            "failover": self.by_figure(["rtt", "pair-rtt", "three-rtt"], ["p50_us", "p99_us"], [RMQ]),
+            "failover": self.by_figure(REPLICATED_LOADS, ["rate", "p50_us", "p99_us"], [RMQ]),
             "grpc": self.by_figure(GRPC_LOADS, ["rate", "cpu_us", "p99_us", "p999_us"], ROCKETMQ),
         }
 

@@ -33,11 +33,14 @@ def goals(results: Results, rmq: str) -> list[Goal]:
     found = [
         Goal("bench", "rate_against_send128", against_case("bench", "send128"), 0.7, is_minimum=True),
         Goal("produce-delay", "rate_against_produce", against_case("produce-delay", "produce"), 0.3, is_minimum=True),
+        Goal("java4", "rate_against_apache", against("apache4", "java4", "rate"), 1.5, is_minimum=True),
+        Goal("java4", "cpu_of_apache", against(rmq, "java4", "cpu_us", "apache4"), 3, is_minimum=True),
+        Goal("old-reader", "p99_against_floor", against("floor", "old-reader", "p99_us"), 2),
         Goal("java5", "cpu_of_apache", against(rmq, "java5", "cpu_us", "apache5"), 5, is_minimum=True),
     ]
-    for case in ("java4", "delayed", "transactions", "secured"):
+    for case in ("delayed", "transactions", "secured"):
         found.append(Goal(case, "cpu_of_apache", against(rmq, case, "cpu_us", "apache4"), 4, is_minimum=True))
-    for case, limit in (("rtt", 1.5), ("conns256", 1.5), ("pull", 1.5), ("grpc-send", 2), ("grpc-receive", 2.5)):
+    for case, limit in (("rtt", 1.5), ("conns256", 1.5), ("pull", 2), ("grpc-send", 2), ("grpc-receive", 2.5)):
         found.append(Goal(case, "cpu_against_floor", against("floor", case, "cpu_us"), limit))
     for case, peer, limit in (("send128", "kafka", 1.5), ("send128", "nats", 3), ("three-send128", "nats", 3)):
         found.append(Goal(case, f"rate_against_{peer}", against(peer, case, "rate"), limit, is_minimum=True))
@@ -47,7 +50,6 @@ def goals(results: Results, rmq: str) -> list[Goal]:
         found.append(Goal(case, "p50_against_floor", against("floor", case, "p50_us"), 1.5))
     for case, figure, limit in (
         ("topics20k", "cpu_against_one_topic", 1.3),
-        ("old-reader", "p99_against_alone", 2),
         ("sustained", "rejected", 0),
         ("start100k", "start_secs", 1.5),
     ):

@@ -57,7 +57,11 @@ class Turn:
 
     def command(self, *words: object) -> str:
         """Runs a command of rmq on the cluster, and returns its output."""
-        client = self.start([self.rmq, "-n", f"127.0.0.1:{self.cluster.namesrv_port}", *words])
+        return self.run([self.rmq, "-n", f"127.0.0.1:{self.cluster.namesrv_port}", *words])
+
+    def run(self, command: Sequence[object]) -> str:
+        """Runs a program to its end, and returns its output."""
+        client = self.start(command)
         output: str = client.child.communicate(timeout=PATIENCE)[0]
         if client.child.returncode != 0:
             client.check()

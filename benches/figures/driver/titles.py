@@ -13,6 +13,8 @@ SYSTEM_TITLES = {
 
 CASE_TITLES = {
     "start": ("one empty node", "单个空节点"),
+    "cluster-list": ("`rmq cluster-list`; `mqadmin clusterList`", "`rmq cluster-list`；`mqadmin clusterList`"),
+    "up": ("`rmq up --topology 2m-2s-sync`",) * 2,
     "orders": ("send and consume 1 KiB with a tag and a key", "收发 1 KiB，带 Tag 和 Key"),
     "delayed": ("1 KiB, delayed by one second", "1 KiB，延迟 1 秒"),
     "transactions": ("1 KiB, in transactions", "1 KiB，事务消息"),
@@ -60,6 +62,7 @@ WORDS = {
     "p50_us": ("p50, µs", "p50（微秒）"),
     "p99_us": ("p99, µs", "p99（微秒）"),
     "p999_us": ("p99.9, µs", "p99.9（微秒）"),
+    "command_ms": ("time of the command, ms", "命令耗时（毫秒）"),
     "start_secs": ("start, seconds", "启动时间（秒）"),
     "idle_mib": ("idle anonymous memory, MiB", "空闲时的匿名内存（MiB）"),
     "idle_cpu_ms": ("idle CPU time, ms per second", "空闲时的 CPU 时间（毫秒/秒）"),

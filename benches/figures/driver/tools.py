@@ -90,7 +90,7 @@ def nats_server() -> Path:
 def java(class_path: str, home: Path, heap: str) -> list[object]:
     """The command that starts a JVM without logging, up to the name of the main class."""
     (home / "conf").mkdir(parents=True, exist_ok=True)
-    for name in ("logback", "logback_broker", "logback_namesrv"):
+    for name in ("logback", "logback_broker", "logback_namesrv", "logback_tools"):
         (home / f"conf/{name}.xml").write_text('<configuration><root level="OFF"/></configuration>')
     opened = ("sun.nio.ch", "java.nio", "java.lang", "java.util")
     return [

@@ -29,9 +29,10 @@ STEADY_STEPS = 2
 class Plan:
     systems: list[System]
     cases: list[Case]
-    rounds: int
+    # Replaces the rounds of each case.
+    rounds: int | None
     secs: float
-    # Most seconds of warm-up for a JVM in one turn.
+    # Seconds of warm-up for a Java client of RocketMQ in one turn, and the most for a server.
     warm_secs: float
     scratch: Path
     # The folder for profiles of rmq.
@@ -42,7 +43,7 @@ class Plan:
         try:
             for position, case in enumerate(self.cases):
                 systems = [system for system in self.systems if system.kind in case.kinds]
-                for system in systems * (1 if case.is_long else self.rounds):
+                for system in systems * (1 if case.is_long else self.rounds or case.rounds):
                     yield system, case, self.take_turn(system, case)
                 for system, setup in list(self.running):
                     if not any(system.kind in c.kinds and setup == c.setup for c in self.cases[position + 1 :]):
@@ -91,8 +92,12 @@ class Plan:
         return sample
 
     def warm_jvm(self, turn: Turn, case: Case) -> dict[str, float]:
-        """Repeats the load until it is steady. The rate alone would not show that: it is flat while the JIT is busy."""
+        """Repeats the load until it is steady. The rate alone would not show that: it is flat while the JIT is busy.
+
+        A Java client keeps getting faster after that, so it gets the whole time with every system.
+        """
         began, best, steady = time.monotonic(), 0.0, 0
+        was_steady = False
         while True:
             step_began, compiled = time.monotonic(), turn.compiler_secs()
             rate = case.measure(turn, WARM_UP_STEP).figures["rate"]
@@ -100,5 +105,6 @@ class Plan:
             is_compiling = turn.compiler_secs() - compiled > MAX_COMPILER_SHARE * (now - step_began)
             steady = 0 if is_compiling or 0 < best * MAX_GROWTH < rate else steady + 1
             best = max(best, rate)
-            if steady == STEADY_STEPS or now - began >= self.warm_secs:
-                return {"warm_secs": now - began, "steady": float(steady == STEADY_STEPS)}
+            was_steady = was_steady or steady >= STEADY_STEPS
+            if (was_steady and not case.java_load) or now - began >= self.warm_secs:
+                return {"warm_secs": now - began, "steady": float(was_steady)}
