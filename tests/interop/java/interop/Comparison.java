@@ -100,14 +100,8 @@ abstract class Comparison {
 
     record Result(String out, String err, int status) {}
 
-    /** Runs mqadmin. On a busy machine, Apache's broker can miss the timeout of 5 s once. A timeout of rmq's broker is a failure. */
+    /** Runs mqadmin. */
     Result theirs(String line) throws Exception {
-        Result first = theirsOnce(line);
-        boolean isApache = System.getenv("BROKER_KIND").startsWith("apache");
-        return isApache && first.err.contains("RemotingTimeoutException") ? theirsOnce(line) : first;
-    }
-
-    private Result theirsOnce(String line) throws Exception {
         // Some commands keep a client that they have shut down; a process of its own has new ones.
         Field commands = MQAdminStartup.class.getDeclaredField(FIVE ? "SUB_COMMANDS" : "subCommandList");
         commands.setAccessible(true);
