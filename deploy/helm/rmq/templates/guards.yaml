@@ -5,7 +5,7 @@ the values with the cluster, and returns nothing or the reason with the steps.
 
 {{- /*
 A master or a member of a group is removed only if its pod has the annotation rmq/removable=true. Unlike a
-value, this consent cannot outlast the pod, whose replacement also undoes `rmq broker drain`.
+value, this consent cannot outlast the pod.
 */}}
 {{- define "rmq.guardBrokers" -}}
 {{- $name := printf "%s-broker" (include "rmq.name" .root) -}}
