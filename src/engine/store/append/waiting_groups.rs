@@ -24,8 +24,10 @@ const TICK: Duration = Duration::from_millis(10);
 const WATCH_TICKS: u32 = 100;
 /// A helper that needs longer than this counts as blocked.
 const BLOCKED_AFTER: Duration = Duration::from_millis(5);
-/// Time without helpers after one was blocked, because a disk that stalls usually does so again.
-const PAUSE_AFTER_BLOCK: Duration = Duration::from_secs(2);
+/// After a helper was blocked, there are no helpers for this many times as long, because a disk that
+/// stalls usually does so again. A helper that has only waited for a core causes a short pause.
+const PAUSE_FACTOR: u32 = 10;
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// Called on the append thread while a helper is blocked. Must not block.
 pub type BlockListener = Box<dyn Fn() + Send + Sync>;
@@ -62,11 +64,17 @@ struct Inner {
     helper_since: Option<Instant>,
     /// Whether that helper has not finished its append yet.
     helper_appends: bool,
-    /// When a helper was last found blocked.
-    blocked_at: Option<Instant>,
+    /// The end of the pause after a blocked helper.
+    paused_until: Option<Instant>,
 }
 
 impl Inner {
+    /// Notes that the helper, which began at `since`, is still blocked at `now`.
+    fn pause_helpers(&mut self, since: Instant, now: Instant) {
+        let pause = (now - since).saturating_mul(PAUSE_FACTOR).min(LONGEST_PAUSE);
+        self.paused_until = Some(now + pause);
+    }
+
     /// Whether the append thread is idle, and would notice a blocked helper.
     fn allows_helper(&self) -> bool {
         self.sleeping && self.watch_ticks > 0 && self.helper_since.is_none()
@@ -160,7 +168,7 @@ impl WaitingGroups {
         (inner.bytes, inner.requests) = (bytes, requests);
         let may_use_helper = preferred == AppendedBy::Helper
             && self.on_block.get().is_some()
-            && inner.blocked_at.is_none_or(|at| at.elapsed() >= PAUSE_AFTER_BLOCK);
+            && inner.paused_until.is_none_or(|end| Instant::now() >= end);
         let uses_helper = may_use_helper && inner.groups.is_empty() && inner.allows_helper();
         if may_use_helper {
             inner.watch_ticks = WATCH_TICKS;
@@ -205,7 +213,7 @@ impl WaitingGroups {
         if since.elapsed() >= BLOCKED_AFTER
             && let Some(on_block) = self.on_block.get()
         {
-            inner.blocked_at = Some(Instant::now());
+            inner.pause_helpers(since, Instant::now());
             MutexGuard::unlocked(inner, on_block);
         }
     }
@@ -248,5 +256,21 @@ impl WaitingGroups {
         let inner = self.inner.lock();
         let oldest = inner.groups.first().map(|group| group.ticket.since.elapsed());
         WaitingAppends { requests: inner.requests, oldest }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_of_helpers_grows_with_the_block_up_to_a_limit() {
+        let since = Instant::now();
+        let mut inner = Inner::default();
+        for (blocked_ms, pause_ms) in [(6, 60), (100, 1000), (60_000, 2000)] {
+            let now = since + Duration::from_millis(blocked_ms);
+            inner.pause_helpers(since, now);
+            assert_eq!(inner.paused_until, Some(now + Duration::from_millis(pause_ms)));
+        }
     }
 }
