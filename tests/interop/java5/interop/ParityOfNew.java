@@ -107,7 +107,8 @@ final class ParityOfNew extends Comparison {
             r.await(2);
             env.committed(group, topic, 1, 2);
             shape("consumerStatus -g " + group + " -i " + r.consumer.buildMQClientId());
-            check("rmq group running-info shows a member that pops", () -> require(rmq("group running-info " + group).contains(topic), "no row of " + topic));
+            // The member commits the offset of its retry queue only after some seconds. Until then, rmq asks it only with --force.
+            check("rmq group running-info shows a member that pops", () -> require(rmq("group running-info --force " + group).contains(topic), "no row of " + topic));
         }
         same("consumerProgress -g " + group + " -t " + topic);
     }
