@@ -79,6 +79,11 @@ class Cluster:
         starters.get(self.system.kind, start_rocketmq)(self)
         self.start_secs = time.monotonic() - self.began
 
+    def stop_cleanly(self) -> None:
+        """Lets the processes end in order: a slave before its master, and the name server last."""
+        for process in reversed(self.processes):
+            process.stop_cleanly()
+
     def stop(self) -> None:
         for process in self.processes:
             process.kill()
@@ -127,13 +132,7 @@ class Cluster:
         """Stops the only broker cleanly. Returns the seconds from its start until it serves `topic` again."""
         old = self.servers.pop()
         self.processes.remove(old)
-        old.child.terminate()
-        try:
-            wait_until("the broker to stop", lambda: old.child.poll() is not None, [])
-        finally:
-            old.kill()
-        if old.child.returncode != 0:
-            raise Failure(f"the broker stopped with status {old.child.returncode}")
+        old.stop_cleanly()
         wait_until("the name server to drop the broker", lambda: not self.master_port(topic), self.processes)
         began = time.monotonic()
         self.spawn("broker0", old.command)

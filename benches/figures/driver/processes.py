@@ -49,6 +49,15 @@ class Process:
             last_lines = "\n".join(self.log.read_text(errors="replace").splitlines()[-8:])
             raise Failure(f"{self.log.parent.name} ended with status {self.child.returncode}: {last_lines}")
 
+    def stop_cleanly(self) -> None:
+        self.child.terminate()
+        try:
+            wait_until(f"{self.log.parent.name} to stop", lambda: self.child.poll() is not None, [])
+        finally:
+            self.kill()
+        if self.child.returncode != 0:
+            raise Failure(f"{self.log.parent.name} stopped with status {self.child.returncode}")
+
     def kill(self) -> None:
         self.child.kill()
         self.child.wait()
@@ -82,6 +91,12 @@ def wait_until(what: str, condition: Callable[[], object], processes: Sequence[P
         if waited > secs:
             raise Failure(f"waited {secs:.0f} s for {what}")
         time.sleep(0.002 + waited / 100)
+
+
+def stolen_secs() -> float:
+    """The time for which the host of a virtual machine has kept a core from running, as the mean of all cores."""
+    ticks = int(Path("/proc/stat").read_text().split()[8])
+    return ticks / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
 
 
 def listens(port: int) -> bool:

@@ -14,7 +14,7 @@ from pathlib import Path
 from .cases import Case, checked
 from .clusters import JVM_KINDS, Cluster, Setup, System
 from .loads import Sample, Turn
-from .processes import Failure
+from .processes import Failure, stolen_secs
 
 # Seconds of the only warm-up load without a JVM, and of each warm-up load with a JVM.
 SHORT_WARM_UP, WARM_UP_STEP = 0.2, 1.0
@@ -37,6 +37,8 @@ class Plan:
     scratch: Path
     # The folder for profiles of rmq.
     profiles: Path | None
+    # A binary that is instrumented for the compiler writes its counts only if it is not killed.
+    stops_rmq_cleanly: bool
     running: dict[tuple[System, Setup], Cluster] = field(default_factory=dict)
 
     def run(self) -> Generator[tuple[System, Case, Sample], None, None]:
@@ -68,6 +70,8 @@ class Plan:
             rmq = next((s.binary for s in [system, *reversed(self.systems)] if s.kind == "rmq"), Path("rmq"))
             with closing(Turn(self.running[key], rmq, profile)) as turn:
                 sample = self.measure(turn, case)
+            if self.stops_rmq_cleanly and system.kind == "rmq":
+                self.running[key].stop_cleanly()
         except (Failure, OSError, subprocess.TimeoutExpired) as failure:
             sample = Sample({}, error=str(failure))
         if sample.error or system.kind not in JVM_KINDS:
@@ -87,7 +91,9 @@ class Plan:
             checked(case.measure(turn, SHORT_WARM_UP))
         os.sync()
         turn.is_warm_up = False
+        began, stolen = time.monotonic(), stolen_secs()
         sample = case.measure(turn, self.secs)
+        sample.figures["stolen"] = (stolen_secs() - stolen) / (time.monotonic() - began)
         sample.figures |= warm_up
         return sample
 
