@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Literal
 
 from . import tools
-from .processes import Failure, Process, free_port, listens, wait_until
+from .processes import Process, free_port, listens, wait_until
 
 # one: one node. sync-flush: one node that flushes before it answers. old: one node for which all messages are old.
 # pair: a SYNC_MASTER with a slave. three: three replicas with an elected leader.
