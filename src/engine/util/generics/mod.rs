@@ -9,4 +9,4 @@ mod ordering;
 mod tasks;
 
 pub(crate) use ordering::{CollectSorted, SortIndirect};
-pub(crate) use tasks::{boxed, join_all, spawn, spawn_blocking};
+pub(crate) use tasks::{boxed, join_all, spawn, spawn_and_wait, spawn_blocking};

@@ -1,6 +1,7 @@
 //! Starts and joins tasks with one copy of the runtime's code for each type of result.
 
 use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 /// Erases the type of `task`, for `JoinSet::spawn` and `Handle::spawn`.
@@ -21,6 +22,17 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 ) -> JoinHandle<T> {
     let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     tokio::task::spawn_blocking(work)
+}
+
+/// Runs `task` on the runtime, while this blocking thread waits. Returns `None` if the task panics, or
+/// if the runtime shuts down first.
+///
+/// `Handle::block_on(task)` would panic if the task had a timer at the shutdown.
+pub(crate) fn spawn_and_wait<T: Send + 'static>(
+    task: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
+    #[expect(clippy::disallowed_methods, reason = "the handle of a task has no timer")]
+    Handle::current().block_on(spawn(task)).ok()
 }
 
 /// Like `futures_util::future::join_all`, with one copy of the code that polls the futures.
@@ -48,6 +60,21 @@ async fn join_erased<T: Send>(futures: Vec<BoxFuture<'_, T>>) -> Vec<T> {
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    #[test]
+    fn a_shutdown_ends_the_wait_for_a_task_with_a_timer() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let (started, start) = std::sync::mpsc::channel();
+        let (finished, result) = std::sync::mpsc::channel();
+        let task = async move {
+            started.send(()).unwrap();
+            tokio::time::sleep(Duration::from_secs(3600)).await;
+        };
+        runtime.spawn_blocking(move || finished.send(super::spawn_and_wait(task)));
+        start.recv().unwrap();
+        drop(runtime);
+        assert_eq!(result.recv(), Ok(None));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn joined_futures_run_at_the_same_time_and_keep_their_order() {

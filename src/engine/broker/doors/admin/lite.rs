@@ -16,6 +16,7 @@ use crate::engine::protocol::bodies::five::lite::{
     LiteBroker, LiteClient, LiteGroup, LiteLag, LiteTopic, ParentTopic, Subscriber,
 };
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::bodies::stats::{OffsetWrapper, TopicOffset};
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::headers::five::LiteHeader;
@@ -29,6 +30,7 @@ use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::store::StoreError;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::generics::spawn_and_wait;
 
 /// Most names in a list.
 const MAX_LISTED: usize = 1000;
@@ -114,7 +116,7 @@ pub fn parent(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
 }
 
 /// GET_LITE_TOPIC_INFO (200076).
-pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn topic(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: LiteHeader = request.header()?;
     let parent_topic = parent_named(broker, header.parent_topic.as_ref())?.topic_name.clone();
     let lite_topic = header.lite_topic.unwrap_or_default();
@@ -132,13 +134,21 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
         let clients = members.subscribers(name.digest).map(|member| member.client.id.clone());
         subscriber.extend(clients.map(|client_id| Subscriber { client_id, group: group.clone() }));
     }
-    let route =
-        tokio::runtime::Handle::current().block_on(broker.announcer().certain_route(&parent_topic));
-    let chosen =
-        route.ok().flatten().and_then(|route| Some(route.queue_for(&lite_topic)?.0.clone()));
+    let route = route_of(broker.clone(), parent_topic.clone())?;
+    let chosen = route.and_then(|route| Some(route.queue_for(&lite_topic)?.0.clone()));
     let sharding_to_broker = chosen.is_none_or(|chosen| *chosen == *broker.config().broker_name);
     let info = LiteTopic { lite_topic, parent_topic, sharding_to_broker, subscriber, topic_offset };
     Ok(Reply::with_body(info.encode()))
+}
+
+/// The route of `topic`, if it has one. Blocks.
+fn route_of(broker: Arc<Broker>, topic: TopicName) -> Result<Option<Arc<TopicRouteData>>, Reply> {
+    let refuse = |remark| Reply::refuse(ResponseCode::ServiceNotAvailable, remark);
+    match spawn_and_wait(async move { broker.announcer().certain_route(&topic).await }) {
+        Some(Ok(route)) => Ok(route),
+        Some(Err(_)) => Err(refuse("no name server answers, so the route of the topic is unknown")),
+        None => Err(refuse("the broker is stopping")),
+    }
 }
 
 /// GET_LITE_CLIENT_INFO (200077).

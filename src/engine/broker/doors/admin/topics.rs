@@ -37,7 +37,7 @@ const SHUFFLE_SUFFIX: &str = "-shuffleTopic";
 
 /// UPDATE_AND_CREATE_TOPIC (17). Answers after the name servers know the topic.
 pub fn update(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     connection: &Arc<Connection>,
     request: &Frame,
 ) -> Result<Reply, Reply> {
@@ -69,7 +69,7 @@ pub fn update(
 /// UPDATE_AND_CREATE_STATIC_TOPIC (513). RocketMQ Streams asks for its shuffle topics in this way, and
 /// also works with ordinary ones. All other static topics are refused.
 pub(in crate::engine::broker) fn update_static(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     connection: &Arc<Connection>,
     request: &Frame,
 ) -> Result<Reply, Reply> {
@@ -86,7 +86,7 @@ pub(in crate::engine::broker) fn update_static(
 
 /// UPDATE_AND_CREATE_TOPIC_LIST (18). Changes all topics or none.
 pub(in crate::engine::broker) fn update_all(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     connection: &Arc<Connection>,
     request: &Frame,
 ) -> Result<Reply, Reply> {
@@ -143,7 +143,7 @@ pub(in crate::engine::broker) fn add_with_readers(
     Ok(Reply::success())
 }
 
-fn put(broker: &Broker, topics: Vec<(TopicName, TopicConfig)>) -> Result<(), Reply> {
+fn put(broker: &Arc<Broker>, topics: Vec<(TopicName, TopicConfig)>) -> Result<(), Reply> {
     let queues_of =
         |name: &str| broker.topics.get(name).map_or(0, |old| old.read_queue_nums.max(0));
     let added = topics

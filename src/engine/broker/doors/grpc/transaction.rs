@@ -53,6 +53,7 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
         let deciding = blocking(&call.broker, move |broker| {
             let Some(header) = find_half(&broker.store, &topic, &id)? else { return Ok(None) };
             let submitted = decide(broker, &caller, &header, decision)?;
+            #[expect(clippy::disallowed_methods, reason = "`stored` has no timer")]
             let stored = submitted.map(|submitted| Handle::current().block_on(submitted.stored()));
             stored.unwrap_or(Ok(())).map(Some)
         });

@@ -2,6 +2,7 @@
 //! later master can count their losses.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
@@ -11,25 +12,29 @@ use crate::engine::broker::operations::progress::is_of_users;
 use crate::engine::protocol::bodies::growing::Readers;
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::names::{GroupName, QueueId, TopicName, is_group_topic};
+use crate::engine::util::generics::spawn_and_wait;
 
 /// Longest time for asking other brokers, for which the operator waits.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Gives the groups of each topic an offset in its new queues.
 /// `added` has the ids of the new queues of each topic. Call it before they are in routes. Blocks.
-pub fn begin(broker: &Broker, added: Vec<(TopicName, Range<i32>)>) {
-    let Broker { offsets, store, .. } = broker;
-    let (deadline, mut unasked, mut is_changed) = (Instant::now() + PATIENCE, 0, false);
+pub fn begin(broker: &Arc<Broker>, added: Vec<(TopicName, Range<i32>)>) {
+    let Broker { offsets, store, .. } = &**broker;
+    let deadline = Instant::now() + PATIENCE;
+    let mut unasked = 0;
+    let mut is_changed = false;
     for (topic, ids) in
         added.into_iter().filter(|(topic, ids)| !ids.is_empty() && !is_group_topic(topic))
     {
         let mut groups = offsets.groups_of(&topic);
-        if ids.start == 0
-            && let Ok(runtime) = tokio::runtime::Handle::try_current()
-        {
-            let asking = timeout_at(deadline, add_groups_of_others(broker, &topic, &mut groups));
-            unasked +=
-                usize::from(Instant::now() > deadline || runtime.block_on(asking) != Ok(true));
+        if ids.start == 0 {
+            let others = ask_other_brokers(broker.clone(), topic.clone(), deadline);
+            unasked += usize::from(!others.is_complete);
+            // The group is created as at its first request, if that is allowed.
+            let is_allowed =
+                |group: &GroupName| broker.groups.find(&broker.config(), group).is_some();
+            groups.extend(others.groups.into_iter().filter(is_allowed));
         }
         for group in groups.into_iter().filter(|group| is_of_users(&broker.groups, group)) {
             begin_group(broker, group, &topic, ids.clone());
@@ -68,6 +73,27 @@ fn begin_group(broker: &Broker, group: GroupName, topic: &TopicName, ids: Range<
     }
 }
 
+/// The groups that read a topic on other brokers.
+#[derive(Default)]
+struct OtherReaders {
+    groups: Vec<GroupName>,
+    /// Whether all other brokers of the topic have answered.
+    is_complete: bool,
+}
+
+/// Blocks until `deadline` at most.
+fn ask_other_brokers(broker: Arc<Broker>, topic: TopicName, deadline: Instant) -> OtherReaders {
+    if Instant::now() > deadline {
+        return OtherReaders::default();
+    }
+    let asking = async move {
+        let mut groups = Vec::new();
+        let asked = timeout_at(deadline, add_groups_of_others(&broker, &topic, &mut groups)).await;
+        OtherReaders { groups, is_complete: asked == Ok(true) }
+    };
+    spawn_and_wait(asking).unwrap_or_default()
+}
+
 /// Returns whether all other brokers of `topic` have answered.
 async fn add_groups_of_others(
     broker: &Broker,
@@ -84,13 +110,7 @@ async fn add_groups_of_others(
         let account = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
         let found = broker.registration.others.groups_in(address, topic, account).await;
         is_complete &= found.is_ok();
-        // The group is created as at its first request, if that is allowed.
-        groups.extend(
-            found
-                .into_iter()
-                .flatten()
-                .filter(|group| broker.groups.find(&config, group).is_some()),
-        );
+        groups.extend(found.into_iter().flatten());
     }
     is_complete
 }
