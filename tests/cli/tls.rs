@@ -95,3 +95,25 @@ fn a_password_is_in_no_file_that_others_can_read() {
     }
     assert!(holders >= 3, "{holders}");
 }
+
+#[test]
+fn each_setting_that_test_mode_overrides_is_reported() {
+    let world = World::without_cluster();
+    let file = world.path().join("broker.conf");
+    let report = |line: &str| {
+        std::fs::write(&file, format!("brokerName=a\n{line}\n")).unwrap();
+        said(&world, &["doctor", "config", file.to_str().unwrap(), "-o", "json"]).0
+    };
+    for (key, value) in [
+        ("tls.server.need.client.auth", "require"),
+        ("tls.server.authClient", "true"),
+        ("tls.server.certPath", "server.pem"),
+        ("tls.client.authServer", "true"),
+        ("tls.client.trustCertPath", "ca.pem"),
+    ] {
+        let text = report(&format!("{key}={value}"));
+        assert!(text.contains(&format!("TLS test mode ignores {key}.")), "{text}");
+    }
+    let text = report("tls.server.need.client.auth=none\ntls.client.authServer=false");
+    assert!(!text.contains("test mode"), "{text}");
+}

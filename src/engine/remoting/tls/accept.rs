@@ -92,19 +92,19 @@ impl ServerTls {
     /// Creates the configuration from `settings` (see [`TlsSettings::with_file`]). Reads the files
     /// that they name.
     pub fn open(settings: TlsSettings) -> Result<Arc<Self>, TlsError> {
+        let ignored = settings.ignored_in_test_mode();
+        if !ignored.is_empty() {
+            tracing::warn!(
+                "TLS test mode ignores {}. It uses a certificate that is made at the start, and \
+                 verifies no certificate of others. Set tls.test.mode.enable=false",
+                ignored.join(", ")
+            );
+        }
         let mode = settings.mode();
         if mode == Mode::Disabled {
             return Ok(Self::disabled());
         }
-        let files = settings.server_files();
         if settings.is_test_mode() {
-            if let Some(unused) = files.certificates.or(files.key) {
-                tracing::warn!(
-                    "{} has no effect while tls.test.mode.enable is true: clients see a \
-                     certificate that is made at the start",
-                    unused.key
-                );
-            }
             return Ok(Arc::new(Self::new(mode, settings)));
         }
         let server = Self::new(mode, settings);

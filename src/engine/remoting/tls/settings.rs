@@ -153,6 +153,28 @@ impl TlsSettings {
         self.test_mode.is_none_or(Switch::is_on)
     }
 
+    /// The keys that name a file or ask for a check, but have no effect because test mode is on.
+    pub(super) fn ignored_in_test_mode(&self) -> Vec<&'static str> {
+        let mut keys = Vec::new();
+        if !self.is_test_mode() {
+            return keys;
+        }
+        for files in [self.server_files(), self.client_files()] {
+            let named = [files.key, files.certificates, files.trust];
+            keys.extend(named.into_iter().flatten().map(|file| file.key));
+        }
+        if self.client_auth() != ClientAuth::None {
+            keys.push("tls.server.need.client.auth");
+        }
+        if self.checks_clients() {
+            keys.push("tls.server.authClient");
+        }
+        if self.checks_servers() {
+            keys.push("tls.client.authServer");
+        }
+        keys
+    }
+
     /// `tls.server.need.client.auth`. Default: none.
     pub fn client_auth(&self) -> ClientAuth {
         self.server_need_client_auth.unwrap_or(ClientAuth::None)
