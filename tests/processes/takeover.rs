@@ -2,6 +2,7 @@
 //!
 //! A busy machine can cause elections at any time, so requests are repeated until a leader confirms them.
 
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use tokio::runtime::Runtime;
 
 use crate::failover::{Group, message};
 use crate::support::connection::Peer;
+use crate::support::requests;
 use crate::support::waiting::{PATIENCE, eventually, until, until_ok};
 
 /// Sends requests to the members of a group.
@@ -384,4 +386,63 @@ fn a_pull_at_the_address_of_the_group_outlives_the_leader_and_is_released_by_a_s
     let released = answer(&mut peer).unwrap();
     assert_eq!((released.opaque, released.code), (3, 215));
     assert_eq!(answer(&mut peer).unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+}
+
+fn with_slow_stop(home: &Path, port: u16) -> Vec<String> {
+    [with_stable_port(home, port), vec!["drainSeconds=600".to_owned()]].concat()
+}
+
+/// A balancer that notices the stop closes the connection, and the messages on their way stay invisible.
+#[test]
+fn a_member_sends_grpc_clients_away_when_its_stop_begins() {
+    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    const PING: u8 = 6;
+    const GOAWAY: u8 = 7;
+    let group = Group::start_with(with_slow_stop);
+    let stopping = Caller::of(&group, None).leader();
+    let mut stream = until_ok(|| TcpStream::connect(("127.0.0.1", stopping - 1)));
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.write_all(PREFACE_AND_SETTINGS).unwrap();
+    let mut kinds = std::iter::repeat_with(|| {
+        let mut head = [0; 9];
+        stream.read_exact(&mut head).unwrap();
+        let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
+        stream.read_exact(&mut vec![0; length as usize]).unwrap();
+        head[3]
+    });
+    kinds.next();
+    group.signal(stopping, Signal::SIGTERM);
+    // A connection that is merely idle gets a ping first.
+    assert_eq!(kinds.find(|kind| [PING, GOAWAY].contains(kind)), Some(GOAWAY));
+}
+
+fn readiness(port: u16) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").unwrap();
+    std::io::read_to_string(stream).unwrap()
+}
+
+/// A consumer follows each answer with a new pull. If that pull crossed the end of the connection, a
+/// Java client behind HAProxy would wait 30 s for its answer.
+#[test]
+fn a_member_that_stops_moves_its_consumers_first_and_delivers_no_more() {
+    let group = Group::start_with(with_slow_stop);
+    let caller = Caller::of(&group, None);
+    caller.confirmed(&message(2, "waits"));
+    let stopping = caller.leader();
+    let mut first = push_consumer(stopping - 1);
+    group.signal(stopping, Signal::SIGTERM);
+    until("the member is not ready", || readiness(stopping).contains("is stopping"));
+    let has_moved = first.write(&pull(0).encode(2, false)).is_err();
+    assert!(has_moved, "a balancer would close this connection with its requests open");
+
+    // The balancer has not noticed the stop yet.
+    let mut second = Peer::local(stopping - 1);
+    let mut held = requests::pull("G", ("Failover", 2), 0);
+    held.fields.set("subscription", "*");
+    held.fields.set("sysFlag", (sys_flag::PULL_SUSPEND | sys_flag::PULL_SUBSCRIPTION).to_string());
+    second.write(&[held.encode(1, false), lock("c").encode(2, false)].concat()).unwrap();
+    let mut answers = std::iter::from_fn(|| answer(&mut second).ok());
+    let pulled = answers.find(|answer| answer.opaque == 1).unwrap();
+    assert_eq!(pulled.code, 215, "{:?}", pulled.remark);
 }

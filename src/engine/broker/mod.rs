@@ -149,6 +149,9 @@ pub struct Broker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Serving,
+    /// It sends the clients of `groupAddress` to other members, and is still ready. A balancer closes the
+    /// connections of a member that is not ready, with their requests open.
+    MovingClients,
     /// It still serves, but wants no new clients.
     Leaving,
     /// Its ports accept no connections.
@@ -159,9 +162,9 @@ enum Phase {
 const LAST_ONEWAY_SENDS: Duration = Duration::from_secs(10);
 
 impl Broker {
-    /// Begins the stop. Rate limits hold nothing back from now on.
-    async fn begin_to_leave(&self) {
-        self.phase.send_replace(Phase::Leaving);
+    /// Begins the stop with `phase`. Rate limits hold nothing back from now on.
+    async fn begin_to_leave(&self, phase: Phase) {
+        self.phase.send_replace(phase);
         self.oneway_backlogs.until_stored(LAST_ONEWAY_SENDS).await;
     }
 

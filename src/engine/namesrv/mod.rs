@@ -157,8 +157,9 @@ impl NameServer {
         let balancers = added.trusted_balancers.clone().map(Arc::new);
         let state = Self::with_keys(config, added).map_err(StartError::KvConfig)?;
         drop(state.certificate.0.set(tls.clone()));
-        let (router, admission) =
-            (state.router(), Admission { idle_limit: Duration::from_secs(idle), tls, balancers });
+        let router = state.router();
+        let idle_limit = Duration::from_secs(idle);
+        let admission = Admission { idle_limit, tls, balancers, sends_away: None };
         let mut servers = Vec::new();
         for address in addresses {
             let bound =

@@ -47,6 +47,11 @@ impl<S: Monitored> HttpService for Pages<S> {
 /// Serves the pages for monitoring `server` at `address`, without TLS. Call it on a runtime.
 pub(crate) fn listen(server: &Arc<impl Monitored>, address: SocketAddr) -> io::Result<Server> {
     let router = OnlyHttp(Arc::new(Pages(Arc::new(Monitor::of_exporter(server)))));
-    let admission = Admission { idle_limit: IDLE, tls: ServerTls::disabled(), balancers: None };
+    let admission = Admission {
+        idle_limit: IDLE,
+        tls: ServerTls::disabled(),
+        balancers: None,
+        sends_away: None,
+    };
     Server::bind_ending(address, Arc::new(router), admission, Ending::Orderly)
 }

@@ -51,6 +51,8 @@ pub(crate) struct Admission {
     pub tls: Arc<ServerTls>,
     /// The load balancers whose word about the address of a client counts.
     pub balancers: Option<Arc<AddressList>>,
+    /// Once this is true, gRPC clients are asked to connect again, so that a balancer leads them elsewhere.
+    pub sends_away: Option<watch::Sender<bool>>,
 }
 
 /// The router of a port that serves only HTTP and gRPC.
@@ -97,7 +99,7 @@ impl Server {
         Self::bind_ending(
             address,
             router,
-            Admission { idle_limit, tls, balancers: None },
+            Admission { idle_limit, tls, balancers: None, sends_away: None },
             Ending::Orderly,
         )
     }
@@ -106,7 +108,7 @@ impl Server {
     pub(crate) fn bind_ending(
         address: SocketAddr,
         router: Arc<dyn Router>,
-        Admission { idle_limit, tls, balancers }: Admission,
+        Admission { idle_limit, tls, balancers, sends_away }: Admission,
         ending: Ending,
     ) -> io::Result<Self> {
         let listener = listen(address, BACKLOG)?;
@@ -119,7 +121,7 @@ impl Server {
             router,
             idle_limit,
             silent: Waiting::new(MOST_SILENT),
-            http_limits: Limits::new(idle_limit),
+            http_limits: Limits::new(idle_limit).sending_away(sends_away),
             tls,
             balancers,
             open: open.clone(),

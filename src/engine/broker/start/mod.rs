@@ -318,7 +318,8 @@ impl Broker {
             config.server_channel_max_idle_time_seconds.max(1).unsigned_abs().into(),
         );
         let balancers = self.live_config.added().trusted_balancers.clone().map(Arc::new);
-        let admission = Admission { idle_limit, tls: self.tls.clone(), balancers };
+        let admission =
+            Admission { idle_limit, tls: self.tls.clone(), balancers, sends_away: None };
         let sessions = grpc::sessions(self);
         let http = Arc::new(BrokerHttp::new(self, sessions.clone()));
         let main: Arc<dyn Router> = BrokerRouter::with_http(self.clone(), http.clone());
@@ -359,6 +360,7 @@ impl Broker {
         let stable = self.group.get().filter(|_| config.group_address.is_some()).map(|group| {
             let router = StableRouter::new(self.clone(), group.clone(), main);
             let port = config.group_listen_port;
+            let admission = Admission { sends_away: Some(group.sends_away.clone()), ..admission };
             Ok((listen(&config, STABLE_PORT, port, router.clone(), &admission)?, router))
         });
         let (stable, opened) = match stable.transpose() {
@@ -426,7 +428,7 @@ impl Broker {
     async fn stop_serving(self: Arc<Self>, serving: Serving) {
         let Serving { servers, stable, replication_port, mut tasks, mut finishing, role, stop } =
             serving;
-        self.begin_to_leave().await;
+        self.begin_to_leave(Phase::Leaving).await;
         let saver = self.clone();
         // A panic is already reported.
         drop(spawn_blocking(move || mark_notes::save(&saver)).await);

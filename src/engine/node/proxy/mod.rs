@@ -111,7 +111,7 @@ impl Proxy {
         let ip = config.bind_address.parse::<IpAddr>();
         let ip = bindable(ip.map_err(|_| StartError::BindAddress(config.bind_address.clone()))?);
         let balancers = added.trusted_balancers.map(Arc::new);
-        let admission = Admission { idle_limit: IDLE, tls, balancers };
+        let admission = Admission { idle_limit: IDLE, tls, balancers, sends_away: None };
         let mut servers = Vec::new();
         for (key, port, router) in ports.into_iter().filter(|(_, port, _)| *port != 0) {
             let address = SocketAddr::new(ip, port);

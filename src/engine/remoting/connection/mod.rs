@@ -167,6 +167,8 @@ pub struct Connection {
     pending: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
     /// Calls that have not returned, including those whose answer has arrived.
     calls: AtomicUsize,
+    /// Requests of the peer, other than polls, that were passed on to another node and have no answer yet.
+    pub(super) passed_on: AtomicUsize,
     /// Bytes that were taken from the outbox, but are not written to the socket yet.
     unwritten: AtomicUsize,
     written: Notify,
@@ -236,6 +238,7 @@ impl Connection {
             next_opaque: AtomicI32::new(1),
             pending: Mutex::default(),
             calls: AtomicUsize::new(0),
+            passed_on: AtomicUsize::new(0),
             unwritten: AtomicUsize::new(0),
             written: Notify::new(),
         })
@@ -272,6 +275,11 @@ impl Connection {
     /// Whether [`Connection::relay_for`] was called.
     pub(crate) fn is_relayed(&self) -> bool {
         self.relayed_for.get().is_some()
+    }
+
+    /// Whether another node has yet to answer a request of the peer. Polls do not count.
+    pub(crate) fn awaits_other_node(&self) -> bool {
+        self.passed_on.load(Ordering::Acquire) > 0
     }
 
     /// Sets a flag for the router. Returns whether it was not set before.

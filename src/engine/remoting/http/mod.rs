@@ -43,6 +43,8 @@ const PING: Duration = Duration::from_secs(40);
 /// Time for the answers to running requests when the server stops. Streams of commands do not end by
 /// themselves.
 const LAST_ANSWERS: Duration = Duration::from_millis(500);
+/// Time in which a new connection is not sent away, so that its first calls do not fail.
+const FIRST_CALLS: Duration = Duration::from_millis(100);
 /// Most requests of one connection that run at the same time.
 const MAX_REQUESTS: u32 = 2048;
 /// Most requests of one connection that may be cancelled before the server has begun to handle them.
@@ -103,13 +105,28 @@ pub(crate) fn misdirected_grpc(server: &str) -> Answering {
 pub(super) struct Limits {
     idle: Duration,
     waiting: Arc<Waiting>,
+    sends_away: Option<watch::Sender<bool>>,
 }
 
 impl Limits {
     /// Limits with which the server waits for a client no longer than `idle`.
     pub(super) fn new(idle: Duration) -> Self {
-        Self { idle, waiting: Waiting::new(MOST_WAITING) }
+        Self { idle, waiting: Waiting::new(MOST_WAITING), sends_away: None }
     }
+
+    /// Once `sends_away` is true, each connection ends as at a stop, although the port stays open.
+    pub(super) fn sending_away(self, sends_away: Option<watch::Sender<bool>>) -> Self {
+        Self { sends_away, ..self }
+    }
+}
+
+/// Waits until the client of a connection that has just begun should leave.
+async fn until_sent_away(sends_away: Option<watch::Sender<bool>>) {
+    let Some(sends_away) = sends_away else { return std::future::pending().await };
+    let mut leaves = sends_away.subscribe();
+    tokio::time::sleep(FIRST_CALLS).await;
+    // Cannot fail, because this function has a sender.
+    drop(leaves.wait_for(|leaves| *leaves).await);
 }
 
 /// A request whose answer has not begun.
@@ -249,7 +266,7 @@ pub(super) async fn serve_within(
     connection: Ends,
     mut stopped: watch::Receiver<bool>,
 ) {
-    let Limits { idle, waiting } = limits;
+    let Limits { idle, waiting, sends_away } = limits;
     let activity = Activity::new(waiting);
     let service =
         service_fn(|request| answer_watched(&*http, request, connection, activity.clone(), idle));
@@ -265,6 +282,7 @@ pub(super) async fn serve_within(
     let closing = async {
         tokio::select! {
             _ = stopped.wait_for(|stop| *stop) => {}
+            () = until_sent_away(sends_away) => {}
             () = activity.stalled(idle) => {}
         }
     };

@@ -4,6 +4,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
@@ -236,6 +237,8 @@ pub fn answer_with(
     room: Taken,
     call: impl Future<Output = Result<Option<Frame>, Reply>> + Send + 'static,
 ) {
+    let counted = usize::from(!is_poll(request));
+    client.passed_on.fetch_add(counted, Ordering::AcqRel);
     let (client, request) = (client.clone(), request.for_answer());
     spawn(async move {
         match call.await {
@@ -243,6 +246,7 @@ pub fn answer_with(
             Ok(Some(answer)) => client.reply(&request, &verbatim(&answer)),
             Err(refusal) => client.reply(&request, &refusal),
         }
+        client.passed_on.fetch_sub(counted, Ordering::AcqRel);
         drop(room);
     });
 }

@@ -5,6 +5,10 @@
 //! would fail these requests, and a Java consumer pauses after a failed pull. After an unplanned change,
 //! a send that was stored but not answered is stored again, as it would be by a retry of the client.
 //!
+//! A member that stops must end the connection. A pull that the client sends at that moment is lost, and
+//! behind HAProxy a Java consumer waits 30 s for its answer. Consumers follow each answer with a new pull,
+//! so the relay first delivers no more messages, and waits until the pulls have ceased.
+//!
 //! The leader checks each request with the signature and the address of the client.
 
 use std::collections::HashMap;
@@ -24,6 +28,8 @@ use crate::engine::broker::operations::presence;
 use crate::engine::broker::parts::failover::{GroupPlace, Master};
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::consensus::transport::CLIENT_ADDRESS;
+use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
+use crate::engine::protocol::message::sys_flag::PULL_SUSPEND;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::{Connection, Router};
@@ -40,6 +46,8 @@ const GIVEN_UP: Duration = Duration::from_secs(5);
 const LAST_ANSWERS: Duration = Duration::from_secs(1);
 /// Time without requests after which a stopping member resets a connection.
 const QUIET: Duration = Duration::from_millis(2);
+/// Time in which a consumer follows an answer with its next pull.
+const NEXT_PULL: Duration = Duration::from_millis(150);
 /// Pause before the relay connects to the same leader again.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -55,12 +63,21 @@ impl Asked {
     fn is_poll(&self) -> bool {
         is_poll(&self.frame)
     }
+
+    /// Whether the request is a pull whose client has offered to wait for messages.
+    fn is_long_pull(&self) -> bool {
+        let may_wait = |pull: PullMessageHeader| pull.sys_flag & PULL_SUSPEND != 0;
+        matches!(self.frame.request_code(), RequestCode::PullMessage | RequestCode::LitePullMessage)
+            && self.frame.header().is_ok_and(may_wait)
+    }
 }
 
 #[derive(Default)]
 struct Inbox {
     /// Whether this member serves the requests itself.
     is_local: bool,
+    /// Whether the client has ever asked for messages.
+    consumes: bool,
     heartbeat: LastHeartbeat,
     requests: Vec<Asked>,
 }
@@ -83,6 +100,7 @@ impl Client {
     pub fn take(&self, room: &Room, frames: &mut Vec<Frame>) -> bool {
         let mut inbox = self.inbox.lock();
         frames.iter().for_each(|frame| inbox.heartbeat.note(frame));
+        inbox.consumes |= frames.iter().any(is_poll);
         if inbox.is_local {
             return false;
         }
@@ -114,6 +132,8 @@ pub struct Relay {
     /// their order.
     open: HashMap<i32, (u64, Asked)>,
     taken: u64,
+    /// Set while this member stops: the time until which a further long pull can be on its way.
+    pulls_end_at: Option<Instant>,
     is_reset: bool,
 }
 
@@ -124,7 +144,16 @@ impl Relay {
         local: Arc<dyn Router>,
         client: Arc<Client>,
     ) -> Self {
-        Self { broker, group, local, client, open: HashMap::new(), taken: 0, is_reset: false }
+        Self {
+            broker,
+            group,
+            local,
+            client,
+            open: HashMap::new(),
+            taken: 0,
+            pulls_end_at: None,
+            is_reset: false,
+        }
     }
 
     /// Runs until the client has left, or `leaves` is true.
@@ -273,11 +302,39 @@ impl Relay {
     }
 
     fn send(&mut self, upstream: &mut Upstream, asked: Asked) {
-        upstream.push(&asked.frame);
+        match &mut self.pulls_end_at {
+            // The pull stays open until `reset` answers it.
+            Some(end) if asked.is_long_pull() => *end = Instant::now() + NEXT_PULL,
+            _ => upstream.push(&asked.frame),
+        }
         if !asked.frame.is_oneway() {
             self.taken += 1;
             self.open.insert(asked.frame.opaque, (self.taken, asked));
         }
+    }
+
+    /// Passes an answer of the leader on to the client.
+    fn answer(&mut self, answer: Frame) {
+        let Some((_, asked)) = self.open.get(&answer.opaque) else { return };
+        if let Some(end) = &mut self.pulls_end_at
+            && asked.is_long_pull()
+        {
+            match answer.response_code() {
+                // The client pulls these messages again through another member.
+                ResponseCode::Success => return,
+                // The leader may not repeat other answers, such as the offset of a reset.
+                _ => *end = Instant::now() + NEXT_PULL,
+            }
+        }
+        self.open.remove(&answer.opaque);
+        self.client.connection.pass_on(answer);
+    }
+
+    /// Whether requests that this member took as the leader may still wait for the next leader.
+    fn owes_own_answers(&self) -> bool {
+        // In this order, because a held request is passed on before it leaves the list.
+        let holds_requests = !self.group.held.waiting.lock().is_empty();
+        holds_requests || self.client.connection.awaits_other_node()
     }
 
     /// Relays until the leader changes, this member stops, or the client has left.
@@ -290,6 +347,10 @@ impl Relay {
         self.take_open().into_iter().for_each(|asked| self.send(&mut upstream, asked));
         let (mut is_replaced, mut ends_at, mut last_use) = (false, None, Instant::now());
         loop {
+            if *leaves.borrow() && self.pulls_end_at.is_none() {
+                let wait = if client.inbox.lock().consumes { NEXT_PULL } else { Duration::ZERO };
+                self.pulls_end_at = Some(Instant::now() + wait);
+            }
             let has_left = client.connection.is_closed();
             if !is_replaced && (has_left || upstream.has_room()) {
                 let requests = std::mem::take(&mut client.inbox.lock().requests);
@@ -307,7 +368,12 @@ impl Relay {
                 let ends_at = *ends_at.get_or_insert_with(|| Instant::now() + LAST_ANSWERS);
                 let is_done =
                     self.open.values().all(|(_, asked)| asked.is_poll()) && upstream.has_sent_all();
-                if is_done && !is_replaced && last_use.elapsed() >= QUIET {
+                if self.owes_own_answers() {
+                    last_use = Instant::now();
+                }
+                let have_pulls_ended = self.pulls_end_at.is_some_and(|end| Instant::now() >= end);
+                let is_quiet = have_pulls_ended && last_use.elapsed() >= QUIET;
+                if is_done && is_quiet && !is_replaced {
                     self.reset();
                     return upstream.close(Some(RequestCode::Unknown(MOVE_RELAY))).await;
                 }
@@ -329,9 +395,7 @@ impl Relay {
                 },
             }
             while let Some(answer) = upstream.next_answer()? {
-                if self.open.remove(&answer.opaque).is_some() {
-                    client.connection.pass_on(answer);
-                }
+                self.answer(answer);
             }
         }
     }
@@ -348,6 +412,10 @@ impl Relay {
         );
         for asked in waiting.iter().filter(|asked| asked.is_poll()) {
             self.client.connection.reply(&asked.frame, &moved);
+        }
+        // A pull that this member was reading when it lost the lead is held after the others were taken.
+        for pull in self.broker.long_polls.take_of(self.client.connection.id()) {
+            self.client.connection.reply(&pull.frame, &moved);
         }
         self.client.connection.reset();
         self.is_reset = true;

@@ -68,7 +68,7 @@ impl Monitored for Broker {
 
     /// A broker is ready when clients can find it. Behind `groupAddress`, it must also know a leader.
     fn problem(&self) -> Option<String> {
-        if *self.phase.borrow() != Phase::Serving {
+        if matches!(*self.phase.borrow(), Phase::Leaving | Phase::Closing) {
             return Some("the broker is stopping".to_owned());
         }
         if self.config().group_address.is_some() {

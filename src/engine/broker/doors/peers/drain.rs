@@ -9,14 +9,18 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::engine::broker::Broker;
 use crate::engine::broker::config::BrokerConfig;
 use crate::engine::broker::parts::failover::{GroupPlace, Master};
+use crate::engine::broker::{Broker, Phase};
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 
 /// Time in which a load balancer notices that `/readyz` fails.
 const BALANCER: Duration = Duration::from_millis(1500);
+/// Longest time for which a stopping member stays ready while its clients move to other members.
+const MOVING: Duration = Duration::from_secs(3);
+/// Time in which a consumer that was sent away connects again.
+const RECONNECT: Duration = Duration::from_millis(100);
 /// A member that knows no leader for this long cannot serve its clients.
 const NO_LEADER: Duration = Duration::from_secs(1);
 /// Pause between two checks whether the clients have left.
@@ -31,8 +35,7 @@ impl Broker {
         let time = Duration::from_secs(config.drain_seconds.max(0).unsigned_abs().into());
         let until = Instant::now() + time;
         if let Some(group) = self.group.get() {
-            self.begin_to_leave().await;
-            return leave_group(group, &config, until).await;
+            return leave_group(self, group, &config, until).await;
         }
         if time.is_zero() || config.is_slave() {
             return;
@@ -60,20 +63,30 @@ impl Broker {
     }
 }
 
+/// Sends the clients of `groupListenPort` away, until the balancer has led each one to another member.
+async fn move_clients(group: &GroupPlace) {
+    group.sends_away.send_replace(true);
+    while !group.sends_away.is_closed() {
+        group.sends_away.closed().await;
+        tokio::time::sleep(RECONNECT).await;
+    }
+}
+
 /// Hands over, and waits while clients may need this member. A leader waits at least `until` then.
-async fn leave_group(group: &GroupPlace, config: &BrokerConfig, until: Instant) {
-    let noticed =
-        Instant::now() + if config.group_address.is_some() { BALANCER } else { Duration::ZERO };
+async fn leave_group(broker: &Broker, group: &GroupPlace, config: &BrokerConfig, until: Instant) {
+    let has_balancer = config.group_address.is_some();
+    broker.begin_to_leave(if has_balancer { Phase::MovingClients } else { Phase::Leaving }).await;
     let has_led = group.hand_over().await;
     if has_led {
         // The history has the end of the leadership once the role has changed.
         let mut master = group.master.subscribe();
         drop(tokio::time::timeout(NO_LEADER, master.wait_for(|now| *now != Master::Here)).await);
     }
-    // Before a balancer notices the stop: it would close the connections with their requests open.
-    if *group.master.borrow() != Master::Here {
-        group.sends_away.send_replace(true);
+    if has_balancer && *group.master.borrow() != Master::Here {
+        drop(tokio::time::timeout(MOVING, move_clients(group)).await);
     }
+    broker.phase.send_replace(Phase::Leaving);
+    let noticed = Instant::now() + if has_balancer { BALANCER } else { Duration::ZERO };
     tokio::time::sleep_until(if has_led { noticed.max(until) } else { noticed }).await;
     let limit = Duration::from_secs(config.group_drain_seconds.max(0).unsigned_abs().into());
     let is_needed = || {

@@ -70,7 +70,8 @@ pub struct GroupPlace {
     pub(in crate::engine::broker) master: watch::Sender<Master>,
     pub(in crate::engine::broker) history: Arc<Mutex<History>>,
     pub(in crate::engine::broker) cut_off: Arc<CutOff>,
-    /// Set when the clients of `groupListenPort` should move to other members. Each relay has a receiver.
+    /// Set when the clients of `groupListenPort` should move to other members. Each connection has a
+    /// receiver until it is sent away.
     pub(in crate::engine::broker) sends_away: watch::Sender<bool>,
     /// Held while this member hands over, so that it does so once at a time.
     pub(in crate::engine::broker) handing_over: Arc<tokio::sync::Mutex<()>>,
