@@ -346,7 +346,7 @@ spec:
             - --set
             - "brokerIP1=$(POD_NAME).$(POD_NAMESPACE).svc"
             - --set
-            - "brokerIP2=$(POD_NAME).$(POD_NAMESPACE).svc"
+            - "brokerIP2=$(POD_NAME).rmq-broker.$(POD_NAMESPACE).svc"
             - --set
             - "brokerName=broker-0"
             - --set
