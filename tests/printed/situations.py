@@ -51,6 +51,7 @@ SITUATIONS = {
     "broker ": UP,
     "broker drain": UP + NO_DEAD_LETTERS,
     "broker forget": NOTHING + "rmq up --topology 2m-2s-async; rmq kill broker-b; rmq kill broker-a-s",
+    "broker retire": "rmq up --masters 2",
     "cluster health": "rmq up --topology 2m-noslave",
     "cluster node": GROUP,
     "cluster transfer-leader": GROUP,
@@ -59,6 +60,7 @@ SITUATIONS = {
     "console": NO_CONSOLE,
     "context": BOTH,
     "context add": "",
+    "controller": "mkdir conf; echo controllerStorePath=$HOME/controller > conf/controller.conf",
     "dlq resend": UP + "rmq message list %DLQ%my-group --count 1 -o name > id",
     "doctor config": FILES,
     "freeze": BOTH,
@@ -86,6 +88,8 @@ SITUATIONS = {
     "docs/compare.md": COPIED,
     "docs/failover.md": NOTHING,
     "docs/first-steps.md": NOTHING,
+    "docs/growing.md": "rmq up --masters 3 --set autoJoinCluster=false",
+    "docs/pairs.md": NOTHING,
     "docs/local.md": NOTHING,
     "docs/moving.md": UP + "rmq down --name two --purge --yes; rmq up --name two",
     "docs/access-control.md": WITH_USERS,
@@ -111,13 +115,14 @@ STAND_INS = {
     "192.0.2.2:9876": "127.0.0.1:9976",
     "--secret - --allow": "--secret - <<< typed-secret --allow",
     "/opt/rocketmq": "rocketmq",
+    "/var/lib/rmq/controller": "controller",
     "/tmp/rmqstore": "rmqstore",
     "C0A800010000137C036125E68AE60570": "$(cat id 2>/dev/null || rmq message list TopicTest --count 1 -o name)",
 }
 
 # Lines that run until Ctrl-C.
 ENDLESS = (
-    r"--watch|--foreground|rmq logs.* -f|rmq (standalone|proxy|broker -n|broker -c)|rmq (namesrv|console)($| --| -n)"
+    r"--watch|--foreground|rmq logs.* -f|rmq (standalone|controller|proxy|broker -n|broker -c)|rmq (namesrv|console)($| --| -n)"
     r"|rmq mirror(?!.*--finish)|rmq consume(?!.*--(exit-at-end|count|idle))"
 )
 
