@@ -122,7 +122,12 @@ async fn consume_once(client: &mut Client, schedule: Option<Schedule>) -> Result
     let now = Instant::now();
     for delivery in deliveries {
         tally.record(1, now - schedule.map_or(asked, |schedule| schedule.due(delivery.number)));
-        calls.push(client.acknowledge(delivery).await?);
+        let call = client.acknowledge(delivery).await?;
+        if client.options.serial {
+            call.finish().await?;
+        } else {
+            calls.push(call);
+        }
     }
     for call in calls {
         call.finish().await?;

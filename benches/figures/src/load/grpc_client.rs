@@ -35,7 +35,7 @@ fn unique() -> u64 {
 /// One connection. The consumer group has the name of the topic.
 #[derive(Clone)]
 pub struct Client {
-    options: &'static Options,
+    pub options: &'static Options,
     sender: SendRequest<Bytes>,
     headers: HeaderMap,
     /// The URIs of `Method`, in its order.

@@ -78,6 +78,9 @@ pub struct Options {
     /// Pull the same messages again until the time is over
     #[arg(long)]
     repeat: bool,
+    /// Await the answer to each gRPC acknowledgement before the next one is sent
+    #[arg(long)]
+    serial: bool,
     /// The server is the floor, which counts all messages in one queue
     #[arg(long)]
     floor: bool,
