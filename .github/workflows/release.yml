@@ -31,15 +31,15 @@ jobs:
           - { os: ubuntu-24.04, target: x86_64-unknown-linux-gnu }
           - { os: ubuntu-24.04-arm, target: aarch64-unknown-linux-gnu }
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 90
+    timeout-minutes: 180
     env:
       TARGET: ${{ matrix.target }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - uses: ./.github/actions/rust
       - run: cargo install --locked cargo-about@0.9.3 --features cli && cargo install --locked cargo-deb@3.8.0
-      # The binary contains the C library, so that it runs on every distribution.
-      - run: RUSTFLAGS='-C target-feature=+crt-static' cargo build --locked --profile dist --target "$TARGET"
+      - run: rustup component add llvm-tools
+      - run: packaging/build
       - run: packaging/notices "$TARGET"
       - run: packaging/archive.sh "target/$TARGET/dist/rmq" "$TARGET" packages
       - run: cargo deb --no-build --no-strip --profile dist --target "$TARGET" --output packages/
