@@ -82,6 +82,8 @@ def pull_consumers_with_different_tags(site):
     site.app("polling", "shipped")
     for queue, tag in itertools.product(range(2), ["paid", "shipped"]):
         site.rmq(f"produce Orders sound --queue {queue} --tag {tag}")
+    # Each queue has one message that only the other member wants.
+    site.also_true = ["group-filtered"]
     yield "group-subscriptions-differ"
 
 
