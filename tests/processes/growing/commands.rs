@@ -8,6 +8,7 @@ use super::cluster::{AUTO_JOIN, CLOSED, Cluster};
 use crate::support::requests::{commit, pull, pulled, request};
 use crate::support::waiting::until;
 
+const RELEASE_MESSAGES: RequestCode = RequestCode::Unknown(51136);
 const USERS: &str = r#"authenticationEnabled=true authorizationEnabled=true initAuthenticationUser={"username":"root","password":"root-secret"} innerClientAuthenticationCredentials={"accessKey":"root","secretKey":"root-secret"}"#;
 
 fn places_and_details(findings: &[Value]) -> Vec<String> {
@@ -41,6 +42,28 @@ fn a_new_broker_gets_users_limits_and_marks_by_itself() {
 
     cluster.options = "--access-key shop --secret-key shop-secret".to_owned();
     cluster.expect(0, "produce Orders hello");
+}
+
+#[test]
+fn an_interrupted_retirement_moves_no_acknowledged_message() {
+    let cluster = Cluster::start(&["a", "b"], "");
+    cluster.all_ok(&["topic create Orders --queues 1", "group create audit"]);
+    let subscription = ("Orders", "*");
+    cluster.pop_all("a", "audit", subscription);
+    for label in ["moved", "acknowledged"] {
+        cluster.send("a", ("Orders", 0), label, "");
+    }
+    let mut accepts = [false, true].into_iter();
+    let received = cluster.pop("a", "audit", subscription, &mut || accepts.next().unwrap());
+    assert_eq!(received.unwrap(), ["acknowledged"]);
+    cluster.send("a", ("Orders", 0), "unread", "");
+
+    // The last request of a command that was killed after its first portion.
+    let portion = json!({"group": "audit", "topic": "Orders", "ends": [{"id": 0, "end": 1}]});
+    let body = json!({"unread": portion}).to_string();
+    cluster.ok("a", &Request::bare(RELEASE_MESSAGES).with_body(body));
+    cluster.expect(0, "broker retire a --idle 1ms");
+    assert_eq!(cluster.pop_all("b", "audit", subscription), ["unread"]);
 }
 
 #[test]

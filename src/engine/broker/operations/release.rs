@@ -85,6 +85,11 @@ pub fn unread(
             // A member that pulls would go on at its own offset, and commit that.
             broker.offsets.resets.note(place, end);
         }
+        // A cursor that only finds a new offset takes it for that of a member that pulls, and its
+        // acknowledgements no longer count.
+        if let Some(cursors) = broker.pops.get(topic, group) {
+            cursors.update(&broker.offsets, id, |cursor| cursor.follow(end.max(cursor.floor())));
+        }
         broker.offsets.advance(group, topic, id, end);
         broker.paces.moved(place);
     }
