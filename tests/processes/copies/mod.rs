@@ -1,8 +1,9 @@
 //! Random histories of two clusters, which are copied into each other by backups and mirrors.
 //!
 //! Whenever a command reports success, the target has each message once, and each group gets exactly
-//! its rest (`verdict.rs`). A command may fail only after a disturbance, and must succeed after the
-//! topics of the target are deleted. The test knows nothing of how copies are marked.
+//! its rest (`verdict.rs`). A command may fail only after a disturbance, or if it would skip a message.
+//! It must succeed after the topics of the target are deleted. The test knows nothing of how copies
+//! are marked.
 
 mod side;
 mod verdict;
@@ -235,7 +236,7 @@ impl History {
         side.clean(broker);
     }
 
-    /// Purges a part of a queue. In the source, this is no reason for any command to fail.
+    /// Purges a part of a queue. In the source, this lets only a copy back fail.
     fn purge(&mut self, side: usize) {
         // A message that is copied and purged at once would never be seen in the target.
         self.mirror.take_if(|_| side == TARGET);
@@ -334,13 +335,30 @@ impl History {
         Output { status: child.0.wait().unwrap(), stdout: Vec::new(), stderr: said.into() }
     }
 
+    /// Whether a copy back has refused to skip an unconsumed message whose copy the source has removed.
+    fn is_original_in_the_way(&self, refusal: &Output) -> bool {
+        let said = String::from_utf8_lossy(&refusal.stderr);
+        let is_copy_back = !self.carried[TARGET].is_empty();
+        if !is_copy_back || !said.contains("--append") {
+            return false;
+        }
+        let removed = &self.sides[SOURCE].expired;
+        self.sides[TARGET].queues().iter().any(|((topic, ..), queue)| {
+            GROUPS.iter().any(|group| {
+                let [_, rest] = queue.split(group);
+                rest.into_iter().any(|name| removed.contains(&(*topic, name.to_owned())))
+            })
+        })
+    }
+
     /// Copies the source until a command reports success, and checks the target.
     fn copy(&mut self, mirrors: f64, groups_have_moved: bool) {
         let mut line = self.copy_line(mirrors);
         let before = self.sides[TARGET].queues();
         let mut output = self.complete(&line);
         if !output.status.success() {
-            assert!(self.is_disturbed, "the command has failed without a reason");
+            let has_reason = self.is_disturbed || self.is_original_in_the_way(&output);
+            assert!(has_reason, "the command has failed without a reason");
             self.endings[1] += 1;
             line += " --append";
             output = self.complete(&line);
