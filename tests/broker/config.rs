@@ -9,6 +9,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
 use crate::broker::support::{Peer, TestBroker};
+use crate::support::ports::free_port;
 use crate::support::runs::sized;
 
 async fn update(peer: &Peer, text: &str) -> (i32, String) {
@@ -135,6 +136,51 @@ async fn changes_that_only_a_start_reads_have_to_go_together() {
     let (code, remark) = update(&peer, "brokerId=0\n").await;
     assert!(code == 1 && remark.contains("needs brokerId > 0"), "{code} {remark}");
     assert_eq!(fs::read_to_string(&file).unwrap(), "brokerRole=SLAVE\nbrokerId=1\n");
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_cannot_give_one_port_two_purposes() {
+    let (root, conf) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let file = conf.path().join("broker.conf");
+    fs::write(&file, "").unwrap();
+    let broker = TestBroker::start_with_file(root.path(), "", Some(&file)).await;
+    let peer = Peer::new(&broker.address);
+    let main = broker.broker.config().listen_port;
+    let for_slaves = free_port();
+    let accepted = format!("haListenPort={for_slaves}\n");
+    assert_eq!(update(&peer, &accepted).await.0, 0);
+    for (text, other) in [
+        (format!("haListenPort={main}"), "client port"),
+        (format!("remotingListenPort={}", main - 2), "second client port"),
+        (format!("grpcServerPort={for_slaves}"), "replication port"),
+        (format!("metricsExporterType=PROM\nmetricsPromExporterPort={main}"), "client port"),
+    ] {
+        let (code, remark) = update(&peer, &text).await;
+        assert_eq!(code, 1, "{text}: {remark}");
+        assert!(remark.ends_with(&format!("and {other} must differ")), "{remark}");
+    }
+    assert_eq!(fs::read_to_string(&file).unwrap(), accepted);
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_names_both_purposes_of_a_port() {
+    let root = tempfile::tempdir().unwrap();
+    let port = free_port();
+    let properties = format!("grpcServerPort={port}\n");
+    let started = TestBroker::start_on(port, root.path(), &properties, None).await;
+    let error = started.err().unwrap().to_string();
+    assert!(error.ends_with("grpcServerPort and client port must differ"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_optional_port_gives_way_to_a_needed_one() {
+    let root = tempfile::tempdir().unwrap();
+    let port = free_port();
+    let properties = format!("haListenPort={port}\noptionalGrpcPort={port}\n");
+    let broker = TestBroker::start(root.path(), &properties).await;
+    assert_eq!(broker.replication_address(), format!("127.0.0.1:{port}"));
     broker.broker.stop().await;
 }
 

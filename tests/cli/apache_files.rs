@@ -57,6 +57,7 @@ fn each_kind_of_file_is_judged_as_its_server_would() {
     let world = World::without_cluster();
     for (name, text, expected) in [
         ("rmq-proxy.json", r#"{"grpcServerPrt": 8081}"#, &["unknown-key grpcServerPrt"][..]),
+        ("broker.conf", "brokerName=a\ngrpcServerPort=10912", &["cannot-start "]),
         ("namesrv.conf", "supportActingMaster=true", &["cannot-start "]),
         ("plain_acl.yml", "accounts:\n- accessKey: operator\n  secretKey: long-enough\n", &[]),
         (

@@ -253,6 +253,9 @@ async fn a_configuration_change_touches_its_line_only() {
         ("configStorePath=/tmp/x", ResponseCode::NoPermission),
         ("rocketmqHome=/tmp/x", ResponseCode::NoPermission),
         ("orderMessageEnable=yes", ResponseCode::SystemError),
+        ("listenPort=9999\notherListenPorts=9999", ResponseCode::SystemError),
+        ("listenPort=9878\nenableControllerInNamesrv=true", ResponseCode::SystemError),
+        ("enableControllerInNamesrv=true\ncontrollerDLegerPeers=n0", ResponseCode::SystemError),
         ("bindAddress=here", ResponseCode::SystemError),
         ("bindAddress=192.0.2.1", ResponseCode::SystemError),
     ] {

@@ -11,7 +11,7 @@ use crate::sources::{Source, check_all, name_len, root};
 const KEY_TABLES: &[(&str, &str)] = &[
     ("src/engine/broker/config/mod.rs", "namesrv"),
     ("src/engine/broker/config/added.rs", "namesrv"),
-    ("src/engine/namesrv/config.rs", "broker"),
+    ("src/engine/namesrv/config/mod.rs", "broker"),
     ("src/engine/remoting/tls/settings.rs", ""),
 ];
 

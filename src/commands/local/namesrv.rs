@@ -156,8 +156,12 @@ impl From<StartError> for CommandError {
                 );
                 return Self::new(Kind::Failed, error.to_string()).hint(hint);
             }
-            StartError::Listen { .. } => {
-                (Kind::Failed, Some("bindAddress must be an address of this machine"))
+            StartError::Listen { source, .. } => {
+                let is_address = source.kind() == std::io::ErrorKind::AddrNotAvailable;
+                (
+                    Kind::Failed,
+                    is_address.then_some("bindAddress must be an address of this machine"),
+                )
             }
             StartError::File { source, .. } if is_read_only(source) => {
                 (Kind::Failed, Some(READ_ONLY))

@@ -9,53 +9,13 @@ use super::run_dir::{self, Announcement, Registration};
 use super::settings::Warning;
 use super::{Role, StartError};
 use crate::engine::controller::{self, Controller, ControllerSettings};
-use crate::engine::namesrv::config::{AddedKeys, ControllerType, NamesrvConfig, user_home};
+use crate::engine::namesrv::config::controllers::Controllers;
+use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig, user_home};
 use crate::engine::remoting::tls::ServerTls;
 use crate::engine::util::addresses::listening::bindable;
 
 /// Name in the run record of a controller, whose role is that of a name server.
 pub(crate) const NODE_NAME: &str = "controller";
-/// The port of a controller whose configuration lists no controllers.
-const DEFAULT_PORT: u16 = 9878;
-
-/// The ids and addresses of all controllers.
-type Peers = Vec<(String, String)>;
-
-/// Returns the controllers in the keys of Apache's DLedger, and the id of this one.
-fn dledger_peers(keys: &AddedKeys) -> Result<(Peers, String), String> {
-    let own = keys.controller_dleger_self_id.clone().unwrap_or_else(|| "n0".to_owned());
-    let mut peers = Peers::new();
-    for peer in listed(keys.controller_dleger_peers.as_deref(), ';') {
-        let (id, address) = peer.split_once('-').ok_or_else(|| {
-            format!("controllerDLegerPeers must be n0-HOST:PORT;n1-HOST:PORT;..., found `{peer}`")
-        })?;
-        peers.push((id.to_owned(), address.to_owned()));
-    }
-    if !peers.is_empty() && !peers.iter().any(|(id, _)| *id == own) {
-        return Err(format!(
-            "controllerDLegerSelfId must be one of controllerDLegerPeers, found `{own}`"
-        ));
-    }
-    Ok((peers, own))
-}
-
-/// Like [`dledger_peers`]. Two lists of jRaft have the controllers in the same order.
-fn jraft_peers(keys: &AddedKeys) -> Result<(Peers, String), String> {
-    let own = keys.jraft_server_id.as_deref().unwrap_or_default();
-    let servers = listed(keys.jraft_init_conf.as_deref(), ',');
-    let addresses = listed(keys.jraft_controller_rpc_addr.as_deref(), ',');
-    let place = servers.iter().position(|server| *server == own);
-    let place = place.filter(|_| servers.len() == addresses.len()).ok_or(
-        "jRaftServerId must be one of jRaftInitConf, and jRaftControllerRPCAddr must have an address for each of them",
-    )?;
-    let peers = addresses.iter().enumerate().map(|(at, own)| (format!("n{at}"), (*own).to_owned()));
-    Ok((peers.collect(), format!("n{place}")))
-}
-
-fn listed(text: Option<&str>, separator: char) -> Vec<&str> {
-    let parts = text.unwrap_or_default().split(separator).map(str::trim);
-    parts.filter(|part| !part.is_empty()).collect()
-}
 
 /// `port` overrides the configuration. The error says what is wrong with the keys.
 pub(super) fn settings(
@@ -63,31 +23,18 @@ pub(super) fn settings(
     keys: &AddedKeys,
     port: Option<u16>,
 ) -> Result<ControllerSettings, String> {
-    let ((peers, own_id), group) = match keys.controller_type {
-        ControllerType::DLedger => (dledger_peers(keys)?, &keys.controller_dleger_group),
-        ControllerType::JRaft => (jraft_peers(keys)?, &keys.jraft_group_id),
-    };
-    if !own_id.chars().all(|c| c.is_ascii_alphanumeric()) {
-        return Err(format!("controllerDLegerSelfId must be a name like n0, found `{own_id}`"));
-    }
-    let listed_port = match peers.iter().find(|(id, _)| *id == own_id) {
-        Some((_, address)) => {
-            let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-            port.ok_or_else(|| format!("a controller must be HOST:PORT, found `{address}`"))?
-        }
-        None => DEFAULT_PORT,
-    };
+    let Controllers { peers, own_id, own_port, group } = Controllers::read(keys)?;
     let bind = &config.bind_address;
     let bind: IpAddr =
         bind.parse().map_err(|_| format!("bindAddress must be an IP address, found `{bind}`"))?;
     let default_store = || user_home().join(format!("{}Controller", keys.controller_type));
     let store: PathBuf = keys.controller_store_path.clone().unwrap_or_else(default_store);
     Ok(ControllerSettings {
-        listen: SocketAddr::new(bindable(bind), port.unwrap_or(listed_port)),
+        listen: SocketAddr::new(bindable(bind), port.unwrap_or(own_port)),
         // The files of Apache's controller stay beside it.
         dir: store.join(format!("rmq-{own_id}")),
         writers: config.write_allow_list.clone(),
-        group: group.clone(),
+        group,
         own_id,
         peers,
         config_text: keys.to_text(),

@@ -99,7 +99,11 @@ pub enum StartError {
     #[error("invalid configuration: {0}")]
     UnknownKeys(String),
     /// Another process uses the port.
-    #[error("{purpose} port {port} is already in use{}", held_by(holder.as_ref()))]
+    #[error(
+        "{} port {port} is already in use{}",
+        purpose.trim_end_matches(" port"),
+        held_by(holder.as_ref())
+    )]
     PortTaken {
         /// What the node needs the port for.
         purpose: &'static str,

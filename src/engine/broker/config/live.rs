@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use tokio::sync::watch;
 
 use super::added::{AddedKeys, BrokerSettings};
+use super::ports::{MainPort, NeededPorts};
 use super::rules::{ConfigError, Overruled};
 use super::start_error::StartError;
 
@@ -49,6 +50,7 @@ pub struct LiveConfig {
     added: RunningConfig<AddedKeys>,
     version: watch::Sender<DataVersion>,
     file: Option<PathBuf>,
+    main_port: MainPort,
 }
 
 /// The configuration at one moment.
@@ -100,15 +102,22 @@ pub enum ChangeError {
 impl LiveConfig {
     /// Starts with `config`. Changes are written to `file`, if there is one.
     pub fn new(config: BrokerConfig, file: Option<PathBuf>) -> Self {
-        Self::of(config.into(), file)
+        Self::of(config.into(), file, MainPort::Own)
     }
 
     pub(crate) fn of(
         BrokerSettings { config, added }: BrokerSettings,
         file: Option<PathBuf>,
+        main_port: MainPort,
     ) -> Self {
         let version = watch::Sender::new(DataVersion::start());
-        Self { config: RunningConfig::new(config), added: RunningConfig::new(added), version, file }
+        Self {
+            config: RunningConfig::new(config),
+            added: RunningConfig::new(added),
+            version,
+            file,
+            main_port,
+        }
     }
 
     /// The current values of the keys that [`LiveConfig::current`] does not have.
@@ -119,6 +128,13 @@ impl LiveConfig {
     /// The current configuration.
     pub fn current(&self) -> CurrentConfig {
         self.config.current()
+    }
+
+    /// `optionalGrpcPort`, unless it is 0 or the broker needs this port for something else.
+    pub(crate) fn optional_grpc_port(&self) -> Result<Option<u16>, StartError> {
+        let added = self.added();
+        let needed = NeededPorts::of(&self.current(), &added, self.main_port)?;
+        Ok(Some(added.optional_grpc_port).filter(|port| *port != 0 && !needed.contains(*port)))
     }
 
     /// Version of the configuration. Every change raises it.
@@ -160,8 +176,9 @@ impl LiveConfig {
         if let Some(key) = at_start.filter(|_| self.file.is_none()) {
             return Err(ChangeError::NoFile(key.clone()));
         }
+        let earlier = change.earlier_next_start();
         let has_ha_port = change.entries.iter().any(|(key, _)| key == "haListenPort")
-            || change.current.ha_listen_port != change.current.listen_port + 1;
+            || earlier.ha_listen_port != earlier.listen_port + 1;
         added.next_start.check_controller_mode(&change.next_start).map_err(StartError::Group)?;
         let will_have_controller = added.next_start.enable_controller_mode;
         let overruled = change.next_start.settle_with(has_ha_port, will_have_controller)?;
@@ -173,6 +190,8 @@ impl LiveConfig {
         change.current.settle_with(true, added.current.enable_controller_mode)?;
         if at_start.is_some() {
             check_start(&change.next_start)?;
+            let ports = NeededPorts::of(&change.next_start, &added.next_start, self.main_port)?;
+            ports.check_distinct()?;
         }
         if let Some(path) = &self.file {
             let error = |source| ChangeError::File { path: path.clone(), source };

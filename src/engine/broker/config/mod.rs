@@ -9,6 +9,7 @@ pub mod added;
 mod controller_mode;
 pub(crate) mod drained;
 pub mod live;
+pub(crate) mod ports;
 pub mod rules;
 pub(crate) mod start_error;
 pub(crate) mod startable;

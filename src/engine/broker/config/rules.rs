@@ -209,6 +209,12 @@ pub fn member_address(text: &str) -> Option<(u64, String)> {
 }
 
 impl GroupMember {
+    /// The port on which this member listens for the others.
+    pub(crate) fn port(&self) -> i32 {
+        let address = &self.members[&self.id];
+        address.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or(0)
+    }
+
     /// The broker id of this member while it does not lead.
     pub fn follower_id(&self) -> i64 {
         i64::try_from(self.id).unwrap_or(i64::MAX).saturating_add(1)

@@ -7,9 +7,8 @@ use std::sync::Arc;
 
 use super::BrokerConfig;
 use super::added::AddedKeys;
-use super::start_error::{
-    CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, check_port,
-};
+use super::ports::{MainPort, NeededPorts};
+use super::start_error::StartError;
 use crate::engine::broker::acl::{Acl, NO_SUPER_USER, Users, initial_users};
 use crate::engine::broker::parts::catalog::table_file::TableFolder;
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
@@ -19,7 +18,7 @@ use crate::engine::store::was_served;
 pub fn check(config: &BrokerConfig) -> Result<(), StartError> {
     advertised(config)?;
     check_files(config)?;
-    ports(config).into_iter().try_for_each(|(what, port)| check_port(config, what, port))
+    NeededPorts::of(config, &AddedKeys::default(), MainPort::Own)?.check_allowed()
 }
 
 /// Checks the accounts, users and certificates that `config` names. Changes no file. Blocks.
@@ -39,19 +38,6 @@ pub(crate) fn check_files(config: &BrokerConfig) -> Result<(), StartError> {
     ServerTls::open(tls)?;
     config.warn_of_settings();
     Ok(())
-}
-
-/// The ports that a broker opens, with their names. Slaves have no replication port.
-fn ports(config: &BrokerConfig) -> Vec<(&'static str, i32)> {
-    let mut ports =
-        vec![(CLIENT_PORT, config.listen_port), (SECOND_CLIENT_PORT, config.vip_port())];
-    if config.group_address.is_some() {
-        ports.push((STABLE_PORT, config.group_listen_port));
-    }
-    if !config.is_slave() {
-        ports.push((REPLICATION_PORT, config.ha_listen_port));
-    }
-    ports
 }
 
 /// Reads the account files if `aclEnable` is on.
@@ -87,18 +73,4 @@ pub fn advertised(config: &BrokerConfig) -> Result<SocketAddr, StartError> {
         addresses.next().ok_or_else(|| io::Error::other("the name has no address"))
     });
     resolved.map_err(|source| StartError::AdvertisedAddress { found, source })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{BrokerConfig, CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, ports};
-
-    #[test]
-    fn only_masters_have_a_replication_port() {
-        let mut config = BrokerConfig::default();
-        let clients = [(CLIENT_PORT, 10911), (SECOND_CLIENT_PORT, 10909)];
-        assert_eq!(ports(&config), [&clients[..], &[(REPLICATION_PORT, 10912)]].concat());
-        assert_eq!(config.set("brokerRole", "SLAVE"), Ok(()));
-        assert_eq!(ports(&config), clients);
-    }
 }

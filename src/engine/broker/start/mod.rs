@@ -26,6 +26,7 @@ use tokio::task::JoinSet;
 use self::listener::Listener;
 use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::broker::config::live::LiveConfig;
+use crate::engine::broker::config::ports::{MainPort, NeededPorts, exporter_address};
 use crate::engine::broker::config::start_error::{
     CLIENT_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, listen_address, not_bound,
 };
@@ -71,7 +72,7 @@ use crate::engine::broker::{Broker, Phase, acl};
 use crate::engine::consensus::member::Member;
 use crate::engine::protocol::message::record::OffsetMessageIds;
 use crate::engine::remoting::connection::Router;
-use crate::engine::remoting::exporter::{self, Exporter};
+use crate::engine::remoting::exporter;
 use crate::engine::remoting::limits;
 use crate::engine::remoting::limits::room::Room;
 use crate::engine::remoting::server::{Admission, Ending, OnlyHttp, Server};
@@ -185,7 +186,9 @@ impl Broker {
         let group = config.group_member().ok().flatten();
         let has_controller = config.added.enable_controller_mode;
         let was_master = !config.is_slave();
-        let live_config = LiveConfig::of(config, config_file);
+        let main_port = if share.is_some() { MainPort::Shared } else { MainPort::Own };
+        NeededPorts::of(&config, &config.added, main_port)?.check_distinct()?;
+        let live_config = LiveConfig::of(config, config_file, main_port);
         if has_controller {
             live_config.enter_controller_mode();
         } else if let Some(group) = &group {
@@ -510,9 +513,7 @@ fn open_http_ports(
     servers: &mut Vec<Server>,
 ) -> Result<(), StartError> {
     let config = &broker.config();
-    if config.metrics_exporter_type == Exporter::Prometheus {
-        let mut address = listen_address(config, config.metrics_prom_exporter_port.into())?;
-        address.set_ip(config.metrics_prom_exporter_host.unwrap_or(address.ip()));
+    if let Some(address) = exporter_address(config)? {
         let bound = exporter::listen(broker, address);
         servers
             .push(bound.map_err(|source| not_bound("metricsPromExporterPort", address, source))?);
@@ -522,7 +523,7 @@ fn open_http_ports(
     if config.grpc_server_port != 0 {
         servers.push(open("grpcServerPort", config.grpc_server_port)?);
     }
-    if let port @ 1.. = broker.live_config.added().optional_grpc_port {
+    if let Some(port) = broker.live_config.optional_grpc_port()? {
         match open("optionalGrpcPort", port) {
             Ok(server) => servers.push(server),
             Err(error) => tracing::info!(%error, "gRPC clients have to use another port"),

@@ -114,6 +114,11 @@ impl<C: Clone> RunningConfig<C> {
 }
 
 impl<C> Change<'_, C> {
+    /// The configuration at the next start without this change.
+    pub(crate) fn earlier_next_start(&self) -> &C {
+        &self.locked
+    }
+
     /// Also reports and saves `other`, which was prepared from the same settings for a second table.
     pub(crate) fn include<O>(&mut self, other: &Change<'_, O>) {
         self.entries.extend_from_slice(&other.entries);

@@ -196,9 +196,7 @@ impl Joining {
         let dial = SigningDial(keys.clone());
         let member = Member::start(storage, dial.clone(), timing);
         let member = Arc::new(member.await.map_err(failed)?);
-        let address = &group.members[&group.id];
-        let port = address.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or(0);
-        let address = listen_address(&config, port)?;
+        let address = listen_address(&config, group.port())?;
         let mut tasks = JoinSet::new();
         let members = Arc::<MemberAddresses>::default();
         tasks.spawn(boxed(

@@ -15,6 +15,7 @@ use self::kinds::Kind;
 use super::broker_options::FIXED_PLACES;
 use super::{accepted_broker_keys, is_broker_key, is_namesrv_key};
 use crate::engine::broker::config::added::BrokerSettings;
+use crate::engine::broker::config::ports::{MainPort, NeededPorts};
 use crate::engine::broker::config::startable::check_files;
 use crate::engine::doctor::rule::Severity;
 use crate::engine::node::proxy::process::is_of_proxies;
@@ -187,7 +188,7 @@ impl CheckedFile {
         }
     }
 
-    /// Runs the checks of a start on the address and on the files that the settings name.
+    /// Runs the checks of a start on the address, the ports and the files that the settings name.
     fn check_start(&mut self) {
         // Without the key, the address depends on the machine on which the broker starts.
         if let Some(line) = self.line_of("brokerIP1") {
@@ -200,7 +201,8 @@ impl CheckedFile {
         let mut checked = Ok(());
         let warnings = logged::warnings_of(&self.path, &mut || checked = check_files(&self.config));
         self.problems.extend(warnings);
-        if let Err(error) = checked {
+        let ports = NeededPorts::of(&self.config, &self.config.added, MainPort::Own);
+        if let Err(error) = checked.and_then(|()| ports?.check_distinct()) {
             let found = format!("the broker does not start: {error}");
             self.note(
                 (Severity::Error, "cannot-start"),

@@ -5,18 +5,21 @@
 //! `NettyServerConfig` (`config.md` 6.3, 6.6), except those in [`OWN_KEYS`], which only
 //! rmq has.
 
+pub(crate) mod controllers;
+
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use self::controllers::Controllers;
 use crate::engine::namesrv::{NameServer, StartError};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::remoting::tls::TlsSettings;
 use crate::engine::util::addresses::AddressList;
-use crate::engine::util::addresses::listening::bindable;
+use crate::engine::util::addresses::listening::{bindable, overlap};
 use crate::engine::util::config_keys::values::named_value;
 use crate::engine::util::config_keys::{ConfigValue, apache, config_keys};
 use crate::engine::util::{properties, text_file};
@@ -121,18 +124,36 @@ impl NamesrvConfig {
         Ok(ports.map(|port| SocketAddr::new(bindable(bind), *port)).collect())
     }
 
-    /// Why a name server could not listen with this configuration. A port in use is not a problem,
+    /// The addresses of the name server and of its controller. Fails if the keys of the controller
+    /// are wrong, or if two addresses have the same port.
+    fn needed_addresses(&self, added: &AddedKeys) -> Result<Vec<SocketAddr>, String> {
+        let mut addresses = self.addresses().map_err(|error| error.to_string())?;
+        if added.enable_controller_in_namesrv {
+            let port = Controllers::read(added)?.own_port;
+            addresses.push(SocketAddr::new(addresses[0].ip(), port));
+        }
+        for (at, address) in addresses.iter().enumerate() {
+            if addresses[..at].iter().any(|other| overlap(*other, *address)) {
+                return Err(format!(
+                    "port {} is given twice: listenPort, otherListenPorts and a controller need different ports",
+                    address.port()
+                ));
+            }
+        }
+        Ok(addresses)
+    }
+
+    /// Checks that a name server could listen with this configuration. A port in use is accepted,
     /// because this name server may be the one that uses it.
-    fn start_problem(&self) -> Option<StartError> {
-        let addresses = match self.addresses() {
-            Ok(addresses) => addresses,
-            Err(error) => return Some(error),
-        };
-        addresses.into_iter().find_map(|address| {
-            let source = TcpListener::bind(address).err()?;
-            let is_problem = source.kind() != io::ErrorKind::AddrInUse;
-            is_problem.then_some(StartError::Listen { address, source })
-        })
+    fn check_start(&self, added: &AddedKeys) -> Result<(), String> {
+        for address in self.needed_addresses(added)? {
+            if let Err(source) = TcpListener::bind(address)
+                && source.kind() != io::ErrorKind::AddrInUse
+            {
+                return Err(StartError::Listen { address, source }.to_string());
+            }
+        }
+        Ok(())
     }
 
     /// The settings as lines `key=value`, for GET_NAMESRV_CONFIG (319). Like Apache, leaves out
@@ -204,7 +225,7 @@ pub fn update(server: &NameServer, connection: &Arc<Connection>, request: &Frame
     change.accept_unused(&given, &apache::NAMESRV);
     let at_start = change.keys.at_start.join(", ");
     if !at_start.is_empty()
-        && let Some(problem) = change.next_start.start_problem()
+        && let Err(problem) = change.next_start.check_start(&added.next_start)
     {
         return refuse(format!("the name server could not start with this: {problem}"));
     }
