@@ -1,8 +1,12 @@
 //! The log file of waiting messages expires while the disk fails.
 
+use rmq::engine::protocol::headers::messages::recall::RecallMessageHeader;
+use rmq::engine::protocol::message::recall_handle::RecallHandle;
 use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::Request;
+use rmq::engine::util::clock::TimestampMs;
 
-use super::{COMMIT, GatedShop, LEVEL, ORDER, TIMER, end_transaction, message};
+use super::{COMMIT, GatedShop, HOUR, LEVEL, ORDER, TIMER, end_transaction, message};
 use crate::broker::losses::FIRST;
 use crate::support::gated_disk::Fault;
 use crate::support::requests::{create_topic, request};
@@ -42,6 +46,29 @@ async fn a_rescued_message_is_kept_until_it_is_appended_again() {
         assert_eq!(shop.delivered(TIMER).await, [ORDER], "{properties:?}");
         shop.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recalled_message_stays_away_when_it_is_rescued_during_a_failing_delivery() {
+    let shop = GatedShop::open("").await;
+    let due = TimestampMs(TimestampMs::now().0 + HOUR);
+    let timer = format!("TIMER_DELIVER_MS\u{1}{due}");
+    shop.ok(message("recalled", &format!("{timer}\u{2}UNIQ_KEY\u{1}id"))).await;
+    shop.add_log_files();
+    let recall_handle = RecallHandle::new("T", "broker-a", due, "id").to_string();
+    let header =
+        RecallMessageHeader { producer_group: "P".into(), topic: "T".into(), recall_handle };
+    shop.ok(Request::new(RequestCode::RecallMessage, &header)).await;
+    shop.ok(message(ORDER, &timer)).await;
+    shop.running.dispatched();
+
+    shop.set_fault(Some(Fault::WritesOf(ORDER)));
+    shop.skip(HOUR);
+    shop.until_an_append_fails().await;
+    assert!(shop.expire_oldest_file());
+    shop.set_fault(None);
+    assert_eq!(shop.delivered(TIMER).await, [ORDER]);
+    shop.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -113,6 +113,16 @@ impl State {
 
     pub(in crate::engine::broker) fn keep_before(&mut self, end: PhysicalOffset) {
         self.timetable.keep_before(end);
+        // The batch may have used up the recall of a message that has just got a new copy.
+        if self.timetable.has_unsettled_batch() {
+            self.read_again();
+        }
+    }
+
+    /// Empties the timetable, so that the next round reads all entries that are not delivered.
+    fn read_again(&mut self) {
+        self.timetable = Timetable::new(self.delivered().clone(), self.order_file.clone());
+        self.progress.next = QueueOffset(0);
     }
 
     /// Sorts new messages, and delivers one batch. Returns when the next message is due. Blocks.
@@ -126,8 +136,7 @@ impl State {
         let delivered =
             self.read_new(&appender.store).and_then(|()| self.deliver_batch(appender, now));
         if matches!(delivered, Err(NotDelivered::Order(_))) || self.timetable.is_mostly_copied() {
-            self.timetable = Timetable::new(self.delivered().clone(), self.order_file.clone());
-            self.progress.next = QueueOffset(0);
+            self.read_again();
             return delivered.map(|()| Some(now));
         }
         delivered?;

@@ -141,6 +141,11 @@ impl Timetable {
         self.batch.is_none() && self.copied.count > self.queued.count / 2
     }
 
+    /// Whether entries were taken whose delivery has not succeeded yet.
+    pub(crate) fn has_unsettled_batch(&self) -> bool {
+        self.batch.is_some()
+    }
+
     /// When the next entry is due.
     pub fn next_due(&self) -> Option<TimestampMs> {
         let unsettled = self.batch.as_ref().and_then(|(entries, _)| entries.first().copied());
