@@ -126,6 +126,13 @@ fn a_purged_lite_message_is_in_the_ledger_after_a_power_cut() {
 }
 
 #[test]
+fn the_next_leader_counts_the_losses_of_a_lite_group_that_has_just_begun() {
+    use lite::steps::Step::{Clock, FoundGroup, Restart, Send};
+    let steps = [FoundGroup, Send("a"), Clock(650), Clock(650), Restart(steps::Stop::Kill)];
+    assert_eq!(run(&steps, free_ports(), PATIENCE), Ok(()));
+}
+
+#[test]
 fn a_rebuilt_index_passes_the_attempts_of_a_purged_lite_message_to_no_other() {
     use lite::steps::Harm::Lose;
     use lite::steps::Step::{Harm, Purge, Receive, Send, Subscribe};

@@ -62,6 +62,12 @@ impl Subscriber<'_> {
             return Err(not_serving());
         }
         let reading = reading_of(self.broker, self.parent, &self.group.group_name);
+        let is_new = reading.saved.lock().is_none();
+        if is_new {
+            // The next master counts the losses only of groups that it knows to have begun. A
+            // failing disk must not keep consumers out, and the regular save tries again.
+            save(self.broker);
+        }
         let digest = |name: &String| LightName::lite(self.parent, name).digest;
         let names =
             NameSet::from_iter(names.iter().map(|name| (digest(name), name.as_str().into())));
