@@ -1,13 +1,13 @@
 //! Lists the ports without which a broker does not start, and checks that it could open them.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 use super::BrokerConfig;
 use super::added::AddedKeys;
 use super::start_error::{
-    CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, listen_address,
-    not_bound,
+    CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, check_address,
+    listen_address,
 };
 use crate::engine::remoting::exporter::Exporter;
 use crate::engine::util::addresses::listening::overlap;
@@ -79,12 +79,7 @@ impl NeededPorts {
     /// Fails if this machine does not allow a port. A port in use is accepted, because this broker
     /// may be the one that uses it.
     pub(super) fn check_allowed(&self) -> Result<(), StartError> {
-        self.0.iter().try_for_each(|port| match TcpListener::bind(port.address) {
-            Err(source) if source.kind() != io::ErrorKind::AddrInUse => {
-                Err(not_bound(port.name, port.address, source))
-            }
-            _ => Ok(()),
-        })
+        self.0.iter().try_for_each(|port| check_address(port.name, port.address))
     }
 }
 

@@ -2,7 +2,7 @@
 //! the broker listens.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 
 use super::BrokerConfig;
@@ -98,6 +98,22 @@ pub fn listen_address(config: &BrokerConfig, port: i32) -> Result<SocketAddr, St
         .parse()
         .map_err(|_| StartError::BindAddress { found: config.bind_address.clone() })?;
     Ok(SocketAddr::new(bindable(ip), u16::try_from(port).unwrap_or_default()))
+}
+
+/// Checks that the broker can listen on `port`. A port in use is accepted, because this broker may
+/// be the one that uses it.
+pub fn check_port(config: &BrokerConfig, what: &'static str, port: i32) -> Result<(), StartError> {
+    check_address(what, listen_address(config, port)?)
+}
+
+/// Like [`check_port`], for an address that need not be `bindAddress`.
+pub(super) fn check_address(what: &'static str, address: SocketAddr) -> Result<(), StartError> {
+    match TcpListener::bind(address) {
+        Err(source) if source.kind() != io::ErrorKind::AddrInUse => {
+            Err(not_bound(what, address, source))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The error for a port on which the broker cannot listen, with the process that uses it.
