@@ -10,6 +10,9 @@ use super::{COMMIT, GatedShop, HOUR, LEVEL, ORDER, TIMER, end_transaction, messa
 use crate::broker::losses::FIRST;
 use crate::support::gated_disk::Fault;
 use crate::support::requests::{create_topic, request};
+use crate::support::waiting::in_task::until;
+
+const TIMER_PROGRESS_TOPIC: &str = "rmq_sys_timer_progress";
 
 /// Returns a broker whose oldest log file has a message that waits with these `properties`.
 async fn with_waiting_message(properties: &str) -> GatedShop {
@@ -48,9 +51,9 @@ async fn a_rescued_message_is_kept_until_it_is_appended_again() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_recalled_message_stays_away_when_it_is_rescued_during_a_failing_delivery() {
-    let shop = GatedShop::open("").await;
+/// Sends a message that is due in an hour, and recalls it in a later log file. Returns the property
+/// with its time.
+async fn send_and_recall(shop: &GatedShop) -> String {
     let due = TimestampMs(TimestampMs::now().0 + HOUR);
     let timer = format!("TIMER_DELIVER_MS\u{1}{due}");
     shop.ok(message("recalled", &format!("{timer}\u{2}UNIQ_KEY\u{1}id"))).await;
@@ -59,6 +62,37 @@ async fn a_recalled_message_stays_away_when_it_is_rescued_during_a_failing_deliv
     let header =
         RecallMessageHeader { producer_group: "P".into(), topic: "T".into(), recall_handle };
     shop.ok(Request::new(RequestCode::RecallMessage, &header)).await;
+    timer
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recall_outlives_its_log_file_until_the_progress_is_saved() {
+    let shop = GatedShop::open("").await;
+    send_and_recall(&shop).await;
+    let store = &shop.broker().store;
+    let end_of_recall = store.max_physical_offset();
+    shop.add_log_files();
+    // The message gets a copy after its recall.
+    assert!(shop.expire_oldest_file());
+    shop.skip(0);
+    let has_progress = || !shop.running.stored(TIMER_PROGRESS_TOPIC, 0).is_empty();
+    until("the copy is noted", has_progress).await;
+
+    shop.set_fault(Some(Fault::WritesOf(TIMER_PROGRESS_TOPIC)));
+    shop.skip(HOUR);
+    until("the copy is dropped", || shop.broker().timers.waiting() == 0).await;
+    while store.min_physical_offset() < end_of_recall {
+        assert!(shop.expire_oldest_file());
+    }
+    let shop = shop.restart().await;
+    assert_eq!(shop.delivered(TIMER).await, [""; 0]);
+    shop.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recalled_message_stays_away_when_it_is_rescued_during_a_failing_delivery() {
+    let shop = GatedShop::open("").await;
+    let timer = send_and_recall(&shop).await;
     shop.ok(message(ORDER, &timer)).await;
     shop.running.dispatched();
 

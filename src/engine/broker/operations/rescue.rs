@@ -24,7 +24,7 @@ use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::timers::Timers;
 use crate::engine::broker::parts::timers::levels::{Delay, queue_of};
 use crate::engine::broker::parts::timers::records::{entry_of, entry_of_record};
-use crate::engine::broker::parts::timers::schedule::Delivered;
+use crate::engine::broker::parts::timers::schedule::{Delivered, Entry};
 use crate::engine::broker::parts::timers::state::{
     BATCH_BYTES, NotDelivered, State, load_delivered,
 };
@@ -48,6 +48,8 @@ const ALWAYS_COPIED_MS: i64 = 60 * 60 * 1000;
 struct Census<'a> {
     store: &'a Store,
     delivered: &'a Delivered,
+    /// The progress that a crash would leave when the finished records are deleted.
+    saved: &'a Delivered,
     /// Next offset to deliver, by delay level.
     levels: BTreeMap<i32, QueueOffset>,
     ledger: &'a Ledger,
@@ -55,17 +57,20 @@ struct Census<'a> {
 
 impl Census<'_> {
     fn waits(&self, record: &Record<'_>) -> bool {
-        let offset = record.physical_offset;
-        if offset < self.delivered.kept {
-            return false;
-        }
         let is_open = match record.topic {
+            HALF_TOPIC | SCHEDULE_TOPIC if record.physical_offset < self.delivered.kept => false,
             HALF_TOPIC => self.ledger.standing(&Half::of(record)) == Standing::Open,
             SCHEDULE_TOPIC => record.queue_offset >= self.next_in(record.queue_id),
-            _ => !self.delivered.covers(&entry_of_record(record)),
+            _ => !self.is_finished(&entry_of_record(record)),
         };
         let topic = real_topic(record);
         is_open && !topic.starts_with(REVIVE_TOPIC_PREFIX) && !is_withdrawn(self.store, record)
+    }
+
+    /// A recall is needed until the progress is saved: its message can have a later copy in the log.
+    fn is_finished(&self, entry: &Entry) -> bool {
+        let progress = if entry.is_message { self.delivered } else { self.saved };
+        progress.covers(entry)
     }
 
     fn next_in(&self, queue: QueueId) -> QueueOffset {
@@ -100,7 +105,7 @@ impl Census<'_> {
                     break;
                 }
                 // Most timer messages are delivered, which their units show.
-                let is_covered = |entry| self.delivered.covers(&entry);
+                let is_covered = |entry| self.is_finished(&entry);
                 if (topic != TIMER_TOPIC || !entry_of(self.store, &unit).is_some_and(is_covered))
                     && let Some(bytes) = self.store.record_of(&unit)?
                     && let Ok(record) = Record::decode(&bytes)
@@ -178,7 +183,8 @@ impl Rescue<'_> {
             .map_or_else(|| load_delivered(store, self.delay), |state| state.delivered().clone());
         let (levels, ledger) =
             (self.delay.to_table().offset_table, load_ledger(store, self.offsets)?);
-        let census = Census { store, delivered: &delivered, levels, ledger: &ledger };
+        let saved = delivery.map_or(&delivered, State::saved);
+        let census = Census { store, delivered: &delivered, saved, levels, ledger: &ledger };
         // The deliveries and notes that the census relies on must outlive the messages.
         if !store.flush_log() {
             return Ok(false);
@@ -232,7 +238,7 @@ impl Rescue<'_> {
         let store = &*self.appender.store;
         let (levels, ledger) =
             (self.delay.to_table().offset_table, &load_ledger(store, self.offsets)?);
-        Census { store, delivered, levels, ledger }.visit_waiting(
+        Census { store, delivered, saved: delivered, levels, ledger }.visit_waiting(
             (self.delay, self.offsets),
             end,
             &mut |_, record| visit(record),
@@ -245,8 +251,9 @@ impl Rescue<'_> {
         for name in store.rescued().names() {
             let mut ledger = self.transactions.lock(|| load_ledger(store, self.offsets))?;
             let (delivered, levels) = (state.delivered(), self.delay.to_table().offset_table);
-            let (waiting, _) =
-                Census { store, delivered, levels, ledger: &ledger }.waiting_in(name)?;
+            // The progress is saved below, before the file is deleted.
+            let census = Census { store, delivered, saved: delivered, levels, ledger: &ledger };
+            let (waiting, _) = census.waiting_in(name)?;
             let decoded = waiting.iter().filter_map(|bytes| Record::decode(bytes).ok());
             let (mut puts, mut records) = (self.appender.reserved(), Vec::new());
             for record in decoded {

@@ -107,6 +107,10 @@ impl State {
         self.timetable.delivered()
     }
 
+    pub(in crate::engine::broker) fn saved(&self) -> &Delivered {
+        &self.saved
+    }
+
     pub(in crate::engine::broker) fn copy_stored(&mut self, entry: &Entry) {
         self.timetable.copy_stored(entry);
     }
