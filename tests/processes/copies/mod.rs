@@ -5,9 +5,11 @@
 //! It must succeed after the topics of the target are deleted. The test knows nothing of how copies
 //! are marked.
 
+mod refilled;
 mod side;
 mod verdict;
 
+use std::collections::BTreeSet;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -62,6 +64,8 @@ struct History {
     home: tempfile::TempDir,
     /// A full backup of the source, and those that continue it.
     files: Vec<String>,
+    /// What has made copies: the mirror of each direction, and each full backup.
+    writers: BTreeSet<String>,
     /// The last number in the name of a message or file.
     number: u32,
     /// Whether something has happened that a command may refuse or report.
@@ -99,7 +103,8 @@ impl History {
         }
         let (home, carried, files) = (tempfile::tempdir().unwrap(), Default::default(), Vec::new());
         let (mirror, number, is_disturbed, endings) = (None, 0, false, [0; 2]);
-        Self { random, mirror, sides, carried, home, files, number, is_disturbed, endings }
+        let writers = BTreeSet::new();
+        Self { random, mirror, sides, carried, home, files, writers, number, is_disturbed, endings }
     }
 
     fn run(mut self) {
@@ -236,7 +241,7 @@ impl History {
         side.clean(broker);
     }
 
-    /// Purges a part of a queue. In the source, this lets only a copy back fail.
+    /// Purges a part of a queue. In the source, this is no disturbance.
     fn purge(&mut self, side: usize) {
         // A message that is copied and purged at once would never be seen in the target.
         self.mirror.take_if(|_| side == TARGET);
@@ -295,12 +300,14 @@ impl History {
         self.files.push(file);
     }
 
-    fn mirror_line(&self) -> String {
+    fn mirror_line(&mut self) -> String {
+        self.writers.insert(self.sides[SOURCE].address.clone());
         format!("mirror --from {} --to {}", self.sides[SOURCE].address, self.sides[TARGET].address)
     }
 
     fn mirror_for_a_while(&mut self) {
-        self.mirror = self.mirror.take().or_else(|| Some(self.spawn(&self.mirror_line())));
+        let line = self.mirror_line();
+        self.mirror = self.mirror.take().or_else(|| Some(self.spawn(&line)));
         self.let_run(1300);
     }
 
@@ -311,6 +318,7 @@ impl History {
             return format!("{} --finish --idle 1ms", self.mirror_line());
         }
         self.back_up();
+        self.writers.insert(self.files[0].clone());
         format!("backup restore {} -n {}", self.files.join(" "), self.sides[TARGET].address)
     }
 
@@ -335,18 +343,21 @@ impl History {
         Output { status: child.0.wait().unwrap(), stdout: Vec::new(), stderr: said.into() }
     }
 
-    /// Whether a copy back has refused to skip an unconsumed message whose copy the source has removed.
-    fn is_original_in_the_way(&self, refusal: &Output) -> bool {
+    /// Whether a command has stopped at a message of the target that the source has removed. It
+    /// cannot tell such a message from a foreign one, unless it has made the copy itself.
+    fn is_removed_in_the_way(&self, refusal: &Output) -> bool {
         let said = String::from_utf8_lossy(&refusal.stderr);
-        let is_copy_back = !self.carried[TARGET].is_empty();
-        if !is_copy_back || !said.contains("--append") {
+        if self.writers.len() < 2 || !said.contains("--append") {
             return false;
         }
+        let is_occupied = said.contains("not from this backup");
         let removed = &self.sides[SOURCE].expired;
         self.sides[TARGET].queues().iter().any(|((topic, ..), queue)| {
+            let is_removed = |name: &str| removed.contains(&(*topic, name.to_owned()));
             GROUPS.iter().any(|group| {
-                let [_, rest] = queue.split(group);
-                rest.into_iter().any(|name| removed.contains(&(*topic, name.to_owned())))
+                let [consumed, rest] = queue.split(group);
+                let consumed = consumed.into_iter().filter(|_| is_occupied);
+                consumed.chain(rest).any(is_removed)
             })
         })
     }
@@ -357,7 +368,7 @@ impl History {
         let before = self.sides[TARGET].queues();
         let mut output = self.complete(&line);
         if !output.status.success() {
-            let has_reason = self.is_disturbed || self.is_original_in_the_way(&output);
+            let has_reason = self.is_disturbed || self.is_removed_in_the_way(&output);
             assert!(has_reason, "the command has failed without a reason");
             self.endings[1] += 1;
             line += " --append";
@@ -371,10 +382,16 @@ impl History {
             return self.copy(mirrors, false);
         }
         let said = String::from_utf8_lossy(&output.stderr);
-        let warnings = if line.ends_with("--append") { &said } else { "" };
-        let ([source, target], carried, before) = (&self.sides, &self.carried[SOURCE], &before);
-        let offsets =
-            Verdict { source, target, before, carried, groups_have_moved, warnings }.check();
+        let verdict = Verdict {
+            source: &self.sides[SOURCE],
+            target: &self.sides[TARGET],
+            before: &before,
+            carried: &self.carried[SOURCE],
+            groups_have_moved,
+            warnings: if line.ends_with("--append") { &said } else { "" },
+            has_left_out_old: said.contains("older than the oldest of the target"),
+        };
+        let offsets = verdict.check();
         self.carried[SOURCE].extend(offsets);
         self.endings[0] += 1;
     }

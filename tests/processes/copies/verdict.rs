@@ -18,6 +18,8 @@ pub struct Verdict<'v> {
     pub groups_have_moved: bool,
     /// What a command with `--append` has said. A group that it names may repeat messages.
     pub warnings: &'v str,
+    /// Whether the command has said that messages are older than those of the target.
+    pub has_left_out_old: bool,
 }
 
 fn of_topic<'q>(
@@ -62,7 +64,7 @@ impl Verdict<'_> {
             for group in GROUPS {
                 let offset = queue.offsets.get(group).copied();
                 if offset.is_some() {
-                    self.check_rest((*place, group), queue, &target);
+                    self.check_rest((*place, group), &source, &target);
                 }
                 // A first offset of 0 is no change.
                 carried.insert((*place, group), offset.unwrap_or(0));
@@ -74,8 +76,14 @@ impl Verdict<'_> {
     fn check_messages(&self, place: &Place, queue: &Queue, target: &BTreeMap<Place, Queue>) {
         let is_exact = |name: &str| self.is_exact(place.0, queue, name);
         let mut last: Option<(usize, i64)> = None;
+        let mut is_oldest = true;
         for name in queue.messages.iter().map(label) {
             let found = places(target, place.0, name);
+            is_oldest &= found.is_empty();
+            // A command cannot tell it from an expired message. `check_rest` fails if a group needs it.
+            if is_oldest && self.has_left_out_old && name.starts_with("foreign") {
+                continue;
+            }
             let has_expired = self.target.expired.contains(&(place.0, name.to_owned()));
             assert!(has_expired || !found.is_empty(), "{name} of {place:?} is missing");
             assert!(found.len() < 2 || !is_exact(name), "{name} of {place:?} is twice: {found:?}");
@@ -90,10 +98,11 @@ impl Verdict<'_> {
     fn check_rest(
         &self,
         key: (Place, &'static str),
-        queue: &Queue,
+        source: &BTreeMap<Place, Queue>,
         target: &BTreeMap<Place, Queue>,
     ) {
         let (place @ (topic, ..), group) = key;
+        let queue = &source[&place];
         let part = |all, part: usize| -> BTreeSet<&str> {
             of_topic(all, topic).flat_map(|queue| queue.split(group)[part].clone()).collect()
         };
@@ -107,7 +116,8 @@ impl Verdict<'_> {
             assert!(is_served, "{group} skips {name} of {place:?}");
         }
         let consumed_there = consumed_there.into_iter().filter(|_| self.groups_have_moved);
-        let is_exact = |name: &&str| self.is_exact(topic, queue, name);
+        let is_exact =
+            |name: &&str| of_topic(source, topic).all(|own| self.is_exact(topic, own, name));
         for name in consumed.into_iter().chain(consumed_there).filter(is_exact) {
             let is_named = self.warnings.contains(group);
             assert!(!gets.contains(name) || is_named, "{group} repeats {name} of {place:?}");

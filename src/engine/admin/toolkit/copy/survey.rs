@@ -3,6 +3,7 @@
 //! Copies from the same log state their offsets, and long runs of them are not read. All other
 //! messages go into an index, in which each message of the source is looked up before it is sent.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ use crate::engine::protocol::names::{MessageQueue, QueueOffset};
 
 /// Most records that are read between two attempts to leap.
 const LONGEST_STEP: i64 = 1024;
+/// Most [`Survey::edges`] that are kept. Checking one costs a request.
+const MAX_EDGES: usize = 64;
 
 impl Landmark {
     pub(crate) fn of(record: &Record<'_>) -> Self {
@@ -51,6 +54,8 @@ pub(crate) struct Survey {
     pub(crate) last: Option<Landmark>,
     /// The field `since` in the stamp of that copy.
     since: i64,
+    /// The originals of the first copy, and of the copies on both sides of each jump in `log`.
+    edges: VecDeque<Landmark>,
     /// The messages of the source before this offset have expired in the target, and are not sent.
     pub(crate) floor: i64,
     /// Whether the target queue is the source queue itself, as after a restore into the same cluster.
@@ -69,6 +74,7 @@ impl Survey {
             others,
             last: None,
             since: 0,
+            edges: VecDeque::new(),
             floor: 0,
             is_source: false,
         }
@@ -124,8 +130,14 @@ impl Survey {
         match stamp {
             Some(stamp) => {
                 alignment.add(stamp.offset, tail.offset, 1);
-                (self.last, self.since) =
-                    (Some(Landmark { offset: stamp.offset, ..tail }), stamp.since);
+                let original = Landmark { offset: stamp.offset, ..tail };
+                let previous = self.last.replace(original);
+                if previous.is_none_or(|previous| previous.offset + 1 != original.offset) {
+                    self.edges.extend(previous);
+                    self.edges.push_back(original);
+                    self.edges.drain(..self.edges.len().saturating_sub(MAX_EDGES));
+                }
+                self.since = stamp.since;
             }
             None => self.others.add(tail.offset, Origin::of(record)),
         }
@@ -202,6 +214,21 @@ impl Survey {
     pub(crate) fn has_foreign(&self) -> bool {
         let alignment = self.alignment.lock();
         alignment.back.gap(alignment.target.start).start < alignment.target.end
+    }
+
+    /// Fails unless `queue` in `source` has the originals where the copies say.
+    pub(crate) async fn check_originals(&self, source: &Site, queue: &MessageQueue) -> Result<()> {
+        let mut originals = Vec::from_iter(self.last);
+        // A source that was filled again from this queue can end as before, but in another order.
+        if self.has_foreign() {
+            originals.extend(&self.edges);
+        }
+        for original in originals {
+            if original.confirm(source, queue).await?.is_none() {
+                return Err(CopyError::OtherSource(self.queue.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// Searches the target for the records in `bytes`. Returns those that have to be sent.

@@ -140,10 +140,8 @@ impl Follower {
         let mut writer = Writer::open(target.clone(), place, Arc::default(), is_new).await?;
         let (survey, (min, max)) = (&mut writer.survey, source.ends(&self.from).await?);
         let (alignment, mut last, mut at) = (survey.alignment.clone(), survey.last, min.0);
+        survey.check_originals(source, &self.from).await?;
         if let Some(last) = last {
-            last.confirm(source, &self.from)
-                .await?
-                .ok_or_else(|| CopyError::OtherSource(self.to.clone()))?;
             self.warn_of_gap(QueueOffset(last.offset + 1), min);
         }
         while survey.has_foreign() && at < max.0 {
