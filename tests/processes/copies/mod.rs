@@ -130,6 +130,8 @@ impl History {
                 self.sides.reverse();
                 self.carried.reverse();
                 self.files.clear();
+                // A purge in the former source is now one in the target.
+                self.is_disturbed |= !self.sides[TARGET].expired.is_empty();
             }
         }
         println!("{} successes, {} refusals", self.endings[0], self.endings[1]);
