@@ -327,6 +327,22 @@ async fn no_bit_of_a_queue_entry_costs_a_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_tags_code_that_looks_like_the_address_of_an_extension_is_mended() {
+    const SIGN_OF_SECOND_CODE: u64 = 32;
+    let node = Node::start("").await;
+    node.fill(0..COUNT);
+    let node = node.start_again().await;
+    let path = node.path("consumequeue/T/0", 400);
+    let intact = fs::read(&path).unwrap();
+    let file = File::options().write(true).open(&path).unwrap();
+    file.write_all_at(&[0x80], SIGN_OF_SECOND_CODE).unwrap();
+    assert_eq!(node.missing().await, [0; 0]);
+    node.scrub().await;
+    assert_eq!(fs::read(&path).unwrap(), intact);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn index_and_checksums_are_made_again() {
     let node = Node::start("").await;
     node.fill(0..COUNT);

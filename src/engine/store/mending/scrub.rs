@@ -21,7 +21,7 @@ use crate::engine::store::log::checksums::Sum;
 use crate::engine::store::log::records::Records;
 use crate::engine::store::log::scan::{AtDamage, Scan, ScanItem};
 use crate::engine::store::queues::consume_queue::queue::Queue;
-use crate::engine::store::queues::fit::{Target, UnitReader, is_as_good};
+use crate::engine::store::queues::fit::{Target, UnitReader, is_wrong};
 
 /// One pass over the log.
 #[derive(Clone, Copy)]
@@ -162,7 +162,7 @@ impl Scrub<'_> {
                 queues.files.lower_min(queue, first)?;
             }
             for (found, &(offset, expected)) in read(first, run.len())?.iter().zip(run) {
-                if is_as_good(queue.topic(), found, &expected) {
+                if !is_wrong(&queues.files.ext, queue, found, &expected) {
                     continue;
                 }
                 // The rebuild of a neighbour may have mended the unit.
@@ -171,7 +171,7 @@ impl Scrub<'_> {
                 let mut reader = UnitReader::new(log, queue);
                 let is_other = found.physical_offset != expected.physical_offset
                     && matches!(reader.follow(offset, &found), Target::Message(_));
-                if !is_other && !is_as_good(queue.topic(), &found, &expected) {
+                if !is_other && is_wrong(&queues.files.ext, queue, &found, &expected) {
                     Rebuild { config: self.config, log, queues, queue, goes_on: self.goes_on }
                         .around(offset)?;
                 }

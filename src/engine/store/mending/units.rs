@@ -14,7 +14,7 @@ use crate::engine::store::log::CommitLog;
 use crate::engine::store::log::scan::{AtDamage, Scan, ScanItem, ScannedRecord};
 use crate::engine::store::queues::Queues;
 use crate::engine::store::queues::consume_queue::queue::Queue;
-use crate::engine::store::queues::fit::{Target, UnitReader, is_as_good};
+use crate::engine::store::queues::fit::{Target, UnitReader, is_wrong};
 
 /// Most units on each side of a damaged one that are rebuilt with it.
 const REACH: i64 = 300_000;
@@ -63,7 +63,7 @@ impl Rebuild<'_> {
         let FoundUnits { units: found, damage } =
             self.search(first..end, from..limit, before.is_some())?;
         let choose = |(old, found): (&Unit, &Option<Unit>)| match found {
-            Some(found) if !is_as_good(queue.topic(), old, found) => *found,
+            Some(found) if is_wrong(&files.ext, queue, old, found) => *found,
             None if damage.is_none() => Unit::BLANK,
             _ => *old,
         };

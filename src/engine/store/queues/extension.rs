@@ -10,7 +10,7 @@
 use std::collections::HashMap;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
@@ -33,6 +33,8 @@ pub struct ExtFiles {
     scratch: PathBuf,
     file_size: u64,
     is_on: bool,
+    /// Whether an earlier run has left the folder `root`.
+    has_folder: OnceLock<bool>,
     open: OpenFiles,
     /// Ends of the extensions that were written to since the start, by `Queue::uid`.
     ends: Mutex<HashMap<u64, End>>,
@@ -58,12 +60,19 @@ impl ExtFiles {
         is_on: bool,
     ) -> Self {
         let (open, ends) = (OpenFiles::new(MAX_OPEN), Mutex::default());
-        Self { disk, root, scratch, file_size, is_on, open, ends }
+        Self { disk, root, scratch, file_size, is_on, has_folder: OnceLock::new(), open, ends }
     }
 
     /// Whether new queue units get an extension.
     pub fn is_on(&self) -> bool {
         self.is_on
+    }
+
+    /// Whether `tags_code` looks like an address, although the store has no extensions.
+    pub(super) fn is_false_address(&self, tags_code: i64) -> bool {
+        // In doubt, the unit stays: readers then take the tags from the record.
+        let look = || self.disk.exists(&self.root).unwrap_or(true);
+        !self.is_on && layout::ext_offset(tags_code).is_some() && !self.has_folder.get_or_init(look)
     }
 
     /// Fails if the extension of `queue` has files with a wrong name or size.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::consume_queue::queue::Queue;
+use super::extension::ExtFiles;
 use crate::engine::protocol::message::properties::{self, property};
 use crate::engine::protocol::message::record::{Record, peek_place};
 use crate::engine::protocol::name_rules::{SCHEDULE_TOPIC, TIMER_TOPIC};
@@ -85,6 +86,12 @@ pub fn is_of(queue: &Queue, offset: QueueOffset, record: &Record<'_>) -> bool {
     record.place() == Some((topic, queue.id(), offset))
         || properties::property_value(record.properties, property::INNER_MULTI_DISPATCH)
             .is_some_and(|topics| topics.split(',').any(|named| named == topic))
+}
+
+/// Whether `found` has to be replaced by `expected`, which dispatch would write today.
+pub(crate) fn is_wrong(ext: &ExtFiles, queue: &Queue, found: &Unit, expected: &Unit) -> bool {
+    found != expected
+        && (ext.is_false_address(found.tags_code) || !is_as_good(queue.topic(), found, expected))
 }
 
 /// Whether `found` may stay in a queue of `topic`, where dispatch would write `expected` today.
