@@ -1,9 +1,11 @@
 //! Faults at the worst moment, which drawn histories rarely meet, and losses beyond a minority.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rmq::engine::consensus::doubt::Doubt;
+use rmq::engine::consensus::journal::Journal;
 use rmq::engine::consensus::local::LocalLog;
 use rmq::engine::store::FlushMode;
 use tokio::time::sleep;
@@ -93,6 +95,25 @@ fn no_damage_to_a_file_or_folder_of_the_journal_loses_a_message() {
         failures.extend(result.err().map(|problem| format!("{place} {damage:?}: {problem}")));
     }
     assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn damage_to_one_file_makes_no_member_apply_old_entries_again() {
+    simulate(0, 3, async |mut group| {
+        let old = leave_member_2_behind(&mut group, None).await;
+        let old = old.disk.image(Crash::Kill, &mut group.random);
+        let disk = &group.machines[&1].disk;
+        let open = || Journal::open(Arc::new(disk.clone()), "/group".into(), group.per_file);
+        let (applied, _) = open().unwrap().applied();
+        assert!(applied.is_some());
+        // Each opening mends the damage.
+        for damage in Damage::ALL {
+            for file in ["/group/applied", "/group/applied.copy"] {
+                disk.damage(Path::new(file), damage, &old, &mut group.random);
+                assert_eq!(open().unwrap().applied().0, applied, "{file} {damage:?}");
+            }
+        }
+    });
 }
 
 #[test]

@@ -32,10 +32,10 @@ const HALF: usize = 50;
 const SAMPLE: &str = "Single Zeros commitlog older,Master Deletion commitlog newest,\
     Slave Flip consumequeue/ older,Single Flip index,Master OldCopy deletedTopics.copy,\
     Leader Flip commitlog older,Follower Truncation group/entries,Witness Flip";
-/// Cells that need no report: files that rmq does not rely on, and old copies that a crash leaves too.
+/// Cells that need no report: files that rmq does not rely on, and what a crash or an older release leaves too.
 const SILENT: &str = "audit/,lock,.bak,rescued/reserve,rmq.format,timercheck,timerlog,consumequeue_ext,\
     OldCopy checkpoint,OldCopy queueEnds,OldCopy .sealed,OldCopy group/applied,OldCopy group-marks/confirmed,\
-    Witness OldCopy,Witness Deletion";
+    Deletion applied.copy,Witness OldCopy,Witness Deletion";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {

@@ -1,5 +1,6 @@
 //! A mark: a file with the record of one entry, which is overwritten within one sector.
 
+use std::cmp::Ordering;
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
@@ -46,5 +47,42 @@ impl Mark {
         let before = self.record;
         self.set(record)?;
         self.file.sync_data().inspect_err(|_| self.record = before)
+    }
+}
+
+/// A mark that only moves forward, in the files `NAME` and `NAME.copy`. The later one counts.
+pub(super) struct DoubleMark {
+    copies: [Mark; 2],
+    /// Whether one file had no record when it was opened, although the other had one.
+    pub was_damaged: bool,
+}
+
+impl DoubleMark {
+    pub fn open(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
+        let second_path = path.with_extension("copy");
+        // Older releases write only the first file.
+        let had_second = disk.exists(&second_path)?;
+        let mut first = Mark::open(disk, path)?;
+        let mut second = Mark::open(disk, &second_path)?;
+        let was_damaged = had_second && first.id().is_some() != second.id().is_some();
+        match first.id().cmp(&second.id()) {
+            Ordering::Less => first.set(second.get())?,
+            Ordering::Greater => second.set(first.get())?,
+            Ordering::Equal => {}
+        }
+        Ok(Self { copies: [first, second], was_damaged })
+    }
+
+    pub fn get(&self) -> Option<Record> {
+        self.copies[0].get()
+    }
+
+    pub fn id(&self) -> Option<LogId> {
+        self.copies[0].id()
+    }
+
+    /// Changes the mark, without a flush.
+    pub fn set(&mut self, record: Record) -> io::Result<()> {
+        self.copies.iter_mut().try_for_each(|copy| copy.set(Some(record)))
     }
 }

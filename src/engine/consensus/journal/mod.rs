@@ -31,7 +31,7 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 
 pub(crate) use self::identity::PairIdentity;
-use self::mark::Mark;
+use self::mark::{DoubleMark, Mark};
 use self::record::{Kind, RECORD_LEN, Record};
 pub use self::state::Complete;
 use self::state::{State, StateFiles};
@@ -62,7 +62,8 @@ pub struct Journal {
     newest: VecDeque<Record>,
     memberships: Vec<StoredMembership>,
     /// The settings on disk contain the entries up to this one, even if the journal has lost them.
-    applied: Mark,
+    /// Kept twice, because an old entry that is applied again sets consumer groups back.
+    applied: DoubleMark,
     /// The others may rely on the entries up to this one. With `SYNC_FLUSH`, they are on disk.
     confirmed: Mark,
     /// The last entry that is known to be committed.
@@ -321,7 +322,7 @@ impl Journal {
         if Some(last) <= self.applied.id().max(self.state.removed) {
             return Ok(());
         }
-        self.applied.set(Some(self.record(last.index)?))
+        self.applied.set(self.record(last.index)?)
     }
 
     /// Notes that the others are about to be told that this member has `last`, without a flush.

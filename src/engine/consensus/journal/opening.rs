@@ -8,7 +8,7 @@ use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::mark::Mark;
+use super::mark::{DoubleMark, Mark};
 use super::record::{RECORD_LEN, Record};
 use super::state::{Complete, FORMAT, State, StateFiles};
 use super::{Journal, READ_STEP};
@@ -35,7 +35,7 @@ impl Journal {
         let is_state_lost = state.is_none() && !(state_files.is_new() && files.is_empty());
         let state = state.unwrap_or(State { format: FORMAT, ..State::default() });
         let mut journal = Self {
-            applied: Mark::open(&*disk, &dir.join("applied"))?,
+            applied: DoubleMark::open(&*disk, &dir.join("applied"))?,
             confirmed: Mark::open(&*disk, &marks.join("confirmed"))?,
             last: state.removed,
             log_end: state.removed_end,
@@ -60,10 +60,14 @@ impl Journal {
         }
         journal.keep_up_to(journal.last, "the journal")?;
         journal.state.latest_membership = journal.latest_membership();
-        if journal.applied.id().is_none() && journal.state.complete == Complete::OnDisk {
-            tracing::warn!(
-                "the mark of applied entries is damaged or missing: they are applied again"
-            );
+        if journal.state.complete == Complete::OnDisk {
+            if journal.applied.id().is_none() {
+                tracing::warn!(
+                    "the mark of applied entries is damaged or missing: they are applied again"
+                );
+            } else if journal.applied.was_damaged {
+                tracing::warn!("one copy of the mark of applied entries is damaged or missing");
+            }
         }
         Ok(journal)
     }
