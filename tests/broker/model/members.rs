@@ -74,6 +74,10 @@ async fn hold_election(members: Vec<Arc<Member>>, turn: u64) {
     let rank = |member: &&Arc<Member>| (member.progress().last, (member.storage.member + turn) % 3);
     if let Some(candidate) = members.iter().filter(may_lead).max_by_key(rank) {
         candidate.campaign().await;
+        // The call only queues the election. Until it begins, the group can look settled.
+        let term = candidate.raft.with_raft_state(|state| state.vote_ref().leader_id.term);
+        let term = term.await.unwrap();
+        until("the election has begun", || candidate.progress().term >= term).await;
     }
 }
 
