@@ -13,6 +13,7 @@ mod operator;
 mod pairs;
 mod settings;
 mod simulation;
+mod slow_start;
 mod storage;
 mod table_crashes;
 

@@ -30,6 +30,8 @@ const MAJORITY_CHECK: Duration = Duration::from_millis(200);
 const DISPATCH_CHECK: Duration = Duration::from_millis(2);
 /// Time after its election within which a leader must be ready to serve.
 const SLOW_START: Duration = Duration::from_secs(5);
+/// The same time for a leader that only waits until a majority has copied its entries.
+const SLOW_COPY: Duration = Duration::from_secs(60);
 /// Time after which a member that was asked to lead is no longer expected to.
 const LOST_TRANSFER: Duration = Duration::from_secs(2);
 /// Length of a pause in the heartbeats in which the others surely begin an election.
@@ -215,13 +217,31 @@ fn waits_for_settings(member: &Member) -> bool {
     lacks_settings && member.voters().len() > 1 && !member.is_recovering()
 }
 
+/// Whether this leader has stored its last entry, and a majority answers but does not have it yet.
+fn waits_for_copies(member: &Member) -> bool {
+    if !member.has_majority() {
+        return false;
+    }
+    let metrics = member.raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let stored = metrics.replication.as_ref().and_then(|all| *all.get(&member.storage.member)?);
+    let has_stored_all = stored.map(|id| id.index) == metrics.last_log_index;
+    has_stored_all && metrics.local_committed < stored
+}
+
 /// Asks another member to lead while this one is elected and cannot serve, as with a disk that hangs.
 /// Its heartbeats would prevent an election.
 async fn offer_leadership(member: &Member) -> Infallible {
+    let elected = Instant::now();
     loop {
         let lacks_settings = waits_for_settings(member);
         let limit = if lacks_settings { SLOW_START / 10 } else { SLOW_START };
         tokio::time::sleep(member.timing.scaled(limit)).await;
+        // The next leader would begin a large entry again, and have to find the speed of the link anew.
+        let may_copy = elected.elapsed() < member.timing.scaled(SLOW_COPY);
+        if may_copy && waits_for_copies(member) {
+            continue;
+        }
         // In turn, since the next one may not be able to serve either.
         let (voters, own) = (member.voters(), member.storage.member);
         let mut others = voters.range(own..).chain(voters.range(..own));
