@@ -156,6 +156,17 @@ fn a_retention_moves_no_abandoned_message_that_another_group_keeps_in_its_queue(
 }
 
 #[test]
+fn a_deleted_message_for_another_member_holds_up_no_later_one_of_its_key() {
+    let send = |topic, tag| Step::Send { topic, queue: 0, tag, key: 1, kind: Kind::Plain };
+    let receive = Step::Receive { group: Group::Ordered, topic: "T", max: 32, member: 0 };
+    let mut steps = vec![send("T", "C"), receive];
+    // These messages fill the first log file.
+    steps.extend([send("U", "C"); 14]);
+    steps.extend([Step::FillDisk { stays_full: false }, send("T", "Aa")]);
+    assert_eq!(run(&steps, free_ports(), PATIENCE), Ok(()));
+}
+
+#[test]
 fn a_planned_leader_that_has_cleaned_its_log_repeats_nothing() {
     show_logs();
     let send = |topic| Step::Send { topic, queue: 0, tag: "C", key: 0, kind: Kind::Plain };

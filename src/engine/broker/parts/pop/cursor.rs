@@ -357,6 +357,11 @@ impl Cursor {
         }
     }
 
+    /// Lets every member read the open messages before `end` again, whomever they were left for.
+    pub fn forget_takers_before(&mut self, end: QueueOffset) {
+        self.open.range_mut(..end).for_each(|(_, open)| open.takers = None);
+    }
+
     fn set(&mut self, offset: QueueOffset, open: Open) {
         debug_assert!(offset < self.next);
         self.earliest = self.earliest.min(open.visible);

@@ -534,7 +534,7 @@ impl Request {
                 break;
             }
         }
-        if taken.has_left_some {
+        if taken.concerns_others {
             progress.news.notify_waiters();
         }
         for dead in taken.dead {

@@ -73,8 +73,8 @@ pub struct Taken {
     pub next_visible: Option<TimestampMs>,
     /// Whether the search ended because it had enough messages.
     pub is_full: bool,
-    /// Whether a message was left for other members.
-    pub has_left_some: bool,
+    /// Whether members with other filters may find a message now.
+    pub concerns_others: bool,
     bytes: usize,
 }
 
@@ -121,7 +121,14 @@ impl Take<'_> {
             filter: roster.filters.iter().position(|filter| filter.is_same(self.filter)),
         });
         let asker = Asker { recipient: self.recipient, selection: self.selection, place };
-        let plan = |cursor: &mut Cursor| cursor.plan(self.now, room, asker, self.is_online);
+        let first = self.roster.map(|_| self.store.min_offset(&self.progress.topic, id));
+        let plan = |cursor: &mut Cursor| {
+            // A deleted message would hold up its message group until the member that wanted it asks.
+            if let Some(first) = first {
+                cursor.forget_takers_before(first);
+            }
+            cursor.plan(self.now, room, asker, self.is_online)
+        };
         let Some(plan) = self.progress.update(self.offsets, id, plan) else {
             return taken.look_again_at(Some(self.now));
         };
@@ -278,23 +285,23 @@ impl Take<'_> {
                 }
                 Step::LeaveFor(takers) => {
                     cursor.leave_for(offset, key, takers);
-                    taken.has_left_some = true;
+                    taken.concerns_others = true;
                     continue;
                 }
                 Step::Reject => {
                     unwanted.extend((!cursor.is_acknowledged(offset)).then_some(offset));
-                    cursor.close(offset);
+                    self.close(cursor, offset, taken);
                     continue;
                 }
                 Step::Skip => {
-                    cursor.close(offset);
+                    self.close(cursor, offset, taken);
                     continue;
                 }
             };
             let deliveries = cursor.deliveries(offset);
             let (messages, invisible_ms, recipient) = match deliveries > self.most_retries.max(0) {
                 true if cursor.is_acknowledged(offset) => {
-                    cursor.close(offset);
+                    self.close(cursor, offset, taken);
                     continue;
                 }
                 true => (&mut taken.dead, BURIAL_MS, Recipient::default()),
@@ -312,6 +319,12 @@ impl Take<'_> {
         if *self.progress.topic == *self.topic {
             self.bookkeeper.count_filtered((&self.progress.group, self.topic, id), &unwanted);
         }
+    }
+
+    /// Finishes an open message without a delivery. Messages for other members may have waited for it.
+    fn close(&self, cursor: &mut Cursor, offset: QueueOffset, taken: &mut Taken) {
+        cursor.close(offset);
+        taken.concerns_others |= self.roster.is_some();
     }
 }
 
