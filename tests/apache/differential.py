@@ -9,10 +9,12 @@ import sys
 import time
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import nodes
 from histories import administration, calls, lite, messages, popping
 from histories.history import Diverged, Side
+from remoting import Connection
 
 AUTH = "org.apache.rocketmq.auth"
 KEYS = {"messageDelayLevel": "1s 1s 1s" + " 2h" * 15, "transactionCheckInterval": 86_400_000,
@@ -28,6 +30,9 @@ def start(program, base, is_five, has_lite):
     names = nodes.name_server(side.namesrv).start(program)
     keys = KEYS | (nodes.lite_keys(program) if has_lite else {})
     nodes.broker(names, side.broker, is_five and side.grpc, **keys).start(program)
+    # Apache 4 cannot report its state (28) before it has first sampled its rates.
+    with closing(Connection(("127.0.0.1", side.broker))) as broker:
+        assert nodes.until(30, lambda: broker.call(28).code == 0), f"{program} does not report its state"
     if is_five:
         nodes.proxy(names, side.grpc_proxy).start(program)
     return side

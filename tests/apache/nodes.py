@@ -42,6 +42,7 @@ def until(seconds, condition, pause=0.05):
 def java(jars, home=WORK, classes=WORK):
     opened = [f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in ("sun.nio.ch", "java.nio", "java.lang", "java.util", "jdk.internal.ref")]
     return ["java", *opened, "-Xmx1g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", f"-Duser.home={home}",
+            f"-XX:ErrorFile={home}/crash-%p.log",
             "-Drocketmq.client.logLevel=ERROR", f"-Drmq.logback.configurationFile={WORK}/conf/logback.xml", "-cp", f"{classes}:{WORK}/conf:{jars}/*"]
 
 
