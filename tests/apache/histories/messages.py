@@ -1,5 +1,6 @@
 """Histories of remoting producers, and of consumers that pull."""
 import re
+import threading
 import time
 
 from nodes import until
@@ -7,6 +8,9 @@ from remoting import batch, properties, records
 
 from . import filters
 from .history import INT, LONG, Diverged, Each, History
+
+# All histories share the reply topic, whose offsets agree only if both sides get the replies in one order.
+REPLY_TOPIC = threading.Lock()
 
 
 def java_hash(text):
@@ -211,7 +215,8 @@ class Detours(Messages):
     def reply(self):
         fields = self.header({"REPLY_TO_CLIENT": "absent", "CORRELATION_ID": "1"}) | {"topic": "DefaultCluster_REPLY_TOPIC"}
         code = self.pick(324, 325)
-        self.ask(code, fields if code == 324 else dict(zip("abcdefghijklm", fields.values())), b"reply")
+        with REPLY_TOPIC:
+            self.ask(code, fields if code == 324 else dict(zip("abcdefghijklm", fields.values())), b"reply")
 
     def send_back(self):
         level, most = self.pick(-1, 0, 1), self.pick(0, 16)
