@@ -40,7 +40,21 @@ fn suspects(state: &GroupState) -> (Severity, Vec<&Connection>) {
     }
     // Other brokers also list the dead connection of a client that has reconnected, for two minutes.
     let all = state.online().into_iter().flat_map(|(online, _)| &online.connection_set);
-    (Severity::Warning, all.filter(|own| !is_of_grpc_sdk(&own.client_id)).collect())
+    (Severity::Warning, all.filter(|own| !is_unique(&own.client_id)).collect())
+}
+
+/// Whether the client has put its start time into its id, so that no other process has the same one.
+/// The Java remoting client does so unless it gets an instance name: `IP@PID#NANOSECONDS`.
+fn is_unique(client: &str) -> bool {
+    const FEWEST_DIGITS_OF_TIME: usize = 9;
+    let is_number = |text: &str| text.parse::<i64>().is_ok();
+    let instance = client.split('@').nth(1).unwrap_or_default();
+    match instance.split_once('#') {
+        Some((pid, time)) => {
+            is_number(pid) && is_number(time) && time.len() >= FEWEST_DIGITS_OF_TIME
+        }
+        None => is_of_grpc_sdk(client),
+    }
 }
 
 pub(in crate::engine::doctor) fn subscriptions_differ(_: &Facts, added: &AddedFacts) -> Vec<Hit> {

@@ -128,6 +128,19 @@ fn members_that_disagree_are_named_for_every_kind_of_consumer() {
 }
 
 #[test]
+fn a_client_that_has_reconnected_to_apache_shares_no_id() {
+    let connected_twice = |id: &str| {
+        let both = ["x:1", "x:2"].map(|address| json!({"clientId": id, "clientAddr": address}));
+        codes(group(json!({"online": {"connectionSet": both}}), json!({}), json!({})))
+    };
+    assert_eq!(connected_twice("10.0.0.1@7#81234567890123"), NOTHING);
+    assert_eq!(connected_twice("10.0.0.1@7#81234567890123@STREAM"), NOTHING);
+    for id in ["10.0.0.1@7", "10.0.0.1@7#2", "10.0.0.1@orders#81234567890123"] {
+        assert_eq!(connected_twice(id), ["group-client-id-shared"], "{id}");
+    }
+}
+
+#[test]
 fn a_mistake_hides_its_consequences() {
     let twins = ["x:1", "y:1"].map(|address| json!({"clientId": "one", "clientAddr": address}));
     let unowned = json!({"blockedMs": 70_000, "behindMs": 70_000, "cause": "noOwner"});
