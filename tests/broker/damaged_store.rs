@@ -369,6 +369,36 @@ async fn index_and_checksums_are_made_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_checksum_of_a_blank_record_is_made_again() {
+    let node = Node::start("").await;
+    node.fill(0..COUNT);
+    node.stop().await;
+    let full_files = [0, 16384].map(|base| node.path("checksums", base));
+    let read = || full_files.each_ref().map(|path| fs::read(path).unwrap());
+    let intact = read();
+    flip(&full_files[0], intact[0].len() as i64 - 1);
+    fs::remove_file(&full_files[1]).unwrap();
+    let node = node.start_again().await;
+    node.scrub().await;
+    assert_eq!(read(), intact);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_format_is_not_taken_for_a_newer_one() {
+    let node = Node::start("").await;
+    node.fill(0..COUNT);
+    node.stop().await;
+    let path = node.root.path().join("rmq.format");
+    let intact = fs::read(&path).unwrap();
+    fs::write(&path, [b"6", &intact[1..]].concat()).unwrap();
+    let node = node.start_again().await;
+    assert!(node.missing().await.is_empty());
+    assert_eq!(fs::read(&path).unwrap(), intact);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_the_oldest_log_files_may_be_removed_by_hand() {
     let node = Node::start("cleanResourceInterval=50\n").await;
     let places = node.fill(0..COUNT);

@@ -149,10 +149,15 @@ fn a_store_keeps_unknown_keys_and_is_refused_if_it_is_newer() {
     let text =
         with_topic("First").replace(r#""topicName":"First""#, r#""later":[7],"topicName":"First""#);
     write(&world, topics, text);
+    // Version 0.1.1 writes no checksum.
+    write(&world, format, "4\n");
     let text = with_topic("Second");
     let table: serde_json::Value = serde_json::from_str(&text).unwrap();
     assert_eq!(table["topicConfigTable"]["First"]["later"][0], 7);
-    assert_eq!(read(&world, format), b"4\n");
+    assert_eq!(read(&world, format), b"4\ncrc32=1a260816\n");
+    write(&world, format, "5\ncrc32=033d3957\n");
+    let refusal = world.tried("store verify own/store/broker-a").unwrap_err();
+    assert!(refusal.contains("in format 5"), "{refusal}");
     write(&world, format, "40\n");
     write(&world, topics, "of another kind");
     for line in

@@ -93,6 +93,7 @@ pub struct Scan<'a> {
     held: Chunk,
     ahead: Option<ReadAhead>,
     sums: Records<'a>,
+    last_blank: Option<PhysicalOffset>,
 }
 
 /// What the log contains at an offset.
@@ -110,7 +111,16 @@ impl<'a> Scan<'a> {
     /// also checks the bodies.
     pub fn new(log: &'a CommitLog, limit: PhysicalOffset, check_crc: bool) -> Self {
         let (at_damage, held, ahead) = (AtDamage::End, Chunk::default(), None);
-        Self { log, limit, check_crc, at_damage, held, ahead, sums: Records::new(log) }
+        Self {
+            log,
+            limit,
+            check_crc,
+            at_damage,
+            held,
+            ahead,
+            sums: Records::new(log),
+            last_blank: None,
+        }
     }
 
     /// Uses data that another thread reads in advance, as far as it is available.
@@ -123,6 +133,11 @@ impl<'a> Scan<'a> {
     pub fn at_damage(mut self, at_damage: AtDamage) -> Self {
         self.at_damage = at_damage;
         self
+    }
+
+    /// The start of the last blank record that the scan has passed.
+    pub fn last_blank(&self) -> Option<PhysicalOffset> {
+        self.last_blank
     }
 
     /// Passes every intact record from `from` on to `visit`, until it returns `false`. Notes the
@@ -215,6 +230,9 @@ impl<'a> Scan<'a> {
             };
             let wants_more = match self.step(&segment, at)? {
                 Step::NextFile => {
+                    if at.plus(BLANK_HEAD_LEN as i64) <= segment.end() {
+                        self.last_blank = Some(at);
+                    }
                     at = segment.end();
                     continue;
                 }

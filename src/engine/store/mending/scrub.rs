@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::repair::Repair;
 use super::units::{Rebuild, unit_of};
+use crate::engine::protocol::message::record::blank_head;
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 use crate::engine::store::config::StoreConfig;
 use crate::engine::store::dispatch::dispatch_thread::DispatchThread;
@@ -20,6 +21,7 @@ use crate::engine::store::layout::Unit;
 use crate::engine::store::log::checksums::Sum;
 use crate::engine::store::log::records::Records;
 use crate::engine::store::log::scan::{AtDamage, Scan, ScanItem};
+use crate::engine::store::log::segments::Segment;
 use crate::engine::store::queues::consume_queue::queue::Queue;
 use crate::engine::store::queues::fit::{Target, UnitReader, is_wrong};
 
@@ -129,6 +131,7 @@ impl Scrub<'_> {
             }
             Ok(true)
         })?;
+        pass.lacks_sums |= scan.last_blank().is_some_and(|at| sums.sum(at).is_none());
         for ExpectedUnits { queue, units } in expected.values() {
             self.check_units(queue, units)?;
         }
@@ -139,7 +142,7 @@ impl Scrub<'_> {
         let is_file_checked = pass.at >= file.end().min(pass.end);
         if is_file_checked && pass.lacks_sums {
             pass.lacks_sums = false;
-            if let Err(error) = self.complete_sums(file.base, pass.at.min(log.kept_to())) {
+            if let Err(error) = self.complete_sums(&file, pass.at.min(log.kept_to())) {
                 tracing::warn!(%error, "missing checksums are left to the next pass");
             }
         }
@@ -193,7 +196,8 @@ impl Scrub<'_> {
     }
 
     /// Gives a checksum to each consistent record between the start of a file and `end`.
-    fn complete_sums(&self, base: PhysicalOffset, end: PhysicalOffset) -> Result<(), StoreError> {
+    fn complete_sums(&self, file: &Segment, end: PhysicalOffset) -> Result<(), StoreError> {
+        let base = file.base;
         let log = &self.repair.log;
         tracing::warn!(file = %base, "checksums are missing or damaged, and are computed from the commit log");
         log.segments.checksums.rewrite(base, || {
@@ -209,6 +213,10 @@ impl Scrub<'_> {
                 entries.extend(sum.map(|sum| sum.encode(at.since(base) as u32)));
                 Ok((self.goes_on)(at.since(base)))
             })?;
+            if let Some(at) = scan.last_blank().filter(|_| end == file.end()) {
+                let head = blank_head(end.since(at) as i32);
+                entries.push(Sum::of(&head).encode(at.since(base) as u32));
+            }
             Ok(entries)
         })
     }

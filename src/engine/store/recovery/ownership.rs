@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::engine::store::disk::{Disk, DiskLock, LockOutcome, create_dir_durably};
+use crate::engine::store::disk::envelope::{Envelope, Opened};
+use crate::engine::store::disk::{Disk, DiskLock, LockOutcome, create_dir_durably, sealed};
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout;
 use crate::engine::util::text::versioned;
@@ -16,15 +17,56 @@ pub struct Ownership {
     lock: Box<dyn DiskLock>,
 }
 
-/// Returns the format that the store in `root` names, or 0. Fails if it is newer than this release.
-pub(crate) fn check_format(disk: &dyn Disk, root: &Path) -> Result<u64, StoreError> {
+/// What the format file of a store contains, if this release may open the store.
+pub(crate) enum FormatFile {
+    Current,
+    /// The file is missing, or is as an earlier release has written it.
+    Earlier,
+    Damaged,
+}
+
+/// Reads the format file of the store in `root`. Fails if the store is newer than this release.
+pub(crate) fn check_format(disk: &dyn Disk, root: &Path) -> Result<FormatFile, StoreError> {
     let path = root.join(layout::FORMAT_FILE);
     let text = disk.read(&path).or_io("read", &path)?.unwrap_or_default();
+    let current = Envelope::LastLine.wrap(format_line().into()).or_io("read", &path)?;
+    if text == current {
+        return Ok(FormatFile::Current);
+    }
+    // Damage can raise the number, but a newer release would have changed the checksum too.
+    let checksum_line = &current[format_line().len()..];
+    if text.ends_with(checksum_line) {
+        return Ok(FormatFile::Damaged);
+    }
     let digits = text.iter().take_while(|byte| byte.is_ascii_digit());
     let found = digits
         .fold(0_u64, |sum, digit| sum.saturating_mul(10).saturating_add(u64::from(digit - b'0')));
     versioned::check_format(found, layout::STORE_FORMAT).or_io("use", &path)?;
-    Ok(found)
+    Ok(match Envelope::LastLine.open(&text) {
+        Opened::Damaged if !text.is_empty() => FormatFile::Damaged,
+        _ => FormatFile::Earlier,
+    })
+}
+
+fn format_line() -> String {
+    format!("{}\n", layout::STORE_FORMAT)
+}
+
+/// Writes the format of this release into the store in `root`. Fails if the store is newer.
+fn note_format(disk: &dyn Disk, root: &Path) -> Result<(), StoreError> {
+    let path = root.join(layout::FORMAT_FILE);
+    match check_format(disk, root)? {
+        FormatFile::Current => return Ok(()),
+        FormatFile::Earlier => {}
+        FormatFile::Damaged => {
+            tracing::warn!(path = %path.display(), "a file is damaged, and is written again");
+        }
+    }
+    if let Err(error) = sealed::write(disk, &path, &format_line()) {
+        // A store on a full disk must still open for reading.
+        tracing::warn!(%error, "the format of the store is not noted");
+    }
+    Ok(())
 }
 
 /// Whether some release of rmq has opened the store in `root`.
@@ -52,15 +94,7 @@ impl Ownership {
                 return Err(StoreError::InUse { path: root.to_owned(), pid });
             }
         };
-        if check_format(&*disk, root)? < layout::STORE_FORMAT {
-            let path = root.join(layout::FORMAT_FILE);
-            let scratch = root.join(format!("{}{}", layout::FORMAT_FILE, layout::UNFINISHED));
-            let text = format!("{}\n", layout::STORE_FORMAT);
-            if let Err(error) = disk.replace(&path, &scratch, text.as_bytes()) {
-                // A store on a full disk must still open for reading.
-                tracing::warn!(%error, path = %path.display(), "the format of the store is not noted");
-            }
-        }
+        note_format(&*disk, root)?;
         let scratch = root.join(format!("{}{}", layout::PID_FILE, layout::UNFINISHED));
         let pid = format!("{}\n", std::process::id());
         if let Err(error) = disk.replace(&pid_path, &scratch, pid.as_bytes()) {

@@ -354,14 +354,6 @@ impl Scene<'_, '_> {
         };
         disk.damage(path, damage, &self.old.image, &mut self.random);
         let damaged = disk.content(path).unwrap_or_default();
-        // A flip can give the number of a newer format, which a broker must refuse.
-        let number = |bytes: &[u8]| {
-            let digits = bytes.split(|byte| !byte.is_ascii_digit()).next()?;
-            String::from_utf8_lossy(digits).parse::<u32>().ok()
-        };
-        if path.ends_with("rmq.format") && number(&damaged) > number(&intact) {
-            return disk.put(path, &intact);
-        }
         let at = intact.iter().zip(&damaged).take_while(|(a, b)| a == b).count();
         self.tell(format!("  in {name} from byte {at}"));
         if (part, self.cluster.clients.settings.shape) == (Part::Log, Shape::Single) {
