@@ -46,6 +46,7 @@ class Cell:
         self.numbers = itertools.count()
         self.members = set()
         self.acknowledged, self.refused = set(), set()
+        self.last_send_error = None
         self.arrivals, self.failures = [], []
         # The queue and offset of each message that was seen in the topic.
         self.places = {}
@@ -67,11 +68,12 @@ class Cell:
         body = body or f"{tag}-{next(self.numbers)}"
         error = self.application.attempt("send", self.topic, body, tag, key)
         (self.refused if error else self.acknowledged).add(body)
+        self.last_send_error = error or self.last_send_error
         return body
 
     def send(self, count, tag="paid"):
         ids = {self.attempt(tag) for _ in range(count)}
-        assert not ids & self.refused, f"{len(ids & self.refused)} sends without a limit have failed"
+        assert not ids & self.refused, f"{len(ids & self.refused)} sends without a limit have failed: {self.last_send_error}"
         return ids
 
     def stored(self):

@@ -193,7 +193,7 @@ def rolling_deployment(cell):
                 cell.join(f"{release}-{member}", " || ".join(sorted(online_tags | {added})))
                 online_tags.add(added)
         Load.let_grow(cell, 150)
-    assert not cell.refused, "sends have failed"
+    assert not cell.refused, f"sends have failed: {cell.last_send_error}"
     cell.await_all(wanted)
     first_arrivals = list(dict.fromkeys(cell.arrivals))
     for ids in sent:
