@@ -297,6 +297,11 @@ func resetBegins(topic string, send sender, broker string) func() error {
 		_, err = r.await(5)
 	}
 	if err == nil {
+		// A broker refuses the reset for a group that has not committed an offset yet.
+		query := map[string]string{"topic": topic, "consumerGroup": name("reset"), "queueId": "0", "setZeroIfNotFound": "false"}
+		err = until("a committed offset", func() bool { return raw(broker, 14, query) == nil })
+	}
+	if err == nil {
 		err = raw(broker, 222, map[string]string{"topic": topic, "group": name("reset"), "timestamp": "0", "isForce": "true"})
 	}
 	return func() error {
