@@ -98,7 +98,9 @@ impl Node {
     async fn scrub(&self) -> BTreeMap<String, String> {
         self.call(SCRUB).await;
         self.figures("scrubRemainingBytes", |left| left == 0).await;
-        self.figures("damagedBytes", |damaged| damaged == 0).await
+        self.figures("damagedBytes", |damaged| damaged == 0).await;
+        // A repair can start another pass.
+        self.figures("scrubRemainingBytes", |left| left == 0).await
     }
 
     /// Consumes the queue with a tag filter, checks each message, and returns the offsets that never came.
@@ -382,6 +384,49 @@ async fn the_checksum_of_a_blank_record_is_made_again() {
     node.scrub().await;
     assert_eq!(read(), intact);
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_log_file_replaces_lost_messages() {
+    restore_after_loss_of(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_log_file_needs_no_checksums() {
+    restore_after_loss_of(&["checksums"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_log_file_needs_no_checksums_and_no_queue_entries() {
+    restore_after_loss_of(&["checksums", "consumequeue"]).await;
+}
+
+/// A single broker loses the content of a log file and `folders`. Later it gets only the log file back.
+async fn restore_after_loss_of(folders: &[&str]) {
+    for kept_len in [0, 1000] {
+        let node = Node::start("").await;
+        node.fill(0..COUNT);
+        node.stop().await;
+        let path = node.path("commitlog", 16384);
+        let backup = fs::read(&path).unwrap();
+        truncate(&path, kept_len);
+        for folder in folders {
+            fs::remove_dir_all(node.root.path().join(folder)).unwrap();
+        }
+        let node = node.start_again().await;
+        node.scrub().await;
+        assert!(!node.missing().await.is_empty());
+        // This pass finds the records that have replaced the messages.
+        node.scrub().await;
+        node.stop().await;
+
+        fs::write(&path, &backup).unwrap();
+        let node = node.start_again().await;
+        node.scrub().await;
+        assert!(fs::read(&path).unwrap() == backup, "overwritten; {kept_len} bytes were kept");
+        assert_eq!(node.missing().await, [0; 0], "{kept_len} bytes were kept");
+        node.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -89,6 +89,8 @@ pub fn end_of(entry: &Entry) -> u32 {
 pub fn without_torn_end(mut entries: &[Entry]) -> &[Entry] {
     while let [before @ .., last] = entries
         && Sum::decode(last, before.last().map_or(0, end_of)).is_none()
+        // A blank record can follow a lost message, which has no entry.
+        && Sum::decode(last, end_of(last).saturating_sub(BLANK_HEAD_LEN as u32)).is_none()
     {
         entries = before;
     }
@@ -211,6 +213,13 @@ mod tests {
             changed[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(Sum::decode(&changed, 1000), None, "bit {bit}");
         }
+    }
+
+    #[test]
+    fn a_blank_record_after_a_gap_is_no_torn_end() {
+        let message = Sum::of(&[7; 200]).encode(0);
+        let blank = Sum::of(&[7; BLANK_HEAD_LEN]).encode(1000);
+        assert_eq!(without_torn_end(&[message, blank, [0; ENTRY_LEN]]), [message, blank]);
     }
 
     #[test]

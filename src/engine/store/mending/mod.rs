@@ -99,6 +99,7 @@ impl Mender {
             queues: cleaning.queues.clone(),
             refusals: dispatch.refusals.clone(),
             repaired_bytes: 0.into(),
+            needs_scrub: false.into(),
         };
         let knows_copies = repair.notes.exists() || repair.log.written() == PhysicalOffset(0);
         let wait_for_slaves = if knows_copies { Duration::ZERO } else { SLAVES_CONNECT };
@@ -129,8 +130,9 @@ impl Mender {
     pub fn health(&self) -> Health {
         let Repair { log, queues, notes, repaired_bytes, .. } = &self.repair;
         let schedule = self.schedule.lock();
+        let is_requested = schedule.is_requested || self.repair.needs_scrub.load(Ordering::SeqCst);
         let left = match schedule.pass {
-            _ if schedule.is_requested => log.written().since(log.min()).max(1),
+            _ if is_requested => log.written().since(log.min()).max(1),
             Some(pass) => pass.end.since(pass.at).max(1),
             None => 0,
         };
@@ -240,6 +242,7 @@ impl Mender {
     fn scrub(&self) -> Result<Duration, StoreError> {
         let began = Instant::now();
         let mut schedule = self.schedule.lock();
+        schedule.is_requested |= self.repair.needs_scrub.swap(false, Ordering::SeqCst);
         let rate = schedule.bytes_per_second;
         let notes = &self.repair.notes;
         let is_due = schedule.pass.is_none()

@@ -13,7 +13,7 @@ use std::io::IoSlice;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::notes::NotesFile;
 use super::overwrite::{History, Identity, Offer, Overwrite, Ruin, identify, plan};
@@ -46,6 +46,8 @@ pub struct Repair {
     pub refusals: Arc<Refusals>,
     pub notes: NotesFile,
     pub repaired_bytes: AtomicU64,
+    /// Set when given-up messages return. A new pass of the scrubber gives them their queue units.
+    pub needs_scrub: AtomicBool,
 }
 
 /// The start of a damaged range, with the bytes that the file has there.
@@ -197,6 +199,13 @@ impl Repair {
                     }
                     Checked { len, is_intact }
                 }
+                // The blank record had replaced lost bytes, and an operator has put them back.
+                (None, Some(sum)) if sum.is_blank() && self.is_restored(at, own) => {
+                    self.log.segments.checksums.cut(window.file.base, at)?;
+                    records = Records::new(&self.log);
+                    self.needs_scrub.store(true, Ordering::SeqCst);
+                    self.check_without_sum(at, offered, own, history)?
+                }
                 // A blank record needs no copy.
                 (None, Some(sum)) if sum.is_blank() && offered.len() >= BLANK_HEAD_LEN => {
                     offered[..BLANK_HEAD_LEN].copy_from_slice(&blank);
@@ -229,6 +238,12 @@ impl Repair {
             tracing::warn!(at = %window.at(part.start), bytes = part.len(), "damaged bytes of the commit log are repaired");
         }
         Ok(!intact.is_empty())
+    }
+
+    /// Whether `own` begins with a message that belongs at `at`. In a store with copies, such a message
+    /// can be from a history that the copies have given up.
+    fn is_restored(&self, at: PhysicalOffset, own: &[u8]) -> bool {
+        consistent_record(own, at).is_ok() && self.notes.is_alone()
     }
 
     /// Checks the start of `offered` where the log has no checksum. `own` are the damaged bytes.

@@ -106,11 +106,11 @@ impl Scrub<'_> {
         let end = scan.run(pass.at, &mut |scanned| {
             let at = scanned.offset;
             let record = &scanned.record;
-            pass.lacks_sums |= sums.sum(at).is_none();
             if record.is_lost() {
                 self.repair.count_lost(at, record.place());
                 return Ok(true);
             }
+            pass.lacks_sums |= sums.sum(at).is_none();
             if queues.deleted_topics.covers(record.topic, at) {
                 return Ok(true);
             }
@@ -206,6 +206,8 @@ impl Scrub<'_> {
             let mut scan = Scan::new(log, end, true).at_damage(AtDamage::Search);
             scan.run_noting(base, &mut |item| {
                 let (at, bytes) = match item {
+                    // Its checksum would make the message look damaged if the file is restored.
+                    ScanItem::Record(lost) if lost.record.is_lost() => (lost.offset, None),
                     ScanItem::Record(record) => (record.offset, Some(record.bytes)),
                     ScanItem::Damage(damage) => (damage.at, None),
                 };

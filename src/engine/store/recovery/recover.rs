@@ -304,6 +304,7 @@ impl Recovery<'_> {
     fn add_checksum(&self, item: &ScanItem<'_>) {
         if let ScanItem::Record(scanned) = item
             && self.config.check_crc_on_recover
+            && !scanned.record.is_lost()
             && let Some(file) = self.log.segments.find(scanned.offset)
         {
             let (start, mut sums) = (file.position(scanned.offset) as u32, file.sums.write());
