@@ -23,7 +23,8 @@ from .processes import Process, free_port, listens, wait_until
 # witness: two replicas with an elected leader, and the name server as their witness.
 # defaults: one node that rejects sends as early as it does by default. secured: the same with access control.
 # cleaning: the same, but it deletes each log file soon after it is full.
-Setup = Literal["one", "sync-flush", "old", "pair", "witness", "three", "defaults", "secured", "cleaning"]
+# no-scrub: one node that does not check its store in the background.
+Setup = Literal["one", "sync-flush", "old", "pair", "witness", "three", "defaults", "secured", "cleaning", "no-scrub"]
 REJECTING_SETUPS = ("defaults", "secured", "cleaning")
 
 # The accounts of the setup `secured`. The secret of each is its name.
@@ -178,6 +179,8 @@ def broker_settings(cluster: Cluster, ports: list[int], number: int) -> dict[str
         settings["aclEnable"] = "true"
     elif cluster.setup == "cleaning":
         settings |= {"fileReservedTime": 0, "deleteWhen": ";".join(f"{hour:02}" for hour in range(24))}
+    elif cluster.setup == "no-scrub":
+        settings["scrubBytesPerSecond"] = 0
     elif cluster.setup == "old":
         settings["accessMessageInMemoryMaxRatio"] = 0
     elif cluster.setup == "pair":
