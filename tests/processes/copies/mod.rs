@@ -66,6 +66,8 @@ struct History {
     files: Vec<String>,
     /// What has made copies: the mirror of each direction, and each full backup.
     writers: BTreeSet<String>,
+    /// The address of the side that has lost its topics after a mirror had copied from it.
+    emptied: Option<String>,
     /// The last number in the name of a message or file.
     number: u32,
     /// Whether something has happened that a command may refuse or report.
@@ -101,10 +103,19 @@ impl History {
                 .for_each(|topic| source.create((topic, broker, random.random_range(1..3))));
             GROUPS.iter().for_each(|group| drop(source.ok(broker, &create_group(group))));
         }
-        let (home, carried, files) = (tempfile::tempdir().unwrap(), Default::default(), Vec::new());
-        let (mirror, number, is_disturbed, endings) = (None, 0, false, [0; 2]);
-        let writers = BTreeSet::new();
-        Self { random, mirror, sides, carried, home, files, writers, number, is_disturbed, endings }
+        Self {
+            random,
+            mirror: None,
+            sides,
+            carried: Default::default(),
+            home: tempfile::tempdir().unwrap(),
+            files: Vec::new(),
+            writers: BTreeSet::new(),
+            emptied: None,
+            number: 0,
+            is_disturbed: false,
+            endings: [0; 2],
+        }
     }
 
     fn run(mut self) {
@@ -364,13 +375,21 @@ impl History {
         })
     }
 
+    /// Whether a mirror has stopped because its source was emptied in the meantime, as a target.
+    fn is_source_created_again(&self, refusal: &Output) -> bool {
+        self.emptied.as_ref() == Some(&self.sides[SOURCE].address)
+            && String::from_utf8_lossy(&refusal.stderr).contains("was created again")
+    }
+
     /// Copies the source until a command reports success, and checks the target.
     fn copy(&mut self, mirrors: f64, groups_have_moved: bool) {
         let mut line = self.copy_line(mirrors);
         let before = self.sides[TARGET].queues();
         let mut output = self.complete(&line);
         if !output.status.success() {
-            let has_reason = self.is_disturbed || self.is_removed_in_the_way(&output);
+            let has_reason = self.is_disturbed
+                || self.is_removed_in_the_way(&output)
+                || self.is_source_created_again(&output);
             assert!(has_reason, "the command has failed without a reason");
             self.endings[1] += 1;
             line += " --append";
@@ -380,6 +399,7 @@ impl History {
             println!("the target is emptied");
             self.sides.iter().for_each(|side| drop(side.waiting()));
             TOPICS.iter().for_each(|topic| self.sides[TARGET].delete(topic));
+            self.emptied = self.writers.get(&self.sides[TARGET].address).cloned();
             (self.files, self.is_disturbed) = (Vec::new(), false);
             return self.copy(mirrors, false);
         }

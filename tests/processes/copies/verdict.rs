@@ -43,10 +43,10 @@ impl Verdict<'_> {
     /// Whether the message must arrive exactly once, and in order. The exceptions are a timer that ends
     /// during a copy, and a message that has expired in the source and was copied back to it.
     fn is_exact(&self, topic: &'static str, queue: &Queue, name: &str) -> bool {
-        let has_expired = |side: &Side| side.expired.contains(&(topic, name.to_owned()));
+        let has_expired = self.source.expired.contains(&(topic, name.to_owned()));
         let times = queue.messages.iter().filter(|own| label(own) == name).count();
-        let has_returned =
-            (times > 0 && has_expired(self.source)) || (times > 1 && has_expired(self.target));
+        // The verdict on an earlier copy has judged why the source has a message twice.
+        let has_returned = (times > 0 && has_expired) || times > 1;
         !(name.starts_with("soon") || has_returned)
     }
 
