@@ -160,6 +160,39 @@ fn a_returned_master_lacks_what_it_has_missed_until_that_is_repeated() {
 }
 
 #[test]
+fn a_missed_purge_is_found_if_the_master_has_only_retries_of_the_topic() {
+    let mut cluster = Cluster::start(&["a", "b"], "");
+    cluster.all_ok(&["topic create T --queues 1", "group create billing"]);
+    cluster.pull("b", "billing", "T", 1);
+    let retries = ("%RETRY%billing", 0);
+    cluster.send("b", retries, "consumed", "RETRY_TOPIC=T");
+    cluster.send("b", retries, "secret", "RETRY_TOPIC=T");
+    cluster.send("b", retries, "other", "RETRY_TOPIC=Other");
+    assert_eq!(cluster.pull("b", "billing", "T", 1), ["consumed"]);
+    let preview = cluster.expect(0, "topic purge T --dry-run").err;
+    assert!(preview.contains("billing loses 1 unread message on b"), "{preview}");
+
+    cluster.stop("b");
+    cluster.expect(4, "topic purge T");
+    cluster.resume("b");
+    let findings = places_and_details(&cluster.findings());
+    assert_eq!(findings, ["change-missed topic T: b still has purged messages"]);
+    cluster.expect(0, "topic purge T");
+    assert_eq!(cluster.findings(), [Value::Null; 0]);
+    assert_eq!(cluster.pull("b", "billing", "T", 9), ["other"]);
+}
+
+#[test]
+fn a_purge_of_old_messages_spares_the_young_retries_of_a_group_without_offsets() {
+    let cluster = Cluster::start(&["b"], "");
+    cluster.all_ok(&["topic create T Other --queues 1", "group create billing"]);
+    cluster.pull("b", "billing", "Other", 1);
+    cluster.send("b", ("%RETRY%billing", 0), "young", "RETRY_TOPIC=T");
+    cluster.expect(0, "topic purge T --before 1h");
+    assert_eq!(cluster.pull("b", "billing", "T", 9), ["young"]);
+}
+
+#[test]
 fn a_user_that_was_deleted_does_not_return_with_a_master() {
     let mut cluster = Cluster::start(&["a", "b"], USERS);
     cluster.options = "--access-key root --secret-key root-secret".to_owned();

@@ -3,11 +3,13 @@
 
 mod failed;
 pub mod retention;
+mod retries;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::retries::{DueRetries, due_retries, retry_queues};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::policies::keeping::{keepers_of, kept_topics, readers_of};
 use crate::engine::broker::operations::progress::waiting_offsets;
@@ -52,7 +54,7 @@ pub fn preview(broker: &Broker, asked: &PurgeHeader) -> Result<PurgeEffect, Repl
     drop(timers);
     let purge = plan(broker, asked)?;
     let waiting = HiddenCounts::of_purge(broker, &delivered, &purge)?;
-    Ok(effect(broker, &purge, &waiting))
+    Ok(effect(broker, &purge, &waiting, &due_retries(broker, &purge)?))
 }
 
 /// Purges messages. Returns when the note is on disk, and in a failover group when a majority has it.
@@ -65,7 +67,7 @@ pub fn purge(broker: &Broker, asked: &PurgeHeader) -> Result<PurgeEffect, Reply>
     }
     let purge = plan(broker, asked)?;
     let waiting = HiddenCounts::of_purge(broker, state.delivered(), &purge)?;
-    let effect = effect(broker, &purge, &waiting);
+    let effect = effect(broker, &purge, &waiting, &due_retries(broker, &purge)?);
     let unconfirmed = |error: NotPut| {
         unavailable(format!("the purge is not confirmed, and may be incomplete: {error}"))
     };
@@ -73,6 +75,7 @@ pub fn purge(broker: &Broker, asked: &PurgeHeader) -> Result<PurgeEffect, Reply>
     // Twice, so that one damaged record does not bring the messages back.
     let twice = [notes.clone(), notes].concat();
     store_notes(broker, Purger::Operator, &twice).map_err(unconfirmed)?;
+    // A due retry is counted when its group passes it.
     for Unread { group, .. } in &effect.unread {
         broker
             .bookkeeper()
@@ -123,7 +126,7 @@ fn plan(broker: &Broker, asked: &PurgeHeader) -> Result<Purge, Reply> {
     let waiting_before = match timestamp {
         // A waiting message has no offset in its queue yet.
         _ if queue_id.is_some() || offset.is_some() => PhysicalOffset(0),
-        Some(time) => first_waiting_since(broker, topic, *time)?,
+        Some(time) => first_waiting_since(broker, *time)?,
         None => store.max_physical_offset(),
     };
     let purge = purge_up_to(broker, &settings, starts)
@@ -148,20 +151,13 @@ fn purge_up_to(
     })
 }
 
-/// The log offset of the first hidden message or retry of `topic` that was stored at `time` or later.
-fn first_waiting_since(
-    broker: &Broker,
-    topic: &str,
-    time: TimestampMs,
-) -> Result<PhysicalOffset, StoreError> {
+/// The log offset of the first hidden message or retry that was stored at `time` or later.
+fn first_waiting_since(broker: &Broker, time: TimestampMs) -> Result<PhysicalOffset, StoreError> {
     let store = &broker.store;
     let mut first = store.dispatched_to();
-    let groups = broker.offsets.groups_of(topic);
-    let retry_topics = Vec::from_iter(groups.iter().map(|group| retry_topic(group)));
+    let retries = retry_queues(store);
     let mut queues: Vec<(&str, QueueId)> = hidden_queues(store, &broker.delay).collect();
-    for name in &retry_topics {
-        queues.extend(store.queue_ids(name).into_iter().map(|id| (&**name, id)));
-    }
+    queues.extend(retries.iter().map(|queue| (&*queue.topic, queue.id)));
     for (name, id) in queues {
         let offset = store.first_stored_since((name, id), time)?;
         if let Some(unit) = store.units(name, id, offset, 1)?.pop() {
@@ -195,18 +191,21 @@ impl HiddenCounts {
     }
 }
 
-fn effect(broker: &Broker, purge: &Purge, waiting: &HiddenCounts) -> PurgeEffect {
+fn effect(broker: &Broker, purge: &Purge, waiting: &HiddenCounts, due: &DueRetries) -> PurgeEffect {
     let Purge { topic, starts, .. } = purge;
     let Broker { store, offsets, .. } = broker;
     let kept = kept_topics(broker);
     let purged_from = |from: &dyn Fn(QueueId) -> QueueOffset| -> i64 {
         starts.iter().map(|(id, start)| start.since(from(*id)).max(0)).sum()
     };
-    let mut unread = Vec::new();
+    let mut in_queues = due.clone();
     for group in readers_of(broker, &kept, topic) {
-        let in_queues =
-            purged_from(&|id| waiting_offsets(offsets, store, (&group, topic, id)).start);
-        let messages = in_queues + waiting.for_group(topic, &group);
+        let count = purged_from(&|id| waiting_offsets(offsets, store, (&group, topic, id)).start);
+        *in_queues.entry(group).or_default() += count;
+    }
+    let mut unread = Vec::new();
+    for (group, count) in in_queues {
+        let messages = count + waiting.for_group(topic, &group);
         if messages > 0 {
             let is_kept = keepers_of(&kept, topic).any(|keeper| *keeper == group);
             unread.push(Unread { group, messages, is_kept });
@@ -215,7 +214,7 @@ fn effect(broker: &Broker, purge: &Purge, waiting: &HiddenCounts) -> PurgeEffect
     PurgeEffect {
         stored: store.messages_in(topic),
         purged: purged_from(&|id| store.min_offset(topic, id)),
-        waiting: waiting.0.values().sum(),
+        waiting: waiting.0.values().chain(due.values()).sum(),
         unread,
     }
 }
