@@ -193,6 +193,23 @@ fn a_purge_of_old_messages_spares_the_young_retries_of_a_group_without_offsets()
 }
 
 #[test]
+fn a_consumer_that_does_not_wait_gets_the_retry_behind_purged_ones() {
+    let cluster = Cluster::start(&["b"], "");
+    cluster.all_ok(&["topic create T Other --queues 1", "group create audit"]);
+    cluster.pull("b", "audit", "T", 1);
+    let retries = ("%RETRY%audit", 0);
+    for number in 0..20 {
+        cluster.send("b", retries, &format!("purged{number}"), "RETRY_TOPIC=T");
+    }
+    // A search for another topic leaves the retries open.
+    assert!(cluster.pop_all("b", "audit", ("Other", "*")).is_empty());
+    cluster.expect(0, "topic purge T");
+    cluster.send("b", retries, "later", "RETRY_TOPIC=T");
+    assert!(cluster.pop_all("b", "audit", ("Other", "*")).is_empty());
+    assert_eq!(cluster.pop_all("b", "audit", ("T", "*")), ["later"]);
+}
+
+#[test]
 fn a_user_that_was_deleted_does_not_return_with_a_master() {
     let mut cluster = Cluster::start(&["a", "b"], USERS);
     cluster.options = "--access-key root --secret-key root-secret".to_owned();

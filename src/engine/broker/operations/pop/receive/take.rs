@@ -30,6 +30,9 @@ pub const BURIAL_MS: i64 = 10_000;
 /// Milliseconds after which a waiting consumer repeats a failed read.
 const RETRY_MS: i64 = 500;
 
+/// Most plans for one queue in one search. It bounds the time for which the search holds its thread.
+const MOST_PLANS: usize = 64;
+
 /// One search for messages.
 pub struct Take<'a> {
     pub store: &'a Store,
@@ -75,6 +78,8 @@ pub struct Taken {
     pub is_full: bool,
     /// Whether members with other filters may find a message now.
     pub concerns_others: bool,
+    /// Number of open messages that were finished without a delivery.
+    closed: usize,
     bytes: usize,
 }
 
@@ -115,6 +120,18 @@ impl Take<'_> {
     /// Adds messages of queue `id` to `taken`, first those that are visible again. May block on
     /// disk I/O.
     pub fn queue(&self, id: QueueId, taken: &mut Taken) {
+        for _ in 0..MOST_PLANS {
+            let closed_before = taken.closed;
+            self.follow_plan(id, taken);
+            // A plan can be filled with purged messages. A consumer that does not wait would then
+            // get an empty answer although other messages follow.
+            if taken.closed == closed_before || !taken.messages.is_empty() {
+                return;
+            }
+        }
+    }
+
+    fn follow_plan(&self, id: QueueId, taken: &mut Taken) {
         let room = self.limits.max_messages.saturating_sub(taken.messages.len());
         let place = self.roster.map(|roster| FilterPlace {
             roster: roster.id,
@@ -324,6 +341,7 @@ impl Take<'_> {
     /// Finishes an open message without a delivery. Messages for other members may have waited for it.
     fn close(&self, cursor: &mut Cursor, offset: QueueOffset, taken: &mut Taken) {
         cursor.close(offset);
+        taken.closed += 1;
         taken.concerns_others |= self.roster.is_some();
     }
 }
