@@ -127,7 +127,7 @@ impl Compare {
         };
         let names = Names::new(&self.rename, &self.rename_group);
         let moved = self.moved.iter().map(|group| group.as_str().into()).collect_sorted();
-        let scope = Scope { patterns: self.patterns.clone(), names, moved };
+        let scope = Scope { patterns: self.patterns.clone(), names, moved, ..Scope::default() };
         let (depth, meter) = (if self.full { Depth::Full } else { Depth::Quick }, Meter::default());
         let work = compare(source, &target, scope, (depth, identity), &meter);
         Ok(with_bar(&meter, |total| Bar::new(&cli.out, Some(total), true), work).await?)

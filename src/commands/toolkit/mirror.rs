@@ -205,8 +205,13 @@ impl Mirror {
 
     async fn end(&self, mirror: &mut mirror::Mirror, report: &mut Report<'_>) -> CommandResult {
         let (cli, (lag, done)) = (report.cli, mirror.finish().await?);
-        let (moved, (source, target)) = (done.carried.consuming_in_target(), mirror.sites());
-        let scope = Scope { patterns: self.patterns.clone(), moved, ..Scope::default() };
+        let (source, target) = mirror.sites();
+        let scope = Scope {
+            patterns: self.patterns.clone(),
+            moved: done.carried.online.clone(),
+            ahead: done.carried.moved.clone(),
+            ..Scope::default()
+        };
         let checked =
             check(cli, Source::Cluster(source.clone()), target, scope, done.too_late).await;
         report.show(MirrorRow {

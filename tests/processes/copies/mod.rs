@@ -5,7 +5,7 @@
 //! It must succeed after the topics of the target are deleted. The test knows nothing of how copies
 //! are marked.
 
-mod refilled;
+mod rare;
 mod side;
 mod verdict;
 

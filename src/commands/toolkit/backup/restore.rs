@@ -109,7 +109,7 @@ impl BackupRestore {
         for group in &carried.online {
             cli.out.warn(&format!("the offsets of {group} were not set, because it has members; stop them and run the command again"));
         }
-        for group in &carried.moved {
+        for group in carried.moved.keys() {
             cli.out
                 .note(&format!("Group {group} keeps its offsets, which are newer than the backup"));
         }
@@ -118,7 +118,8 @@ impl BackupRestore {
         let scope = Scope {
             patterns: self.patterns.clone(),
             names: self.names(),
-            moved: carried.consuming_in_target(),
+            moved: carried.online,
+            ahead: carried.moved,
         };
         let checked =
             check(cli, Source::Backup(Box::new(recording)), &target, scope, too_late).await;

@@ -213,6 +213,9 @@ impl Restore {
             let queue = self.placement.queues.get(&own.queue)?.clone();
             Some(((self.names.group(&own.group), queue), own.offset.0))
         }));
+        for (source, queue) in &self.placement.queues {
+            consumed.sources.insert(queue.clone(), source.clone());
+        }
         consumed.groups =
             self.catalog.groups.keys().map(|own| self.names.group(own)).collect_sorted();
         consumed.queues.extend(writers.iter().map(|(queue, Writer { survey, .. })| {

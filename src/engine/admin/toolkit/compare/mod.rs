@@ -29,6 +29,7 @@ use self::topic::Pair;
 use super::copy::Meter;
 use super::copy::catalog::Catalog;
 use super::copy::names::Names;
+use super::copy::offsets::Ahead;
 use super::transfer::error::Result;
 use super::transfer::site::Site;
 use crate::engine::protocol::names::GroupName;
@@ -51,6 +52,8 @@ pub(crate) struct Scope {
     pub(crate) names: Names,
     /// Groups of the target that have consumed there, besides those that have members now.
     pub(crate) moved: BTreeSet<GroupName>,
+    /// Unlike `moved`, this excuses a group only in single queues.
+    pub(crate) ahead: Ahead,
 }
 
 /// How much is read.

@@ -3,6 +3,7 @@
 //! Both sides arrive sorted by id and content, so the result does not depend on how a copier has
 //! spread the messages over queues.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 
@@ -49,11 +50,33 @@ pub(super) struct Reader {
     pub(super) counts: Counts,
     /// How often the rest on each side has the current message.
     current: [u64; 2],
+    /// Queues of the source in which nothing is missing, since it was consumed in the target.
+    ahead: BTreeSet<usize>,
+    /// How often the rest in the other queues of the source has the current message.
+    owed: u64,
 }
 
 impl Reader {
     pub(super) fn new(rests: [Vec<Rest>; 2]) -> Self {
-        Self { rests, counts: Counts::default(), current: [0; 2] }
+        Self { rests, counts: Counts::default(), current: [0; 2], ahead: BTreeSet::new(), owed: 0 }
+    }
+
+    pub(super) fn ahead_in(self, ahead: BTreeSet<usize>) -> Self {
+        Self { ahead, ..self }
+    }
+
+    /// Notes a record of the current message.
+    fn see(&mut self, side: usize, queue: usize, offset: i64) {
+        if self.rests[side][queue].has(offset) {
+            self.current[side] += 1;
+            self.owed += u64::from(side == SOURCE && !self.ahead.contains(&queue));
+        }
+    }
+
+    /// Counts how many of some messages in `queue` of the source the rest on each side has.
+    fn add(&mut self, queue: usize, [source, target]: [u64; 2]) {
+        let owed = if self.ahead.contains(&queue) { source.min(target) } else { source };
+        self.counts.add([owed, target]);
     }
 }
 
@@ -105,9 +128,9 @@ impl Tally {
         let (found, Range { start, end }) = (&mut self.found[queues[SOURCE]], &offsets[SOURCE]);
         found.counts.add([end.abs_diff(*start); 2]);
         found.note(*start, queues[TARGET]);
-        for Reader { rests, counts, .. } in &mut self.readers {
-            let rest = |side: usize| rests[side][queues[side]].count(offsets[side].clone());
-            counts.add([SOURCE, TARGET].map(rest));
+        for reader in &mut self.readers {
+            let rest = |side: usize| reader.rests[side][queues[side]].count(offsets[side].clone());
+            reader.add(queues[SOURCE], [SOURCE, TARGET].map(rest));
         }
     }
 
@@ -121,10 +144,10 @@ impl Tally {
             SOURCE => self.found[queue].counts.add([count, 0]),
             _ => self.extra[queue] += count,
         }
-        for Reader { rests, counts, .. } in &mut self.readers {
-            match (side, rests[side][queue].count(part.clone())) {
-                (SOURCE, rest) => counts.add([rest, 0]),
-                (_, rest) => counts.add_extra(rest),
+        for reader in &mut self.readers {
+            match (side, reader.rests[side][queue].count(part.clone())) {
+                (SOURCE, rest) => reader.add(queue, [rest, 0]),
+                (_, rest) => reader.counts.add_extra(rest),
             }
         }
     }
@@ -164,7 +187,7 @@ impl Tally {
                 }
                 queued[side] += 1;
                 for reader in &mut self.readers {
-                    reader.current[side] += u64::from(reader.rests[side][queue].has(offset));
+                    reader.see(side, queue, offset);
                 }
             }
             match (both, first) {
@@ -190,11 +213,12 @@ impl Tally {
         }
         let is_merged = first.is_some() && self.has_ids;
         let merged = if is_merged { queued[SOURCE].saturating_sub(queued[TARGET]) } else { 0 };
-        for Reader { counts, current, .. } in &mut self.readers {
+        for Reader { counts, current, owed, .. } in &mut self.readers {
             let [source, target] = std::mem::take(current);
             counts.source += source;
             counts.target += target;
-            counts.missing += source.saturating_sub(target + merged.max(waiting[TARGET]));
+            let served = target + merged.max(waiting[TARGET]);
+            counts.missing += std::mem::take(owed).saturating_sub(served);
             let surplus = if first.is_some() { &mut counts.repeated } else { &mut counts.extra };
             *surplus += target.saturating_sub(source + waiting[SOURCE]);
         }

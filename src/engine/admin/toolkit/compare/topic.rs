@@ -1,5 +1,6 @@
 //! Compares one topic: its queues, its delayed messages, and the rests of its groups.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 
@@ -17,7 +18,7 @@ use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, GroupName, QueueOffset, RETRY_TOPIC_PREFIX,
 };
-use crate::engine::util::generics::spawn_blocking;
+use crate::engine::util::generics::{CollectSorted, spawn_blocking};
 
 /// Queues of a topic that are read at the same time on each side.
 const QUEUES_AT_ONCE: usize = 2;
@@ -122,12 +123,19 @@ impl Pair<'_> {
             let may_skip = has_lost_offsets && !self.names[TARGET].starts_with(RETRY_TOPIC_PREFIX);
             let start = if may_skip { i64::MAX } else { 0 };
             let rests = [self.rests(SOURCE, group, 0), self.rests(TARGET, &there, start)];
-            readers.push(Reader::new(rests));
+            readers.push(Reader::new(rests).ahead_in(self.queues_ahead(&there)));
         }
         if self.names.iter().all(|name| name.starts_with(DEAD_LETTER_TOPIC_PREFIX)) {
             readers.push(Reader::new([self.letters(SOURCE).await?, self.letters(TARGET).await?]));
         }
         Ok(readers)
+    }
+
+    /// The queues of the source in which `group` of the target is known to have consumed further.
+    fn queues_ahead(&self, group: &GroupName) -> BTreeSet<usize> {
+        let Some(ahead) = self.all.scope.ahead.get(group) else { return BTreeSet::new() };
+        let queues = &self.topics[SOURCE].queues;
+        (0..queues.len()).filter(|at| ahead.contains(&queues[*at].name)).collect_sorted()
     }
 
     fn rests(&self, side: usize, group: &str, otherwise: i64) -> Vec<Rest> {

@@ -27,12 +27,17 @@ use crate::engine::util::text::INPUT_LOG;
 /// A group and a queue of the target.
 pub(crate) type Reader = (GroupName, MessageQueue);
 
+/// Groups of the target, with the queues of the source whose copies they have consumed further.
+pub(crate) type Ahead = BTreeMap<GroupName, BTreeSet<MessageQueue>>;
+
 /// How far the groups are in the source. Groups and queues have the names of the target.
 #[derive(Default)]
 pub(crate) struct Consumed {
     pub(crate) groups: BTreeSet<GroupName>,
     pub(crate) offsets: BTreeMap<Reader, i64>,
     pub(crate) queues: BTreeMap<MessageQueue, Copied>,
+    /// The names of these queues in the source.
+    pub(crate) sources: BTreeMap<MessageQueue, MessageQueue>,
 }
 
 /// A queue that was copied.
@@ -48,17 +53,9 @@ pub(crate) struct Copied {
 pub(crate) struct Carried {
     /// Groups that were left alone, because they have members in the target.
     pub(crate) online: BTreeSet<GroupName>,
-    /// Groups that have consumed further in the target.
-    pub(crate) moved: BTreeSet<GroupName>,
+    pub(crate) moved: Ahead,
     /// Numbers of consumed messages that follow an unconsumed one in the target.
     pub(crate) repeats: BTreeMap<(GroupName, TopicName), u64>,
-}
-
-impl Carried {
-    /// The groups that may be further in the target than in the source.
-    pub(crate) fn consuming_in_target(&self) -> BTreeSet<GroupName> {
-        &self.moved | &self.online
-    }
 }
 
 /// What happens to one offset.
@@ -173,7 +170,10 @@ impl Site {
                 continue;
             }
             notes.set(&name, note);
-            carried.moved.extend(has_moved.then(|| group.clone()));
+            if has_moved {
+                let ahead = carried.moved.entry(group.clone()).or_default();
+                ahead.extend(source.sources.get(queue).cloned());
+            }
             if repeats > 0 {
                 *carried.repeats.entry((group.clone(), topic.clone())).or_default() += repeats;
             }

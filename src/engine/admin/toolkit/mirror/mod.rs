@@ -351,6 +351,9 @@ impl Mirror {
             let copied = Copied { alignment: position(lane)?.alignment, is_outdated: false };
             Some((lane.follower.to.clone(), copied))
         }));
+        for (source, lane) in &self.lanes {
+            all.sources.insert(lane.follower.to.clone(), source.clone());
+        }
         for own in &self.catalog.offsets {
             let Some(lane) = self.lanes.get(&own.queue) else { continue };
             if position(lane).is_none_or(|at| at.next < own.offset) {

@@ -1,9 +1,10 @@
-//! The topic of a source is deleted, and filled again from its own copy.
+//! Histories that chance rarely draws.
 
 use std::process::Output;
 
 use super::side::{Place, Side, label};
 use crate::support::node_process;
+use crate::support::requests::{self, commit, create_group, purge};
 
 const QUEUE: Place = ("Orders", 0, 0);
 
@@ -41,4 +42,31 @@ fn a_mirror_notices_another_order_although_the_last_message_has_kept_its_offset(
     let queues = target.queues();
     let labels = Vec::from_iter(queues[&QUEUE].messages.iter().map(label));
     assert_eq!(labels, ["second", "first", "last"]);
+}
+
+#[test]
+fn progress_in_one_queue_of_the_target_does_not_hide_a_loss_in_another() {
+    let source = Side::start(&["a"]);
+    let target = Side::start(&["a"]);
+    source.create(("Orders", 0, 2));
+    source.ok(0, &create_group("billing"));
+    for queue in 0..2 {
+        for number in 0..5 {
+            let id = queue as usize * 10 + number;
+            source.ok(0, &requests::send(("Orders", queue), id, format!("order {id}")));
+        }
+        source.ok(0, &commit("billing", ("Orders", queue), 0));
+    }
+    assert!(mirror(&source, &target, "forth").status.success());
+    target.ok(0, &commit("billing", ("Orders", 0), 4));
+    assert!(mirror(&source, &target, "forth").status.success());
+
+    source.ok(0, &commit("billing", ("Orders", 1), 1));
+    target.ok(0, &purge("topic=Orders,queueId=1,offset=3"));
+    for run in ["first", "repeated"] {
+        let output = mirror(&source, &target, "forth");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(4), "{run} run: {said}");
+        assert!(said.contains("billing") && said.contains("2 would be skipped"), "{said}");
+    }
 }
