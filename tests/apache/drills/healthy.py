@@ -123,7 +123,8 @@ def healthy_applications(site):
     delays, missed = watched.result()
     late = [group for group, delay in delays.items() if delay > usual[group] + NOISE]
     result = f"{looks} examinations, false findings: {sorted(warnings, key=str)}, missed: {missed} (unwatched {usually_missed}), longest delays: {delays} (unwatched {usual})"
-    assert not (warnings or late or missed), result
+    errors = (site.folder / "errors").read_text()
+    assert not (warnings or late or missed), f"{result}\n{errors[-4000:]}"
     return result
 
 

@@ -4,6 +4,17 @@ import sys
 import threading
 
 from rocketmq import ClientConfiguration, Credentials, FilterExpression, SimpleConsumer
+from rocketmq.v5.exception import InternalErrorException
+
+
+def receive(consumer):
+    try:
+        return consumer.receive(32, 30) or []
+    except InternalErrorException as error:
+        # Apache's proxy can get the first receive of a member before it has stored its settings.
+        if 'because "settings" is null' in str(error):
+            return []
+        raise
 
 
 def start():
@@ -14,7 +25,7 @@ def start():
 
     def consume():
         while not stopped.is_set():
-            for message in consumer.receive(32, 30) or []:
+            for message in receive(consumer):
                 os.write(1, b"@" + message.body + b"\n")
                 consumer.ack(message)
         consumer.shutdown()
