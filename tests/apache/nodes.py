@@ -52,6 +52,17 @@ def compiled(jars, *sources):
     return java(jars, classes=classes)
 
 
+# The program that has last run each node.
+STARTED: dict["Node", str] = {}
+
+
+def report_ended() -> None:
+    """Prints the last output of each server that no longer runs."""
+    for node, program in STARTED.items():
+        if (status := node.process.poll()) is not None:
+            print(f"{program} {node.script} has ended with status {status}:\n{node.log()[-4000:]}")
+
+
 class Node:
     """A server. The `program` that runs it is a version of Apache, or the path of an rmq binary."""
 
@@ -73,6 +84,7 @@ class Node:
             self.process = subprocess.Popen([*self.machine, *command, *self.options], stdin=subprocess.DEVNULL, stdout=out, stderr=out,
                                             env=os.environ | {"HOME": str(self.folder)})
         atexit.register(self.process.kill)
+        STARTED[self] = program
         if not waits:
             return self
         until(180, lambda: self.process.poll() is not None or self.listens(), 0.1)

@@ -88,6 +88,9 @@ class History:
 
     def __exit__(self, *_):
         self.disconnect()
+        # Apache 4 crashes if a deletion unmaps a queue file to which it is still writing.
+        if not self.is_five:
+            until(30, self.has_apache_dispatched)
         for topic in self.names_in(fastjson(answer.body)["topicConfigTable"] for answer in self.arrange(21)):
             self.arrange(215, {"topic": topic})
             self.arrange(216, {"topic": topic}, port="namesrv")
@@ -95,6 +98,10 @@ class History:
             self.arrange(207, {"groupName": group, "removeOffset": True, "cleanOffset": True})
         self.disconnect()
         self.pool.shutdown()
+
+    def has_apache_dispatched(self):
+        answer = self.call(0, "broker", 28, None, b"")
+        return answer.code == 0 and fastjson(answer.body)["table"]["dispatchBehindBytes"] == "0"
 
     def names_in(self, tables):
         return {name for table in tables for name in table if self.prefix in name}
