@@ -133,6 +133,20 @@ fn the_next_leader_counts_the_losses_of_a_lite_group_that_has_just_begun() {
 }
 
 #[test]
+fn a_leader_without_the_notes_counts_what_a_purge_took_from_a_delivered_name() {
+    use lite::steps::Step::{
+        CleanFollower, FoundGroup, Purge, Receive, Restart, Send, SendPlain, Subscribe, Transfer,
+    };
+    let mut steps = vec![FoundGroup, Send("a"), Send("a"), Subscribe { member: 0, name: "a" }];
+    // The transfer commits the offsets.
+    steps.extend([Receive { member: 0, max: 1 }, Purge, Transfer(0)]);
+    // These messages fill the log file that has the notes.
+    steps.extend([SendPlain(1); 10]);
+    steps.extend([CleanFollower(0), CleanFollower(1), Restart(steps::Stop::Kill)]);
+    assert_eq!(run(&steps, free_ports(), PATIENCE), Ok(()));
+}
+
+#[test]
 fn a_rebuilt_index_passes_the_attempts_of_a_purged_lite_message_to_no_other() {
     use lite::steps::Harm::Lose;
     use lite::steps::Step::{Harm, Purge, Receive, Send, Subscribe};

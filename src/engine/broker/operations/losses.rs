@@ -101,6 +101,10 @@ impl<'b> Bookkeeper<'b> {
         }
         let cursor = self.inspect(place, Cursor::clone);
         let standing = Standing::before_loss(broker, place, cause, offsets.end);
+        let offsets = match standing {
+            Some(standing) => standing.covered(offsets, cause),
+            None => offsets,
+        };
         let unfinished = |part: Range<QueueOffset>| match (&cursor, standing) {
             (_, Some(standing)) => standing.lost_in(part, cause),
             (Some(cursor), None) => cursor.unfinished_in(part),

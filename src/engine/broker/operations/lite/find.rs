@@ -209,6 +209,12 @@ pub fn find_and_pass(
     Ok(backlog.name(digest).map(|name| (name, found)))
 }
 
-pub fn pass_deleted(broker: &Broker, reading: &Reading, digest: Digest) -> Result<(), StoreError> {
-    find_and_pass(broker, reading, digest, Room::ONE).map(drop)
+/// Returns false if it has to be called again, because a member is working on the name.
+pub fn pass_deleted(
+    broker: &Broker,
+    reading: &Reading,
+    digest: Digest,
+) -> Result<bool, StoreError> {
+    let passed = find_and_pass(broker, reading, digest, Room::ONE)?;
+    Ok(passed.is_some() || reading.backlog().name(digest).is_none())
 }

@@ -193,6 +193,7 @@ pub fn pass_taken(broker: &Broker, reading: &Reading) -> Result<(), StoreError> 
     }
     let log_min = store.min_physical_offset();
     let mut after = None;
+    let mut has_passed_all = true;
     loop {
         let page = Vec::from_iter(reading.backlog().names_after(after).take(STEP));
         let Some((last, _)) = page.last() else { break };
@@ -201,11 +202,13 @@ pub fn pass_taken(broker: &Broker, reading: &Reading) -> Result<(), StoreError> 
             if name.from
                 < starts_in_log.get(&name.queue).map_or(log_min, |start| log_min.max(*start))
             {
-                pass_deleted(broker, reading, digest)?;
+                has_passed_all &= pass_deleted(broker, reading, digest)?;
             }
         }
     }
-    reading.backlog().checked_starts = starts;
+    if has_passed_all {
+        reading.backlog().checked_starts = starts;
+    }
     Ok(())
 }
 
@@ -224,8 +227,14 @@ pub fn commit(broker: &Broker, reading: &Reading) -> Result<(), StoreError> {
             None => queue.next,
         };
         let lowest = if is_rewound { QueueOffset(0) } else { queue.committed };
-        let new = first_needed.max(lowest).max(broker.store.min_offset(parent, id));
+        let start = broker.store.min_offset(parent, id);
+        let new = first_needed.max(lowest).max(start);
         let Some(mut backlog) = reading.live_backlog() else { return Ok(()) };
+        // A master without the notes counts losses from the committed offset on, so that offset
+        // stays before deleted messages until they are in the ledger.
+        if queue.committed < start && backlog.checked_starts.get(&id) != Some(&start) {
+            continue;
+        }
         if new != queue.committed
             && broker.offsets.exchange(group, parent, id, (queue.committed, new))
         {

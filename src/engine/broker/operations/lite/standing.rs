@@ -69,6 +69,17 @@ impl Standing {
         offsets.end.since(offsets.start.max(self.next)).max(0)
     }
 
+    /// The part of `offsets` that an entry in the ledger covers. If it covered the messages that the
+    /// names count later, a master without the notes would take them as counted.
+    pub fn covered(self, offsets: Range<QueueOffset>, cause: LossCause) -> Range<QueueOffset> {
+        match cause {
+            LossCause::Expired | LossCause::Purged => {
+                self.next.max(offsets.start).min(offsets.end)..offsets.end
+            }
+            _ => offsets,
+        }
+    }
+
     /// The number of messages to enter into the ledger when the group loses those at `offsets`.
     pub fn lost_in(self, offsets: Range<QueueOffset>, cause: LossCause) -> i64 {
         match cause {

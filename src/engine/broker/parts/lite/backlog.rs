@@ -115,7 +115,7 @@ pub struct Backlog {
     pub queues: Queues,
     /// The group has looked at all messages before this offset.
     pub read_to: PhysicalOffset,
-    /// Where the queues began when the names were last compared with them.
+    /// Where the queues began when all names had last passed their deleted messages.
     pub checked_starts: BTreeMap<QueueId, QueueOffset>,
     /// Whether a name has moved back, so that the committed offsets may do so too.
     pub is_rewound: bool,
