@@ -30,10 +30,13 @@ public class Load {
         final Set<Integer> seen = new HashSet<>();
         int repeated, early;
 
-        synchronized void add(String body) {
+        /** Returns whether the message has overtaken the one before it in its message group. */
+        synchronized boolean add(String body) {
+            int earlyBefore = early;
             int number = Integer.parseInt(body);
             if (!seen.add(number)) repeated++;
             else if (number >= MESSAGE_GROUPS && !seen.contains(number - MESSAGE_GROUPS)) early++;
+            return early > earlyBefore;
         }
 
         synchronized long missing(int sent) {
@@ -94,7 +97,8 @@ public class Load {
             for (var message : consumer.receive(4, Duration.ofSeconds(20))) {
                 // Slowly, so that messages are unacknowledged when a server stops.
                 Thread.sleep(isEnding ? 0 : 500);
-                tally.add(UTF_8.decode(message.getBody()).toString());
+                String body = UTF_8.decode(message.getBody()).toString();
+                if (tally.add(body)) System.err.printf("%tT: %s is early: %s%n", System.currentTimeMillis(), body, message);
                 consumer.ack(message);
             }
         });
