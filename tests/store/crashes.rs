@@ -6,7 +6,7 @@
 //! recover. Some workloads end on a disk whose flushes fail.
 //!
 //! `RMQ_CRASH_IMAGES=20000 cargo test --release --test engine crash -- --nocapture` checks 20,000
-//! images instead of 200. A failure prints the seed of its workload and keeps the image.
+//! images instead of 30. A failure prints the seed of its workload and keeps the image.
 //! `RMQ_CRASH_SEED=<seed>` starts with that workload; it repeats the random choices, but not the
 //! timing.
 
@@ -20,6 +20,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rmq::engine::store::{FlushMode, Store, StoreConfig};
 use rmq::engine::util::clock::TimestampMs;
 
+use crate::store::checkpoints::{self, Checkpoint};
 use crate::store::disk::{Crash, EIO, Hook, Image, MemDisk, Op, Verdict};
 use crate::store::ledger::{DELETED, Expected, Ledger, Promise};
 use crate::store::waiting::wait_dispatched;
@@ -185,47 +186,6 @@ fn work(disk: &MemDisk, camera: &Camera, config: &StoreConfig, random: &mut StdR
     }
 }
 
-/// Milliseconds by which this test moves the times in the checkpoint forward.
-const AHEAD_MS: i64 = 2999;
-
-/// Recovery trusts a time in the checkpoint only for data that is three seconds older. The test
-/// moves the times forward, so that one millisecond is enough. `moved` contains the times that were
-/// moved already. Returns the time up to which the log is flushed according to the checkpoint.
-fn trust_the_checkpoint(disk: &MemDisk, moved: &mut [i64; 2]) -> TimestampMs {
-    let path = Path::new(ROOT).join("checkpoint");
-    let Some(mut content) = disk.content(&path) else { return TimestampMs(0) };
-    let is_own = has_witness(&content);
-    for (word, moved) in content.as_chunks_mut::<8>().0.iter_mut().zip(moved.iter_mut()) {
-        let time = i64::from_be_bytes(*word);
-        if time > 0 && time != *moved {
-            *moved = time + AHEAD_MS;
-            *word = moved.to_be_bytes();
-        }
-    }
-    if is_own {
-        let witness = content[..8].iter().map(|byte| !byte).collect::<Vec<_>>();
-        content[4088..].copy_from_slice(&witness);
-    }
-    disk.put(&path, &content);
-    TimestampMs(moved[0] - AHEAD_MS)
-}
-
-/// Whether the last word of the checkpoint is the complement of the first one. Only then does
-/// recovery use the offset before it.
-fn has_witness(content: &[u8]) -> bool {
-    content[..8].iter().zip(&content[4088..]).all(|(first, last)| *first == !last)
-}
-
-/// Removes the offsets up to which queues and index are flushed from the checkpoint, so that
-/// recovery has to use the times.
-fn forget_offsets(disk: &MemDisk) {
-    let path = Path::new(ROOT).join("checkpoint");
-    if let Some(mut content) = disk.content(&path) {
-        content[4048..4080].fill(0);
-        disk.put(&path, &content);
-    }
-}
-
 /// The state of the checks for one workload.
 struct Trial {
     config: StoreConfig,
@@ -237,17 +197,16 @@ struct Trial {
 
 impl Trial {
     /// Opens a store on the image of a crash, and checks that it has everything that was
-    /// acknowledged and works. `moved` is that of [`trust_the_checkpoint`].
+    /// acknowledged and works. `moved` is that of [`checkpoints::prepare`].
     fn check(&mut self, picture: Picture, mut moved: [i64; 2], depth: u32) -> Expected {
         let Picture { crash, at, promise, image } = picture;
-        self.current = Some((format!("{crash:?} before {at:?}"), image.clone()));
+        let checkpoint = Checkpoint::random(&mut self.random);
+        let what = format!("{crash:?} before {at:?}, checkpoint {checkpoint:?}");
+        self.current = Some((what, image.clone()));
         let flush = self.config.flush;
         let all = flush == FlushMode::Sync || crash == Crash::Kill;
         let disk = MemDisk::from_image(&image);
-        let durable_to = trust_the_checkpoint(&disk, &mut moved);
-        if self.random.random_bool(0.3) {
-            forget_offsets(&disk);
-        }
+        let durable_to = checkpoints::prepare(&disk, Path::new(ROOT), checkpoint, &mut moved);
         let again = Camera::new(&self.ledger, &mut self.random, 0.05, usize::from(depth < 2));
         disk.set_hook(again.clone());
         let store = open(&disk, &self.config);
@@ -339,4 +298,58 @@ fn crash_images_keep_what_was_promised() {
         seed += 1;
     }
     println!("{checked} images of the workloads RMQ_CRASH_SEED={} to {}", run.seed, seed - 1);
+}
+
+/// Opens a store that flushes its log only when it is closed, and fills at least six log files.
+fn with_unflushed_files(disk: &MemDisk, ledger: &Arc<Ledger>) -> (Arc<Store>, StoreConfig) {
+    let config = StoreConfig {
+        flush: FlushMode::Async,
+        flush_interval: Duration::from_secs(3600),
+        commit_log_file_size: 16_384,
+        ..small_config(Path::new(ROOT))
+    };
+    let store = open(disk, &config);
+    let messages: Vec<_> = (0..50).map(|_| ledger.message("A", 0, 2000)).collect();
+    ledger.submit(&store, &config, &messages).unwrap();
+    ledger.wait();
+    (store, config)
+}
+
+#[test]
+fn a_start_saves_what_a_failed_flush_has_left_in_an_older_file() {
+    for checkpoint in Checkpoint::ALL {
+        let mut random = StdRng::seed_from_u64(0);
+        let (disk, ledger) = (MemDisk::new(true), Arc::default());
+        let (store, config) = with_unflushed_files(&disk, &ledger);
+        let device = Camera::new(&ledger, &mut random, 0.0, 0);
+        device.is_device_broken.store(true, Ordering::SeqCst);
+        disk.set_hook(device);
+        store.close().unwrap_err();
+
+        let disk = MemDisk::from_image(&disk.image(Crash::Kill, &mut random));
+        checkpoints::prepare(&disk, Path::new(ROOT), checkpoint, &mut [0; 2]);
+        let store = open(&disk, &config);
+        disk.drop_cache();
+        let end = store.max_physical_offset();
+        let expected = Expected { all: true, durable_to: TimestampMs(0), end };
+        println!("checkpoint {checkpoint:?}");
+        ledger.check(&store, &ledger.promise(), &expected);
+    }
+}
+
+#[test]
+fn recovery_begins_at_the_offset_of_a_checkpoint_unless_it_is_damaged() {
+    let (disk, ledger) = (MemDisk::new(true), Arc::default());
+    let (store, config) = with_unflushed_files(&disk, &ledger);
+    store.close().unwrap();
+    disk.put(&Path::new(ROOT).join("abort"), b"");
+    let image = disk.image(Crash::Kill, &mut StdRng::seed_from_u64(0));
+    let records_read = |checkpoint| {
+        let disk = MemDisk::from_image(&image);
+        checkpoints::prepare(&disk, Path::new(ROOT), checkpoint, &mut [0; 2]);
+        open(&disk, &config).recovery_report().records
+    };
+    assert_eq!(records_read(Checkpoint::Intact), 0);
+    assert_eq!(records_read(Checkpoint::Unsealed), 0);
+    assert_eq!(records_read(Checkpoint::Damaged), 50);
 }

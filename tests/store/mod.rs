@@ -2,6 +2,7 @@
 //! recovery after crashes and disk errors, and the offline tools.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+mod checkpoints;
 mod cleaning;
 mod crashes;
 pub mod disk;

@@ -17,17 +17,17 @@ use crate::engine::store::log::segments::Segment;
 
 /// Bytes read and written at once.
 const CHUNK: usize = 1 << 20;
-/// Number of files to rewrite if the checkpoint does not say up to where the log is flushed.
-const FILES_IN_DOUBT: usize = 3;
+/// Least number of files to rewrite if the checkpoint does not say up to where the log is flushed.
+const FILES_IN_DOUBT: u64 = 3;
+/// Least number of bytes in those files. With small files, one flush can cover many of them.
+const BYTES_IN_DOUBT: u64 = 3 << 30;
 
 /// Rewrites and flushes the part of `log` that is not flushed according to `checkpoint`. Its
 /// content stays the same.
 pub fn rewrite_end(log: &CommitLog, checkpoint: &Checkpoint) -> Result<(), StoreError> {
     let began = Instant::now();
     let files = log.segments.all();
-    let in_doubt = files.len().saturating_sub(FILES_IN_DOUBT);
-    let first_in_doubt = files.get(in_doubt).map_or(PhysicalOffset(0), |file| file.base);
-    let from = checkpoint.saved().flushed_to.unwrap_or(first_in_doubt);
+    let from = checkpoint.saved().flushed_to.unwrap_or_else(|| start_of_doubt(log));
     let mut bytes = 0;
     for file in files.iter().filter(|file| file.end() > from) {
         bytes += rewrite(file, file.position(from)).or_io("write again", &file.path)?;
@@ -35,6 +35,14 @@ pub fn rewrite_end(log: &CommitLog, checkpoint: &Checkpoint) -> Result<(), Store
     }
     tracing::info!(%from, bytes, took = ?began.elapsed(), "the end of the commit log is written again");
     Ok(())
+}
+
+/// Where to begin without an offset from the checkpoint. To rewrite the whole log could take hours.
+fn start_of_doubt(log: &CommitLog) -> PhysicalOffset {
+    let Some(last) = log.segments.last() else { return PhysicalOffset(0) };
+    let files = BYTES_IN_DOUBT.div_ceil(last.len).max(FILES_IN_DOUBT);
+    let bytes = (files * last.len) as i64;
+    last.end().plus(-bytes).max(log.min())
 }
 
 /// Rewrites the content of `segment` from position `at` on. Returns the number of bytes written.
