@@ -2,12 +2,14 @@
 //! broker rejects the message.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rmq::engine::client::error::ClientError;
 use rmq::engine::client::produce::outgoing::Message;
 use rmq::engine::client::produce::producer::{Producer, QueueChoice, SendStatus};
+use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::message::compression::Compression;
 use rmq::engine::protocol::message::properties::{property, property_value};
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
@@ -200,6 +202,29 @@ async fn the_next_name_server_is_asked_when_one_is_unreachable() {
     let producer = Producer::start(producer_config(&addresses));
     let error = producer.send(&Message::new("T", "x")).await.unwrap_err().to_string();
     assert!(error.contains(&dead) && error.contains(&also_dead), "{error}");
+}
+
+#[tokio::test]
+async fn every_name_server_is_asked_before_a_refusal_counts() {
+    let broker = taking().await;
+    for code in [ResponseCode::SystemError, ResponseCode::SystemBusy] {
+        // The client chooses at random, so the first name server that it asks refuses.
+        let asked = Arc::new(AtomicUsize::new(0));
+        let route = route(&[("a", broker.address())], 1);
+        let start = || {
+            let (asked, route) = (asked.clone(), route.clone());
+            Fake::start(move |_| match asked.fetch_add(1, Ordering::SeqCst) {
+                0 => Some(Reply::refuse(code, "name server not ready")),
+                _ => Some(Reply::with_body(route.encode())),
+            })
+        };
+        let servers = [start().await, start().await];
+        let producer = Producer::start(producer_config(&servers.each_ref().map(Fake::address)));
+        producer.send(&Message::new("T", "x")).await.unwrap();
+        for server in servers {
+            assert!(!server.seen(RequestCode::GetRouteInfoByTopic).is_empty(), "{code:?}");
+        }
+    }
 }
 
 #[tokio::test]

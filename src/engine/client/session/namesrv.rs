@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 
 use super::config::NamesrvAddrs;
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::address_server::{AddressServer, REFRESH};
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::{Frame, Request};
@@ -81,14 +82,16 @@ impl NameServers {
     }
 
     /// Sends a request to the preferred name server, and to the next one if it fails or takes
-    /// longer than 200 ms. Returns the first response, whatever its code, and the address of the
-    /// server, which becomes the preferred one. Only for read requests, because several name
-    /// servers may receive the request.
+    /// longer than 200 ms. Returns the first response and the address of the server, which
+    /// becomes the preferred one. `SYSTEM_ERROR` and `SYSTEM_BUSY` are returned only if no server
+    /// has another response. Only for read requests, because several name servers may receive the
+    /// request.
     pub async fn call(&self, request: &Request) -> Result<(Frame, String)> {
         let addresses = self.addresses().await?;
         let first = self.current.load(Ordering::Relaxed);
         let mut left = (0..addresses.len()).map(|step| (first + step) % addresses.len());
         let (mut calls, mut tried) = (JoinSet::new(), Vec::new());
+        let mut refusal = None;
         loop {
             if let Some(index) = left.next() {
                 let (client, request, timeout) =
@@ -100,6 +103,9 @@ impl NameServers {
             }
             tokio::select! {
                 ended = calls.join_next() => match ended {
+                    Some(Ok((index, Ok(answer)))) if is_unable(&answer) => {
+                        refusal = Some((answer, addresses[index].clone()));
+                    }
                     Some(Ok((index, Ok(answer)))) => {
                         self.current.store(index, Ordering::Relaxed);
                         return Ok((answer, addresses[index].clone()));
@@ -112,13 +118,20 @@ impl NameServers {
                     }
                     // The runtime has already reported the panic.
                     Some(Err(_)) => {}
-                    None if left.len() == 0 => return Err(ClientError::NoNameServer { tried }),
+                    None if left.len() == 0 => {
+                        return refusal.ok_or(ClientError::NoNameServer { tried });
+                    }
                     None => {}
                 },
                 () = tokio::time::sleep(SLOW), if left.len() > 0 => {}
             }
         }
     }
+}
+
+/// Whether `answer` tells only of the state of one name server, such as its wait after a start.
+fn is_unable(answer: &Frame) -> bool {
+    matches!(answer.response_code(), ResponseCode::SystemError | ResponseCode::SystemBusy)
 }
 
 impl FetchedList {
