@@ -117,6 +117,9 @@ fn routes_are_refused_while_the_name_server_waits_for_its_brokers() {
         assert!(!refused.status.success());
         assert!(error.contains("name server not ready"), "{error}");
     }
+    let diagnosis = world.rmq(&["doctor", "route", "DefaultCluster"]);
+    let diagnosis = String::from_utf8_lossy(&diagnosis.stdout);
+    assert!(diagnosis.contains("name server not ready"), "{diagnosis}");
 
     world.ok("namesrv-config set waitSecondsForService=0 --yes");
     assert!(world.ok("topic route DefaultCluster").contains(&world.namesrv()));

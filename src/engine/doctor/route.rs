@@ -61,12 +61,19 @@ type Look = Result<String, (String, String)>;
 /// No name server answers.
 pub async fn walk(admin: &Admin, topic: &TopicName) -> Result<Vec<Step>, ClientError> {
     let servers = name_servers(admin).await?;
-    let routes = routes(admin, &servers, topic).await;
     let has_brokers =
         |server: &NameServer| server.known.as_ref().is_ok_and(|known| !known.brokers.is_empty());
     let mut looks = vec![answering(&servers)];
     let registered = registered(&servers);
     looks.push(registered);
+    let routes = match routes(admin, &servers, topic).await {
+        Ok(routes) => routes,
+        Err(error) => {
+            let fix = "if this name server has just started, wait a minute; otherwise read its log";
+            looks.push(Err((error.to_string(), fix.to_owned())));
+            return Ok(steps(looks));
+        }
+    };
     if servers.iter().any(has_brokers) {
         looks.push(routed(admin, &servers, &routes, topic).await);
     }
@@ -95,22 +102,23 @@ fn steps(looks: Vec<Look>) -> Vec<Step> {
     CHECKS.map(step).into()
 }
 
-/// Returns the route of the topic from each name server that answers.
+/// Returns the route of the topic from each name server that answers. Fails if one of them does
+/// not say whether it has a route.
 async fn routes(
     admin: &Admin,
     servers: &[NameServer],
     topic: &TopicName,
-) -> Vec<(String, Option<TopicRouteData>)> {
+) -> Result<Vec<(String, Option<TopicRouteData>)>, ClientError> {
     let answering = servers.iter().filter(|server| server.known.is_ok());
     let addresses: Vec<String> = answering.map(|server| server.address.clone()).collect();
     let routes = for_all(addresses, |address| {
         let (admin, topic) = (admin.clone(), topic.clone());
         async move {
-            let route = admin.route_at(&address, &topic).await.ok().flatten();
-            (address, route)
+            let route = admin.route_at(&address, &topic).await?;
+            Ok((address, route))
         }
     });
-    routes.await
+    routes.await.into_iter().collect()
 }
 
 fn answering(servers: &[NameServer]) -> Look {
