@@ -25,11 +25,26 @@ KINDS[nodes.FIVE] = [*KINDS[nodes.FOUR], administration.Users, popping.Popping, 
 LITE_KINDS = [lite.Subscribing, lite.Starting, lite.Repeating]
 
 
+def list_half_topic(broker: nodes.Node) -> None:
+    """Adds the topic of half messages to the table of Apache 4, as its first transaction check would.
+
+    The deletion of any topic unmaps the queues of all unlisted topics. During a write, that crashes the JVM.
+    """
+    name = "RMQ_SYS_TRANS_HALF_TOPIC"
+    topic = {"topicName": name, "readQueueNums": 1, "writeQueueNums": 1, "perm": 6}
+    folder = broker.folder / "store/config"
+    folder.mkdir(parents=True)
+    (folder / "topics.json").write_text(json.dumps({"topicConfigTable": {name: topic}}))
+
+
 def start(program, base, is_five, has_lite):
     side = Side(namesrv=base, broker=base + 5, grpc=base + 11, proxy=base + 20, grpc_proxy=base + 21)
     names = nodes.name_server(side.namesrv).start(program)
     keys = KEYS | (nodes.lite_keys(program) if has_lite else {})
-    nodes.broker(names, side.broker, is_five and side.grpc, **keys).start(program)
+    node = nodes.broker(names, side.broker, is_five and side.grpc, **keys)
+    if program == nodes.FOUR:
+        list_half_topic(node)
+    node.start(program)
     # Apache 4 cannot report its state (28) before it has first sampled its rates.
     with closing(Connection(("127.0.0.1", side.broker))) as broker:
         assert nodes.until(30, lambda: broker.call(28).code == 0), f"{program} does not report its state"
