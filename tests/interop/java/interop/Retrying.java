@@ -49,9 +49,12 @@ final class Retrying {
         String group = env.name("retries");
         List<MessageExt> seen = Collections.synchronizedList(new ArrayList<>());
         SendResult[] sent = new SendResult[1];
+        List<Long> failedAt = Collections.synchronizedList(new ArrayList<>());
         DefaultMQPushConsumer c = consumer(env, group, topic, 3, (m, context) -> {
-            if (Env.text(m).equals("bad")) seen.add(m);
-            return !Env.text(m).equals("bad");
+            if (!Env.text(m).equals("bad")) return true;
+            failedAt.add(System.currentTimeMillis());
+            seen.add(m);
+            return false;
         });
         check("retry: a message that fails comes again, three times, and no more", () -> {
             env.producer.send(new Message(topic, Env.bytes("good")));
@@ -79,7 +82,8 @@ final class Retrying {
                 equal("%RETRY%" + group, m.getProperty("REAL_TOPIC"), "REAL_TOPIC");
                 equal("false", m.getProperty("WAIT"), "WAIT");
             }
-            long pause = seen.get(1).getStoreTimestamp() - seen.get(0).getStoreTimestamp();
+            // The first delivery can take 30 s, also with Apache: client 5 drops a heartbeat that coincides with another.
+            long pause = seen.get(1).getStoreTimestamp() - failedAt.get(0);
             require(pause >= 3_000 && pause < 10_000, "level 3 is 3 s, the first retry was stored after " + pause + " ms");
         });
         check("retry: the dead letter is in its group's topic, whole", () -> {
