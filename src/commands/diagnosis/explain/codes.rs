@@ -147,9 +147,9 @@ pub static CODES: &[Explanation] = &[
     Explanation {
         code: Some(25),
         what: "SUBSCRIPTION_NOT_LATEST",
-        meaning: "The broker knows a newer subscription of this consumer group.",
-        cause: "Members of the group have different subscriptions, and each heartbeat replaces the one of the other members.",
-        fix: "Use the same subscriptions in all members, or different consumer groups. After a change of the subscription, the error disappears by itself.",
+        meaning: "The broker has an older subscription of this consumer group than the member that pulls.",
+        cause: "The heartbeat with the new subscription has not arrived. A Java client can drop it after a start or a rebalance.",
+        fix: "The error disappears with the next heartbeat (30 s). If it returns, compare the subscriptions of the members with `rmq group clients GROUP`.",
     },
     Explanation {
         code: Some(26),

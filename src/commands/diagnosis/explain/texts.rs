@@ -119,9 +119,9 @@ pub static TEXTS: &[Explanation] = &[
     Explanation {
         code: None,
         what: "the consumer's subscription not latest",
-        meaning: "The broker knows a newer subscription of the consumer group.",
-        cause: "Members of the group subscribe with different tags or expressions.",
-        fix: "Use the same subscriptions in all members, or different consumer groups. `rmq group clients GROUP` shows the subscriptions.",
+        meaning: "The broker has an older subscription of this consumer group than the member that pulls.",
+        cause: "The heartbeat with the new subscription has not arrived. A Java client can drop it after a start or a rebalance.",
+        fix: "The error disappears with the next heartbeat (30 s). If it returns, compare the subscriptions of the members with `rmq group clients GROUP`.",
     },
     Explanation {
         code: None,
