@@ -184,7 +184,8 @@ async fn routed(
                 .to_owned(),
             create,
         )),
-        _ => Err((
+        Err(_) => Err(("the topic does not exist".to_owned(), create)),
+        Ok(None) => Err((
             "the topic does not exist, and brokers do not create topics automatically \
              (autoCreateTopicEnable=false)"
                 .to_owned(),
