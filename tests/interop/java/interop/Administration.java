@@ -117,6 +117,8 @@ final class Administration {
         check("delete a topic: gone at broker and name server", () -> {
             String doomed = env.topic("doomed", 2);
             env.send(doomed, "T", 5);
+            // Apache creates the queues again for messages that it dispatches after the deletion.
+            if (!"rmq".equals(System.getenv("BROKER_KIND"))) env.settled(doomed, 2, 5);
             env.admin.deleteTopicInBroker(Set.of(env.address), doomed);
             // 4.9.7 takes the topic before the cluster, whatever its parameters are called.
             env.admin.deleteTopicInNameServer(Set.of(env.namesrv), doomed, env.cluster);
