@@ -371,6 +371,33 @@ async fn index_and_checksums_are_made_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_index_file_is_made_again_after_damage_outside_its_chains() {
+    const END_TIME: i64 = 8;
+    const UNUSED_ENTRY: i64 = 40 + 50 * 4;
+    for at in [END_TIME + 4, UNUSED_ENTRY + 9] {
+        let node = Node::start("maxHashSlotNum=50\nmaxIndexNum=400\n").await;
+        node.fill(0..COUNT);
+        node.stop().await;
+        let folder = node.root.path().join("index");
+        let file = || Some(fs::read_dir(&folder).unwrap().next()?.unwrap().path());
+        let damaged = file().unwrap();
+        let intact = fs::read(&damaged).unwrap();
+        let node = node.start_again().await;
+        node.scrub().await;
+        node.stop().await;
+        assert!(damaged.exists(), "an intact file is removed");
+
+        flip(&damaged, at);
+        let node = node.start_again().await;
+        node.scrub().await;
+        assert!(!damaged.exists(), "damage at {at} is not found");
+        let is_intact = |path| fs::read(path).unwrap() == intact;
+        until("the file is made again", || file().is_some_and(is_intact)).await;
+        node.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_checksum_of_a_blank_record_is_made_again() {
     let node = Node::start("").await;
     node.fill(0..COUNT);

@@ -53,11 +53,9 @@ pub struct IndexedKey {
     pub stored: TimestampMs,
 }
 
-impl IndexedKey {
-    /// The store time as an entry has it: whole seconds after the first entry of the file.
-    fn seconds_in(&self, header: &IndexHeader) -> i32 {
-        (self.stored.since(header.begin_timestamp) / 1000).clamp(0, i32::MAX.into()) as i32
-    }
+/// A store time as an entry has it: whole seconds after the first entry of the file.
+fn seconds_in(header: &IndexHeader, stored: TimestampMs) -> i32 {
+    (stored.since(header.begin_timestamp) / 1000).clamp(0, i32::MAX.into()) as i32
 }
 
 /// Dimensions of an index file.
@@ -248,7 +246,7 @@ impl IndexFile {
         let entry = IndexEntry {
             key_hash: key.hash,
             physical_offset: key.offset,
-            seconds: key.seconds_in(header),
+            seconds: seconds_in(header, key.stored),
             previous,
         };
         let entry_at = layout::index_entry_at(self.shape.slots, number);
@@ -343,10 +341,9 @@ impl IndexFile {
             }
             let entry = self.entry(content, number)?;
             if (entry.key_hash, entry.physical_offset) == (key.hash, key.offset) {
+                let seconds = seconds_in(header, key.stored);
                 // Apache counts the time of the first entry from the end of the previous file.
-                return Ok(
-                    entry.seconds == key.seconds_in(header) || (number == 1 && entry.seconds >= 0)
-                );
+                return Ok(entry.seconds == seconds || (number == 1 && entry.seconds >= 0));
             }
             (end, number) = (number, entry.previous);
         }

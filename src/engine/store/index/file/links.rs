@@ -2,11 +2,12 @@
 //!
 //! In an intact file, exactly one link leads to each entry: from its slot, or from the next entry with the
 //! same slot. The check adds a hash of slot and number for each entry, and subtracts it for each link.
-//! The sum is therefore 0 unless a link is missing or wrong.
+//! The sum is therefore 0 unless a link is missing or wrong. The last step checks the parts of the file to
+//! which no link leads.
 
 use std::io;
 
-use super::IndexFile;
+use super::{IndexFile, Inner, seconds_in};
 use crate::engine::store::layout::{self, INDEX_ENTRY_LEN, IndexEntry};
 
 /// Most bytes that a step reads. Dispatch may have to wait for it.
@@ -23,7 +24,7 @@ pub struct LinkCheck {
 }
 
 impl LinkCheck {
-    /// Runs a step. After the last one, returns whether the chains are intact.
+    /// Runs a step. After the last one, returns whether the file is intact.
     pub fn step(&mut self, file: &IndexFile) -> io::Result<Option<bool>> {
         let end = *self.end.get_or_insert(file.header().entry_count.unsigned_abs());
         if end > file.shape.entries {
@@ -34,7 +35,7 @@ impl LinkCheck {
         } else if end > 1 && self.checked_slots < file.shape.slots {
             self.add_slots(file, end)?;
         } else {
-            return Ok(Some(self.balance == 0));
+            return Ok(Some(self.balance == 0 && has_intact_ends(file)?));
         }
         Ok(None)
     }
@@ -73,6 +74,22 @@ impl LinkCheck {
         }
         self.checked_slots += slots.len() as u32;
         Ok(())
+    }
+}
+
+/// Whether the unused entry 0 is empty, and the end time in the header is that of the last entry. A
+/// search skips a file whose end time is too early.
+fn has_intact_ends(file: &IndexFile) -> io::Result<bool> {
+    let mut unused = [0; INDEX_ENTRY_LEN];
+    file.file.read_at(&mut unused, layout::index_entry_at(file.shape.slots, 0) as u64)?;
+    if unused != [0; INDEX_ENTRY_LEN] {
+        return Ok(false);
+    }
+    let Inner { header, content, .. } = &*file.inner.read();
+    match header.entry_count - 1 {
+        // Apache counts the time of the first entry from the end of the previous file.
+        ..=1 => Ok(true),
+        last => Ok(file.entry(content, last)?.seconds == seconds_in(header, header.end_timestamp)),
     }
 }
 
