@@ -374,8 +374,8 @@ async fn index_and_checksums_are_made_again() {
 async fn an_index_file_is_made_again_after_damage_outside_its_chains() {
     const END_TIME: i64 = 8;
     const UNUSED_ENTRY: i64 = 40 + 50 * 4;
-    // The second byte of a time is always 0, so its flip does not depend on the clock.
-    for at in [END_TIME + 1, UNUSED_ENTRY + 9] {
+    // A time begins with the bytes 0, 0, 1, so these flips make it too late and too early.
+    for at in [END_TIME + 1, END_TIME + 2, UNUSED_ENTRY + 9] {
         let node = Node::start("maxHashSlotNum=50\nmaxIndexNum=400\n").await;
         node.fill(0..COUNT);
         node.stop().await;

@@ -334,6 +334,11 @@ impl IndexFile {
         {
             return Ok(false);
         }
+        // A search skips a file that ends too early. Only the last record shows that: an earlier one
+        // is younger than the end time if the clock was set back.
+        if key.offset == header.end_offset && header.end_timestamp < key.stored {
+            return Ok(false);
+        }
         let mut number = content.int(self.slot_at(key.hash))?;
         for _ in 0..LONGEST_CHECKED_CHAIN {
             if !(1..end).contains(&number) {
