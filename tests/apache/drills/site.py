@@ -108,7 +108,8 @@ class Site:
         return (self.folder / "apps").read_text().splitlines().count("@" + body) if (self.folder / "apps").exists() else 0
 
     def expect(self, body, times=1):
-        assert until(120, lambda: self.handled(body) >= times, 0.2), f"no application has printed `{body}`"
+        is_printed = until(120, lambda: self.handled(body) >= times, 0.2)
+        assert is_printed, f"no application has printed `{body}`:\n{(self.folder / 'apps').read_text()[-4000:]}"
 
     def run(self, line, *more):
         cluster = [] if " -n " in line else ["-n", self.names]
