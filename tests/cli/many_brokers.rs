@@ -22,6 +22,7 @@ use rmq::engine::remoting::frame::{Frame, Reply, Request};
 use rmq::engine::remoting::server::Server;
 use serde_json::Value;
 
+use crate::support::ports::free_port;
 use crate::support::waiting::PATIENCE;
 use crate::support::waiting::Wait;
 use crate::world::World;
@@ -96,10 +97,8 @@ impl Cluster {
         };
         let namesrv = NameServer::start(config).await.expect("a name server");
         let events = Events::default();
-        let gone = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
-        let mut addresses = vec![gone.local_addr().expect("an address")];
-        drop(gone);
-        addresses.extend([silent(1, &events), silent(2, &events)]);
+        let refusing = SocketAddr::from(([127, 0, 0, 1], free_port()));
+        let mut addresses = vec![refusing, silent(1, &events), silent(2, &events)];
         let mut brokers = Vec::new();
         for _ in addresses.len()..BROKERS {
             let any = SocketAddr::from(([127, 0, 0, 1], 0));
