@@ -15,6 +15,8 @@ CACHE = Path(os.environ["APACHE_CACHE"])
 RMQ = os.path.abspath(os.environ["RMQ"])
 FOUR, FIVE = "4.9.7", "5.5.1"
 JARS = {FOUR: CACHE / f"broker-{FOUR}", FIVE: CACHE / f"proxy-{FIVE}"}
+JARS |= {release: CACHE / f"broker-{release}" for release in ("4.2.0", "4.4.0", "4.7.1", "5.1.4")}
+JARS["5.3.1"] = CACHE / "broker-alone-5.3.1"
 MAIN = {"mqnamesrv": "namesrv.NamesrvStartup", "mqbroker": "broker.BrokerStartup", "mqproxy": "proxy.ProxyStartup",
         "mqcontroller": "controller.ControllerStartup"}
 
@@ -39,11 +41,11 @@ def until(seconds, condition, pause=0.05):
     return result
 
 
-def java(jars, home=WORK, classes=WORK):
+def java(jars, home=WORK, classes=WORK, installation=WORK):
     opened = [f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in ("sun.nio.ch", "java.nio", "java.lang", "java.util", "jdk.internal.ref")]
     return ["java", *opened, "-Xmx1g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", f"-Duser.home={home}",
             f"-XX:ErrorFile={home}/crash-%p.log",
-            "-Drocketmq.client.logLevel=ERROR", f"-Drmq.logback.configurationFile={WORK}/conf/logback.xml", "-cp", f"{classes}:{WORK}/conf:{jars}/*"]
+            "-Drocketmq.client.logLevel=ERROR", f"-Drmq.logback.configurationFile={installation}/conf/logback.xml", "-cp", f"{classes}:{WORK}/conf:{jars}/*"]
 
 
 def compiled(jars, *sources):
@@ -70,6 +72,9 @@ class Node:
         self.script, self.address = script, (host, port)
         self.folder = Path(tempfile.mkdtemp(prefix=f"{script}-{port}.", dir=WORK))
         self.options, self.machine, self.process = [], [], None
+        # ROCKETMQ_HOME. Its folder `conf` has the accounts and the settings of the log.
+        self.installation = WORK
+        self.java_options = []
 
     def configure(self, option, name, keys):
         text = json.dumps(keys) if name.endswith(".json") else "".join(f"{key}={value}\n" for key, value in keys.items())
@@ -78,11 +83,15 @@ class Node:
         return self
 
     def start(self, program, attempts=5, waits=True):
-        command = [*java(JARS[program], self.folder), f"org.apache.rocketmq.{MAIN[self.script]}"] if program in JARS else [program, "sh", self.script]
+        if program in JARS:
+            runtime = java(JARS[program], self.folder, installation=self.installation)
+            command = [*runtime, *self.java_options, f"org.apache.rocketmq.{MAIN[self.script]}"]
+        else:
+            command = [program, "sh", self.script]
         with open(self.folder / "log", "a") as out:
             earlier = out.tell()
             self.process = subprocess.Popen([*self.machine, *command, *self.options], stdin=subprocess.DEVNULL, stdout=out, stderr=out,
-                                            env=os.environ | {"HOME": str(self.folder)})
+                                            env=os.environ | {"HOME": str(self.folder), "ROCKETMQ_HOME": str(self.installation)})
         atexit.register(self.process.kill)
         STARTED[self] = program
         if not waits:

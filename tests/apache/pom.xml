@@ -11,6 +11,12 @@
       </dependencies>
     </profile>
     <profile>
+      <id>broker-alone</id>
+      <dependencies>
+        <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-broker</artifactId><version>${rocketmq}</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>proxy</id>
       <dependencies>
         <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-namesrv</artifactId><version>${rocketmq}</version></dependency>
