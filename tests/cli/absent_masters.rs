@@ -40,6 +40,7 @@ fn a_stopped_master_counts_only_for_the_groups_that_read_its_topics() {
     world.ok("consume Solo --group solo --from first --pull --count 1");
     world.ok("consume Orders --group billing --from first --exit-at-end");
     world.ok("stop broker-b");
+    assert_ends(&world.run("doctor --rule broker-vanished"), 0, "broker-b has just stopped");
     world.ok("restart namesrv");
     until("broker-a is registered", || world.tried("topic status Solo").is_ok());
     world.ok("group lag solo --max-lag 0");

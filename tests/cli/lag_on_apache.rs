@@ -3,12 +3,15 @@
 //! The queue has ten messages, and the offset of the group is 8. Message 1 was not acknowledged in time and
 //! is retried already. The retry of message 2 is due. Messages 5 and 7 are still invisible.
 
+use std::io::{BufRead, BufReader};
+
 use rmq::engine::protocol::message::record::{Record, body_crc};
 use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::remoting::frame::{Frame, Reply};
 use rmq::engine::util::clock::TimestampMs;
 
+use crate::disguise::{Disguise, text};
 use crate::scripted::{serve, with_numbers};
 use crate::support::lags::Lags;
 use crate::support::requests::field;
@@ -88,8 +91,10 @@ fn answer(request: &Frame, address: &str) -> Reply {
         14 => with_numbers(Reply::success(), &[("offset", 8)]),
         30 => with_numbers(Reply::success(), &[("offset", end)]),
         31 => with_numbers(Reply::success(), &[("offset", 0)]),
-        26 | 319 => Reply::with_body("brokerClusterName=C\nreviveQueueNum=1\n"),
-        28 => Reply::with_body(r#"{"table":{"timerCongestNum":"3"}}"#),
+        26 | 319 => Reply::with_body(
+            "brokerClusterName=C\nreviveQueueNum=1\nsyncBrokerMetadataPeriod=5000\n",
+        ),
+
         43 => Reply::with_body(format!(
             r#"{{"offsetTable":{{"{REVIVE_TOPIC}@CID_RMQ_SYS_REVIVE_GROUP":{{0:0}},"Orders@billing":{{0:8}}}}}}"#
         )),
@@ -143,7 +148,7 @@ fn unacknowledged_messages_count_except_in_mqadmin() {
 #[test]
 fn deleted_messages_do_not_count() {
     let address = start(|code| match code {
-        28 => Some(Reply::with_body(r#"{"table":{}}"#)),
+        26 => Some(Reply::with_body("brokerClusterName=C\n")),
         202 => Some(Reply::with_body(format!(
             r#"{{"offsetTable":{{{QUEUE}:{{"minOffset":9,"maxOffset":10}}}}}}"#
         ))),
@@ -159,7 +164,7 @@ fn deliveries_that_cannot_be_read_cause_a_warning() {
     let hiding = start(|code| {
         (code == 26).then(|| {
             Reply::with_body(
-                "popConsumerKVServiceEnable=true\nbrokerClusterName=C\nreviveQueueNum=1\n",
+                "popConsumerKVServiceEnable=true\nbrokerClusterName=C\nreviveQueueNum=1\nsyncBrokerMetadataPeriod=5000\n",
             )
         })
     });
@@ -167,4 +172,29 @@ fn deliveries_that_cannot_be_read_cause_a_warning() {
         let output = World::without_cluster().run(&format!("group lag billing -n {address}"));
         assert_ends(&output, 0, "can lack unacknowledged messages");
     }
+}
+
+#[test]
+fn a_mirror_shows_a_group_with_unacknowledged_messages_as_behind() {
+    let source = World::with_cluster();
+    source.ok("topic create Orders --queues 1");
+    source.ok("group create billing");
+    source.ok("produce Orders x --count 10");
+    let apache = Disguise::start(&source, "5.5.0", |request| {
+        let is_about_notes = [TIMER_TOPIC, REVIVE_TOPIC].contains(&text(request, "topic").as_str());
+        (is_about_notes || matches!(request.code, 26 | 43 | 60)).then(|| answer(request, ""))
+    });
+    let target = World::with_cluster();
+    let mut mirror = target
+        .command(&["mirror", "--from", &apache.address, "--to", &target.namesrv(), "-o", "jsonl"])
+        .spawn()
+        .unwrap();
+    let mut rows = BufReader::new(mirror.stdout.take().unwrap()).lines().map(Result::unwrap);
+    rows.find(|row| row.contains(r#""copied":10,"behind":0"#));
+    // In the next row, the offset of the group is copied for certain.
+    source.ok("produce Orders x");
+    let row = rows.find(|row| row.contains(r#""copied":11"#));
+    mirror.kill().unwrap();
+    mirror.wait().unwrap();
+    assert!(row.unwrap().contains(r#""groupsBehind":["billing"]"#));
 }

@@ -33,9 +33,9 @@ fn relay(
     });
 }
 
-/// Takes the signs of rmq out of an answer: the order of its settings, and the absent masters.
+/// Takes the signs of rmq out of an answer: the order of its settings, the absent masters and its abilities.
 fn disguised(mut answer: Vec<u8>) -> Option<Vec<u8>> {
-    for key in [&b"orderMessageEnable="[..], b"absentMasters"] {
+    for key in [&b"orderMessageEnable="[..], b"absentMasters", b"rmqAbilities"] {
         if let Some(at) = answer.windows(key.len()).position(|text| text == key) {
             answer[at] = b'#';
         }

@@ -3,6 +3,7 @@
 use super::error::{CommandError, Kind};
 use crate::engine::client::error::{ClientError, Obstacle};
 use crate::engine::protocol::light::is_light_queue;
+use crate::engine::protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::util::text::escaping::quoted;
@@ -92,6 +93,10 @@ fn hint(error: &ClientError) -> Option<String> {
             "a light queue has no route; read it with `rmq mqadmin printMsg -t {} -l TOPIC`",
             quoted(topic)
         )),
+        ClientError::NoRoute { topic, .. } if **topic == *TRACE_TOPIC => Some(
+            "traces need a broker with traceTopicEnable=true; Apache has them from 4.4.0 on"
+                .to_owned(),
+        ),
         ClientError::NoRoute { topic, .. } => Some(match topic.strip_prefix(RETRY_TOPIC_PREFIX) {
             Some(group) => format!(
                 "no consumer of group {group} has been there; `rmq group list` shows the groups"
@@ -100,6 +105,14 @@ fn hint(error: &ClientError) -> Option<String> {
         }),
         ClientError::NoCluster { .. } => Some("rmq cluster list".to_owned()),
         ClientError::NoQueue { topic, .. } => Some(format!("rmq topic route {}", quoted(topic))),
+        ClientError::Broker { remark, .. }
+            if error.is_refused() && remark.contains(TOOLS_GROUP) =>
+        {
+            Some(format!(
+                "the account needs the right to consume as group {TOOLS_GROUP}; or read with \
+             `rmq consume TOPIC --group OWN_GROUP --pull --no-commit`"
+            ))
+        }
         error if error.is_unreachable() => Some(WHO_ANSWERS.to_owned()),
         error
             if error.is_refused() && error.response_code() != Some(ResponseCode::NoPermission) =>

@@ -43,7 +43,15 @@ impl TargetArgs {
 
     /// Like [`TargetArgs::one`], with the brokers that the name server knows.
     pub(crate) async fn resolve(&self, admin: &Admin) -> CommandResult<Target> {
-        let view = self.view(admin).await?;
+        self.only_target(self.view(admin).await?)
+    }
+
+    /// Like [`TargetArgs::resolve`], for a caller that has the view of all clusters.
+    pub(crate) fn resolve_in(&self, all: ClusterView) -> CommandResult<Target> {
+        self.only_target(self.select(all)?)
+    }
+
+    fn only_target(&self, view: ClusterView) -> CommandResult<Target> {
         if self.broker.is_some() {
             return Ok(Target::Broker(view.present().remove(0).address));
         }
@@ -58,7 +66,10 @@ impl TargetArgs {
         if let Some(address) = self.address() {
             return Ok(admin.view_of(&Target::Broker(address.to_owned())).await?);
         }
-        let view = admin.view().await?;
+        self.select(admin.view().await?)
+    }
+
+    fn select(&self, view: ClusterView) -> CommandResult<ClusterView> {
         if let Some(cluster) = &self.cluster {
             return Ok(view.in_cluster(cluster)?);
         }
@@ -84,6 +95,7 @@ impl TargetArgs {
         topic: &TopicName,
     ) -> CommandResult<ClusterView> {
         let having = admin.view_of_topic(topic).await?;
+        let admin = &admin.about_topics(std::slice::from_ref(topic));
         Ok(self.view_of_masters(admin).await?.within(&having))
     }
 

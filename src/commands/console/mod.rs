@@ -30,7 +30,6 @@ use hyper::Request;
 use hyper::body::Incoming;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 use tower::ServiceExt;
 
 use self::access::{Access, Passwords, has_account, password_file};
@@ -285,11 +284,9 @@ async fn record(site: &Site) {
 
 async fn examine(site: &Site) {
     const PAUSE: Duration = Duration::from_secs(10);
-    let mut took = Duration::ZERO;
+
     loop {
-        // A large cluster must not be kept busy all the time.
-        tokio::time::sleep(PAUSE.max(took * 2)).await;
-        let began = Instant::now();
+        tokio::time::sleep(PAUSE).await;
         let examined = site.clusters.all().into_iter().map(|cluster| {
             spawn_blocking(move || {
                 cluster.lookout.examine(&cluster.global);
@@ -298,7 +295,6 @@ async fn examine(site: &Site) {
         });
         // A panic was reported, and the age of the last findings shows it.
         drop(join_all(examined).await);
-        took = began.elapsed();
     }
 }
 
@@ -310,7 +306,10 @@ async fn sample(site: &Site) {
 
         let sampled = site.clusters.all().into_iter().map(|cluster| {
             spawn_blocking(move || {
-                cluster.history.add(TimestampMs::now(), Sample::take(&cluster.global));
+                cluster.history.add(
+                    TimestampMs::now(),
+                    Sample::take(&cluster.global, &cluster.lookout.census),
+                );
                 if number.is_multiple_of(SAVED_EVERY) {
                     cluster.history.save();
                 }

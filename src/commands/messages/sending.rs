@@ -13,6 +13,7 @@ use crate::commands::cli::invocation::{Cli, interrupted};
 use crate::commands::cli::stopping::Stopping;
 use crate::commands::cli::values::counted;
 use crate::commands::content::jsonl::Incoming;
+use crate::commands::messages::produce::proxy_checks::UncheckedIds;
 use crate::commands::output::progress::Bar;
 use crate::commands::output::stream::Stream;
 use crate::engine::client::produce::outgoing::{MAX_BODY_LEN, Message};
@@ -33,6 +34,7 @@ pub struct Sending<'c> {
     template: Template,
     /// Only [`Sending::pipelined`] supports it.
     pub(super) sequence: Option<Sequence>,
+    pub(super) unchecked: UncheckedIds,
     input: Input,
     stopping: Stopping,
     /// Whether the user has stopped the command.
@@ -103,6 +105,7 @@ impl<'c> Sending<'c> {
             cli,
             template,
             sequence: None,
+            unchecked: UncheckedIds::default(),
             input: Input::of(source),
             stopping: Stopping::listen()?,
             stopped: false,
@@ -298,15 +301,21 @@ impl<'c> Sending<'c> {
         producer.producer().announce(&self.template.topic).await?;
         while let Some(Numbered { message, .. }) = self.next().await? {
             let sent = producer.send(&message, |_| async move { state }).await?;
-            self.show(SendView::in_transaction(sent.half, sent.state), 1)?;
+            self.show(SendView::in_transaction(sent.half.clone(), sent.state), 1)?;
             sent.ended?;
+            if state == LocalState::Commit {
+                self.unchecked.add(producer, &sent.half).await?;
+            }
             if sent.state != state {
                 return Err(CommandError::failed(
                     "the half message was not stored safely, and was rolled back",
                 ));
             }
         }
-        Ok(())
+        if self.stopped {
+            return Ok(());
+        }
+        self.stopping.or(self.unchecked.wait(self.cli)).await
     }
 
     /// Sends each message and waits for the reply to it.

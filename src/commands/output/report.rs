@@ -97,6 +97,9 @@ fn hint_for(gaps: &Answers) -> String {
             master.name,
             quoted(&master.name)
         ),
+        None if gaps.gaps.iter().all(|gap| gap.failure.is_unsupported()) => {
+            "--allow-partial accepts this result".to_owned()
+        }
         None => "rmq doctor".to_owned(),
     }
 }

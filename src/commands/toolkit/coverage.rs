@@ -12,7 +12,7 @@ use crate::engine::admin::toolkit::transfer::site::Site;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CoverageArgs {
-    /// Leave out the masters of the source that are down, instead of waiting for them
+    /// Leave out the masters of the source that are down, and what a proxy hides
     #[arg(long, hide_short_help = true)]
     pub(super) allow_partial: bool,
     /// Fail if the source has fewer masters; name servers of Apache forget a dead one
@@ -39,7 +39,12 @@ impl CoverageArgs {
         source: Admin,
         patterns: &[String],
     ) -> CommandResult<Site> {
-        let mut topics = source.for_side_question().topic_names().await?;
+        let mut topics = match source.for_side_question().topic_names().await {
+            Err(error) if error.is_from_proxy() => {
+                patterns.iter().map(|name| name.as_str().into()).collect()
+            }
+            topics => topics?,
+        };
         topics.retain(|topic| {
             patterns.is_empty() || patterns.iter().any(|pattern| matches(pattern, topic))
         });
@@ -50,6 +55,12 @@ impl CoverageArgs {
 
 /// Warns that the backup with `header` is partial, if it is.
 pub(super) fn warn_of_partial(cli: &Cli, header: &Header) {
+    if header.is_from_proxy {
+        cli.out.warn(&format!(
+            "backup {} is partial: it was made through a proxy, and has only messages",
+            header.id
+        ));
+    }
     if !header.missing_brokers.is_empty() {
         cli.out.warn(&format!(
             "backup {} is partial: it lacks {}",

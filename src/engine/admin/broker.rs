@@ -9,12 +9,14 @@ use super::servers::{BrokerAt, Target};
 use super::view::BrokerConfigRow;
 use super::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::groups::connections::ProducerTable;
+use crate::engine::protocol::bodies::groups::connections::{ProducerConnection, ProducerTable};
 use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::stats::ConsumeStatsList;
+use crate::engine::protocol::headers::clients::ProducerGroupHeader;
 use crate::engine::protocol::headers::groups::GetBrokerConsumeStatsHeader;
 use crate::engine::protocol::headers::own::ALL_DAMAGE_FIGURES;
+use crate::engine::protocol::names::GroupName;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::properties;
@@ -158,6 +160,22 @@ impl Admin {
     pub async fn producers_of(&self, address: &str) -> Result<ProducerTable> {
         let request = Request::bare(RequestCode::GetAllProducerInfo);
         self.body_of(address, None, &request, self.timeout()).await
+    }
+
+    /// Returns the members of one producer group, with the request that all releases have.
+    pub(crate) async fn producer_group_at(
+        &self,
+        address: &str,
+        group: &GroupName,
+    ) -> Result<ProducerConnection> {
+        let header = ProducerGroupHeader { producer_group: group.clone() };
+        let request = Request::new(RequestCode::GetProducerConnectionList, &header);
+        match self.body_of(address, None, &request, self.timeout()).await {
+            Err(ClientError::Broker { remark, .. }) if remark.ends_with("not exist") => {
+                Ok(ProducerConnection::default())
+            }
+            members => members,
+        }
     }
 
     /// Returns the progress of all consumer groups on the broker at `address`, for all topics or

@@ -24,6 +24,7 @@ pub(crate) struct Listed {
     pub row: BrokerRow,
     /// Only in controller mode.
     pub pair: Option<PairHealth>,
+    pub log_end: Option<i64>,
 }
 
 impl Admin {
@@ -76,22 +77,22 @@ impl Admin {
                     };
                     // An invalid figure is a finding of the doctor.
                     let pair = PairHealth::from_figures(&figures).ok().flatten();
-                    (Listed { row, pair }, log_end(&figures))
+                    Listed { row, pair, log_end: log_end(&figures) }
                 }
             });
         let mut rows = rows.await;
         let ends: BTreeMap<BrokerName, i64> = rows
             .iter()
-            .filter(|(listed, _)| listed.row.broker_id == MASTER_ID)
-            .filter_map(|(listed, end)| Some((listed.row.broker_name.clone(), (*end)?)))
+            .filter(|listed| listed.row.broker_id == MASTER_ID)
+            .filter_map(|listed| Some((listed.row.broker_name.clone(), listed.log_end?)))
             .collect_sorted();
-        for (Listed { row, .. }, end) in
-            rows.iter_mut().filter(|(own, _)| own.row.broker_id != MASTER_ID)
+        for Listed { row, log_end: end, .. } in
+            rows.iter_mut().filter(|listed| listed.row.broker_id != MASTER_ID)
         {
             let behind = ends.get(&row.broker_name).zip(*end);
             row.behind_bytes = behind.map(|(master, own)| master.saturating_sub(own).max(0));
         }
-        rows.into_iter().map(|(listed, _)| listed).collect()
+        rows
     }
 
     /// Returns the runtime figures (request code 28) of the broker at `address`, by their names in

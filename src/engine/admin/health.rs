@@ -8,10 +8,10 @@ use tokio::time::Instant;
 
 use crate::engine::admin::cluster::{group_place, log_end};
 use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::abilities::are_of_apache_5;
 use crate::engine::admin::view::GroupPlace;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
+use crate::engine::client::session::abilities::ServerKind;
 use crate::engine::protocol::bodies::absence::{Absence, AbsentMaster};
 use crate::engine::protocol::bodies::health::PairHealth;
 use crate::engine::protocol::bodies::route::{MASTER_ID, TopicRouteData};
@@ -206,7 +206,12 @@ impl Admin {
         }
         let percent = figures.get("commitLogDiskRatio")?.parse::<f64>().ok()? * 100.0;
         let full = format!("its disk is {percent:.0} % full");
-        if percent >= USUAL_DISK_LIMIT && are_of_apache_5(figures) {
+        if percent >= USUAL_DISK_LIMIT
+            && self
+                .abilities(&master.address)
+                .await
+                .is_ok_and(|server| server.kind == ServerKind::Apache5)
+        {
             return Some(full);
         }
         match self.settings_at(&master.address).await {

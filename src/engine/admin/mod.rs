@@ -26,17 +26,19 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use self::servers::abilities::KnownAbilities;
 pub(crate) use self::servers::answers::{Answer, Answers, Gap, GapLog, rows_are_answers};
+use self::servers::pages::Paging;
 use crate::engine::client::error::{ClientError, Result, unreadable_body};
 use crate::engine::client::session::Session;
+use crate::engine::client::session::abilities::Abilities;
 use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
 use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::names::{BrokerName, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::{Frame, Request};
 
@@ -54,7 +56,8 @@ pub struct Admin {
     gaps: Option<GapLog>,
     /// Set for a side question, whose gaps are kept apart.
     side_gaps: Option<GapLog>,
-    abilities: Arc<KnownAbilities>,
+    /// The topics that a command names. Through a proxy, their routes are the only way to find brokers.
+    named_topics: Arc<[TopicName]>,
 }
 
 impl Admin {
@@ -73,7 +76,7 @@ impl Admin {
 
     /// Creates a client that shares the connections and routes of a consumer.
     pub(crate) fn on_session(session: Arc<Session>) -> Self {
-        Self { session, gaps: None, side_gaps: None, abilities: Arc::default() }
+        Self { session, gaps: None, side_gaps: None, named_topics: Arc::default() }
     }
 
     /// Returns the underlying session, for requests about single queues.
@@ -110,8 +113,29 @@ impl Admin {
         request: &Request,
         timeout: Duration,
     ) -> Result<B> {
-        let answer = self.session.ask_within(address, broker, request, timeout).await?;
-        B::decode(answer.body()).map_err(unreadable_body(request.code, address))
+        let body = Box::pin(self.whole_body(address, broker, request, timeout)).await?;
+        B::decode(&body).map_err(unreadable_body(request.code, address))
+    }
+
+    async fn whole_body(
+        &self,
+        address: &str,
+        broker: Option<&BrokerName>,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Bytes> {
+        if let Some(paging) = Paging::of(request.code)
+            && self.session.config.credentials.is_some()
+            && self.abilities(address).await?.lists_in_pages()
+        {
+            return self.joined_pages(address, paging, timeout).await;
+        }
+        Ok(self.session.ask_within(address, broker, request, timeout).await?.body_bytes())
+    }
+
+    /// What the broker at `address` can do.
+    pub(crate) async fn abilities(&self, address: &str) -> Result<Abilities> {
+        self.session.abilities(address).await
     }
 
     fn timeout(&self) -> Duration {

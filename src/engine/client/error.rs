@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::engine::protocol::bodies::BodyError;
 use crate::engine::protocol::name_rules::NameError;
 use crate::engine::protocol::names::{BrokerName, MessageQueue, TopicName};
+use crate::engine::protocol::request::availability::Availability;
 use crate::engine::protocol::request::ext::FieldError;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
@@ -220,6 +221,37 @@ impl ClientError {
         }
     }
 
+    /// Whether the server does not have the request.
+    pub(crate) fn is_unsupported(&self) -> bool {
+        self.response_code() == Some(ResponseCode::RequestCodeNotSupported)
+    }
+
+    /// Whether the account lacks the right for the request, or the server does not have the request.
+    pub(crate) fn is_beyond_account_or_version(&self) -> bool {
+        self.is_refused() || self.is_unsupported()
+    }
+
+    /// Whether the server lacks a request that all name servers or all brokers have.
+    pub(crate) fn is_from_proxy(&self) -> bool {
+        let Self::Broker { request, .. } = self else { return false };
+        self.is_unsupported() && request.availability() == Availability::Everywhere
+    }
+
+    /// Creates the error for a request that the server at `address` cannot handle.
+    pub(in crate::engine) fn unsupported(
+        request: RequestCode,
+        address: &str,
+        remark: String,
+    ) -> Self {
+        Self::Broker {
+            request,
+            code: ResponseCode::RequestCodeNotSupported,
+            remark,
+            broker: None,
+            address: address.to_owned(),
+        }
+    }
+
     /// Why a reachable server did not answer. `None` for all other errors.
     pub fn obstacle(&self) -> Option<Obstacle> {
         match self {
@@ -236,10 +268,17 @@ impl ClientError {
         address: &str,
         broker: Option<&BrokerName>,
     ) -> Self {
+        let mut remark = answer.remark.clone().unwrap_or_default();
+        // The usual remark only repeats the number of the request.
+        if answer.response_code() == ResponseCode::RequestCodeNotSupported
+            && remark.ends_with("not supported")
+        {
+            remark = format!("{}; {}", remark.trim(), request.advice());
+        }
         Self::Broker {
             request,
             code: answer.response_code(),
-            remark: answer.remark.clone().unwrap_or_default(),
+            remark,
             broker: broker.cloned(),
             address: address.to_owned(),
         }
@@ -298,6 +337,11 @@ fn request_name(request: RequestCode) -> String {
 }
 
 fn after_colon(remark: &str) -> String {
+    // Apache appends the line of its source at which access control has refused.
+    let remark = match remark.rsplit_once(", org.apache.") {
+        Some((reason, _)) if reason.contains(ACL_MARK) => reason,
+        _ => remark,
+    };
     if remark.is_empty() { String::new() } else { format!(": {remark}") }
 }
 

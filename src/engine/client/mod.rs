@@ -9,6 +9,7 @@ pub mod session;
 pub mod trace;
 
 // Re-exported for modules that may use `client` but not `remoting`.
+pub(crate) use crate::engine::remoting::budget::RequestBudget;
 pub use crate::engine::remoting::tls;
 
 pub use self::released::*;

@@ -153,7 +153,7 @@ async fn add_clusters(
     let detail = match examiner {
         Examiner::Command => Detail::WithRights,
         // The console examines all the time, so it fetches no secrets.
-        Examiner::Console(_) => Detail::Settings,
+        Examiner::Console(_) | Examiner::Background { .. } => Detail::Settings,
     };
     let mut clusters = BTreeMap::<_, BTreeMap<_, _>>::new();
     for (Broker { at, .. }, _) in facts.masters() {

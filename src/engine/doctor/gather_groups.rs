@@ -1,6 +1,7 @@
 //! Collects the facts about consumer groups: online members, offsets and, where the brokers leave a
 //! question open, the answers of the members.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::facts::Group;
@@ -9,6 +10,7 @@ use crate::engine::admin::groups::trouble::standstills::Standstills;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::RequestBudget;
 use crate::engine::protocol::bodies::stats::OffsetWrapper;
 use crate::engine::protocol::bodies::survey::StallCause;
 use crate::engine::protocol::names::GroupName;
@@ -24,6 +26,8 @@ pub(crate) enum Examiner<'s> {
     Command,
     /// The console, which sends no request to applications. It compares its examinations instead.
     Console(&'s Standstills),
+    /// The background work of the console, which surveys the groups at its own pace.
+    Background { groups: &'s Survey, budget: &'s Arc<RequestBudget> },
 }
 
 /// Returns all groups of users that `brokers` know.
@@ -32,10 +36,14 @@ pub(super) async fn groups(
     brokers: Vec<BrokerAt>,
     examiner: Examiner<'_>,
 ) -> (Vec<Group>, Survey) {
-    let mut survey = admin.survey_on(brokers.clone(), None).await;
+    let mut survey = match examiner {
+        Examiner::Background { groups, .. } => groups.clone(),
+        Examiner::Command | Examiner::Console(_) => admin.survey_on(brokers.clone(), None).await,
+    };
     survey.groups.retain(|name, _| is_user_group(name));
     match examiner {
         Examiner::Console(standstills) => standstills.measure(&mut survey.groups, Instant::now()),
+        Examiner::Background { .. } => {}
         Examiner::Command => {
             let is_open =
                 |state: &GroupState| state.may_hide_stall() || state.may_hide_disagreement();

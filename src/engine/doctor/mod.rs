@@ -12,6 +12,8 @@ pub mod route;
 pub mod rule;
 pub mod rules;
 
+use std::collections::BTreeSet;
+
 use facts::Facts;
 use finding::Finding;
 pub(crate) use gather_groups::Examiner;
@@ -20,12 +22,13 @@ use rules::RULES;
 
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::BrokerAt;
+use crate::engine::protocol::names::BrokerName;
 
 use crate::engine::client::error::Result;
 use crate::engine::client::session::config::ClientConfig;
 use crate::engine::doctor::facts::AddedFacts;
 use crate::engine::protocol::bodies::survey::AbsentBroker;
-use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// Result of an examination.
 pub struct Examination {
@@ -49,6 +52,8 @@ pub async fn examine(admin: &Admin, wanted: impl Fn(&Rule) -> bool) -> Result<Ex
 pub(crate) struct Checkup {
     pub(crate) examination: Examination,
     pub(crate) vanished: Vec<AbsentBroker>,
+    /// The masters that have stopped so recently that they may be restarting. They are no finding yet.
+    pub(crate) restarting: BTreeSet<BrokerName>,
     /// The brokers to expect next time; none if the name servers remember them.
     pub(crate) seen: Vec<AbsentBroker>,
 }
@@ -64,7 +69,11 @@ pub(crate) async fn check_up(
         Ok(seen) => (seen.as_slice(), None),
         Err(cause) => (&[][..], Some(cause)),
     };
-    let (facts, mut added) = gather::gather(&Admin::for_inquiry(config), seen, examiner).await?;
+    let admin = Admin::for_inquiry(config);
+    if let Examiner::Background { budget, .. } = examiner {
+        admin.session().client.limit_to(budget.clone());
+    }
+    let (facts, mut added) = gather::gather(&admin, seen, examiner).await?;
     // The list matters only behind name servers that remember no brokers.
     if !added.is_remembered {
         added.gaps.extend(unreadable.cloned());
@@ -77,7 +86,10 @@ pub(crate) async fn check_up(
     });
     let absent = if facts.brokers.is_empty() { seen } else { &added.vanished };
     let seen = present.chain(absent.iter().cloned()).filter(|_| !added.is_remembered).collect();
-    Ok(Checkup { examination, vanished: added.vanished, seen })
+    let mut restarting: BTreeSet<_> =
+        added.stopped_masters.into_iter().map(|master| master.name).collect_sorted();
+    restarting.retain(|name| added.stopped.iter().any(|node| node.name == *name));
+    Ok(Checkup { examination, vanished: added.vanished, restarting, seen })
 }
 
 /// Applies the selected rules to `facts`.

@@ -23,7 +23,7 @@ use crate::engine::util::text::versioned;
 /// Most brokers in each list.
 const MOST: usize = 1000;
 /// Most topics that are remembered for all absent masters. A master with more can have any topic.
-/// The names lie among the freed routes, and keep their pages from returning to the system.
+/// The limit bounds the memory that a name server keeps after its brokers have left.
 const MOST_TOPICS: usize = 5_000;
 /// How long a broker that has unregistered counts as restarting, and how long after its return.
 const RESTART_MS: i64 = 60_000;

@@ -19,6 +19,7 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::budget::RequestBudget;
 use super::connection::{CallError, Connection, NoRequests, Router};
 use super::frame::{Frame, Request};
 use super::tls::ClientTls;
@@ -164,6 +165,8 @@ pub struct Client {
     is_between_nodes: bool,
     /// Set by [`Client::ask_silent_ones_once`].
     heard: OnceLock<Hearing>,
+    /// Set by [`Client::limit_to`].
+    budget: OnceLock<Arc<RequestBudget>>,
     /// For each address: ends when the last request of [`Client::in_order`] is written or has failed.
     turns: Mutex<HashMap<String, oneshot::Receiver<()>>>,
 }
@@ -193,6 +196,7 @@ impl Client {
             tls,
             is_between_nodes: false,
             heard: OnceLock::new(),
+            budget: OnceLock::new(),
             turns,
         })
     }
@@ -211,6 +215,7 @@ impl Client {
             tls,
             is_between_nodes: true,
             heard: OnceLock::new(),
+            budget: OnceLock::new(),
             turns,
         })
     }
@@ -251,13 +256,27 @@ impl Client {
         request: &Request,
         timeout: Duration,
     ) -> Result<Frame, CallError> {
-        let Some(heard) = self.heard.get() else {
-            return self.call_with_slices(address, request, Vec::new(), timeout).await;
+        if let Some(budget) = self.budget.get() {
+            Box::pin(budget.admit(address)).await;
+        }
+        let timeout = match self.heard.get() {
+            Some(heard) => heard.timeout_for(address, timeout)?,
+            None => timeout,
         };
-        let timeout = heard.timeout_for(address, timeout)?;
+        let began = Instant::now();
         let result = self.call_with_slices(address, request, Vec::new(), timeout).await;
-        heard.note(address, request.code, &result);
+        if let Some(heard) = self.heard.get() {
+            heard.note(address, request.code, &result);
+        }
+        if let (Some(budget), Ok(answer)) = (self.budget.get(), &result) {
+            budget.note_answer(address, request.code, answer, began.elapsed());
+        }
         result
+    }
+
+    /// From now on, each [`Client::call`] waits until `budget` allows it.
+    pub(crate) fn limit_to(&self, budget: Arc<RequestBudget>) {
+        drop(self.budget.set(budget));
     }
 
     /// From now on, a server that has let a call time out gets no further ones, and the first call to a

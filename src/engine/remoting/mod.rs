@@ -33,3 +33,5 @@ pub mod address_server;
 pub mod tls;
 
 pub(crate) mod passing;
+
+pub(crate) mod budget;

@@ -1,6 +1,7 @@
 """Runs the command of one row in one column."""
 import contextlib
 import os
+import re
 import shlex
 import subprocess
 import tempfile
@@ -11,6 +12,7 @@ from string import Template
 
 from matrix import rights
 from matrix.cluster import PORTS
+from matrix.limits import CLOSED_QUEUES
 from matrix.row import Stage
 from nodes import RMQ, WORK, until
 
@@ -38,7 +40,17 @@ class Attempt:
             (self.folder / "input").write_text(self.fill(row.file))
         if row.prepare:
             row.prepare(self)
+        if (row.has_backlog or row.mentions("backup", "mirror")) and row.stage != Stage.READ and CLOSED_QUEUES.applies(column):
+            self.open_queues()
         self.received_before = self.application.received.copy()
+
+    def open_queues(self):
+        """Runs the commands that rmq advises for the queues that it cannot read. The reading rows have seen the refusals."""
+        for line in ("message waiting --list", "dlq list $group"):
+            self.execute(line)
+            if advice := re.search("only after `rmq ([^`]+)`", self.text("stderr")):
+                self.execute(advice[1])
+                assert self.exit_code == 0, self.text("stderr")
 
     def addresses(self):
         addresses = {"namesrv": self.cluster.names.node, "broker": self.masters[0].node}

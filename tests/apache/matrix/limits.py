@@ -33,6 +33,8 @@ ONLY_RMQ = Limit("Apache's servers lack this feature", lambda column: True, NAME
 DELAY_LEVEL = Limit("no broker recalls a message with a delay level", lambda column: True, "delay level")
 FORGETS_BROKERS = Limit("Apache's name servers remember no absent broker", lambda column: True, f"not vanished|{NAMES_RELEASE}")
 RESETS_ALL_QUEUES = Limit("the broker lacks useServerSideResetOffset, or has it off", lambda column: column.setup.is_before("5.2"), NAMES_RELEASE)
+CLOSED_QUEUES = Limit("no request reads dead letters or delayed messages until an operator opens their topics",
+                      lambda column: column.setup.is_before("4.7"), "only after `rmq topic")
 PROXY = Limit("the proxy forwards only the requests of clients", lambda column: column.is_proxy, "proxy")
 
 ADMIN = for_team("only an administrator may do this", ACCOUNTS, USERS)

@@ -20,6 +20,7 @@ from matrix.contents import (
 )
 from matrix.limits import (
     ADMIN,
+    CLOSED_QUEUES,
     CLUSTER_RIGHT,
     DELAY_LEVEL,
     FOREIGN,
@@ -48,12 +49,20 @@ LAG_ON_BROKER_A = len(ORDERS[::4]) + len(ORDERS[1::4]) - CONSUMED
 SHOWS_LAG = prints(rf"billing .*\b{LAG}\b")
 
 
+def with_proxy(column):
+    return column.is_proxy
+
+
 def without_proxy(column):
     return not column.is_proxy
 
 
 def without_team(column):
     return not column.is_team
+
+
+def may_list_groups(column):
+    return not (column.is_team and column.setup.access == USERS)
 
 
 def has_open_console(column):
@@ -85,7 +94,9 @@ SEND = [
     changes("produce $empty a --message-group m", check.stores("a"), topic_type="FIFO", proxy=True),
     changes("produce $empty a --delay-level 1", check.delivers_after(1), topic_type="DELAY", settles=4, proxy=True),
     changes("produce $empty a --delay 5s", check.delivers_after(5), topic_type="DELAY", settles=8, proxy=True),
-    changes("produce $empty a --transaction commit", check.stores("a"), since("4.3"), topic_type="TRANSACTION", proxy=True),
+    changes("produce $empty a --transaction commit", check.stores("a"), since("4.3"), topic_type="TRANSACTION", only=without_proxy),
+    # The proxy passes a commit on only after the broker has asked about the transaction, which it does every 30 seconds.
+    changes("produce $empty b --transaction commit", check.stores("b"), topic_type="TRANSACTION", waits=70, proxy=True, only=with_proxy),
     changes("message resend $first_id --topic $topic", check.stores_orders("$topic", [0, *OWN_ORDERS])),
     changes("bench produce $empty --count 2 --warm-up 0s --connections 1 --window 1", check.stores_count(2), proxy=True),
     changes("mqadmin sendMessage -t $empty -p a -c T -k k", check.stores("a", TAGS="T", KEYS="k"), proxy=True),
@@ -139,14 +150,14 @@ SEARCH = [
 
 DEAD_AND_DELAYED = [
     reads("dlq list -o json", total("messages", len(DEAD), group="billing"), FOREIGN),
-    reads("dlq list billing", prints_orders(DEAD), FOREIGN, proxy=True),
-    reads("dlq export billing", prints_orders(DEAD), FOREIGN, proxy=True),
-    reads("message browse %DLQ%billing --pending", prints_orders(DEAD), FOREIGN, proxy=True),
+    reads("dlq list billing", prints_orders(DEAD), CLOSED_QUEUES, FOREIGN, proxy=True),
+    reads("dlq export billing", prints_orders(DEAD), CLOSED_QUEUES, FOREIGN, proxy=True),
+    reads("message browse %DLQ%billing --pending", prints_orders(DEAD), CLOSED_QUEUES, FOREIGN, proxy=True),
     changes("dlq resend $group --all", check.stores_orders("%RETRY%$group", DEAD), check.dead_letters_handled, FOREIGN, has_backlog=True),
     changes("dlq resend $group --from 2h --where '.body.amount > 1'", check.stores_orders("%RETRY%$group", DEAD[1:]), FOREIGN, has_backlog=True),
     changes("dlq discard $group --all", check.dead_letters_handled, FOREIGN, has_backlog=True),
     reads("message waiting -o json", total("messages", 1), FOREIGN),
-    reads("message waiting --list --topic Orders -o json", prints_orders([DELAYED]), FOREIGN),
+    reads("message waiting --list --topic Orders -o json", prints_orders([DELAYED]), CLOSED_QUEUES, FOREIGN),
 ]
 
 SHOW_TOPICS = [
@@ -185,8 +196,12 @@ CHANGE_TOPICS = [
 SHOW_ONE_GROUP = [
     # A proxy does not tell which topics an offline group has consumed, so only the rows that name the topic must work there.
     reads("group lag billing -o json", total("diffTotal", LAG)),
+    reads("group lag billing --topic Orders -o json", total("diffTotal", LAG), proxy=True),
     reads("group lag audit -o json", total("members", 1)),
-    reads("group describe billing", prints(rf"Lag: {LAG}\b", r"broker-a .* 11 ")),
+    reads("group describe billing", prints(rf"Lag: {LAG}\b", r"broker-a .* 11 "), only=may_list_groups),
+    # The request for the settings of one group would create a deleted group again, so it is sent only for a group with members.
+    reads("group describe billing -o wide", prints(rf"Lag: {LAG}\b", "only while it has members"), only=lambda column: not may_list_groups(column)),
+    reads("group describe audit", prints(CLIENT_ID, r"broker-a .* yes ")),
     reads("group progress billing -o json", total("diff", LAG)),
     reads("group progress billing --topic Orders -o json", total("diff", LAG), proxy=True),
     reads("offset show billing Orders -o json", total("lag", LAG), total("offset", CONSUMED), proxy=True),
@@ -228,7 +243,9 @@ CHANGE_GROUPS = [
 MOVE_OFFSETS = [
     # Older Java clients wait ten seconds before they apply a reset.
     changes("offset reset $group $topic --to 1h", check.redelivers("$group", "$first_id"), UPDATE_RIGHT,
-            prepare=preparations.start_consumer, settles=45),
+            prepare=preparations.start_consumer, settles=45, only=without_proxy),
+    # This member connects to the broker directly, so the proxy cannot see it.
+    changes("offset reset $group $topic --to 2h", prints("would undo this change"), prepare=preparations.start_consumer, proxy=True, only=with_proxy),
     changes("offset reset $group $topic --to first", offsets(0, 0), proxy=True),
     changes("offset reset $group $topic --to 10m", offsets(0, 0), proxy=True),
     changes("offset reset $group --all-topics --to first", offsets(0, 0)),
@@ -243,13 +260,16 @@ MOVE_OFFSETS = [
 
 COPY = [
     reads("backup create all.rmq -o json", total("messages", len(ORDERS), inside="topics", topic="Orders"),
-          total("messages", len(DEAD), inside="topics", topic="%DLQ%billing"), total("delayed", 1), FOREIGN),
+          total("messages", len(DEAD), inside="topics", topic="%DLQ%billing"), total("delayed", 1), CLOSED_QUEUES, FOREIGN),
     reads("backup create orders.rmq --topic Orders -o json", total("messages", len(ORDERS), inside="topics", topic="Orders"),
-          TOOLS_GROUP, proxy=True),
+          CLOSED_QUEUES, TOOLS_GROUP),
+    reads("backup create orders.rmq --topic Orders --allow-partial -o json", total("messages", len(ORDERS)), prints('"fromProxy": true'),
+          proxy=True, only=with_proxy),
     changes("backup restore own.rmq --rename $topic=$new --rename-group $group=$new", check.stores_orders("$new", OWN_ORDERS),
             offsets(OWN_OFFSET, OWN_OFFSET, group="$new", topic="$new"), ADMIN, after=BACKUP, has_backlog=True),
     changes("compare own.rmq --topic $topic --full --all -o json", total("target", len(OWN_ORDERS), part="queue"), TOOLS_GROUP, after=BACKUP),
-    changes(MIRROR, check.target_has("$topic", OWN_ORDERS), TOOLS_GROUP, waits=MIRROR_SECONDS, proxy=True),
+    changes(MIRROR, check.target_has("$topic", OWN_ORDERS), TOOLS_GROUP, waits=MIRROR_SECONDS, only=without_proxy),
+    changes(f"{MIRROR} --allow-partial", check.target_has("$topic", OWN_ORDERS), waits=MIRROR_SECONDS, proxy=True, only=with_proxy),
     changes("compare --from $namesrv --to $target --topic $topic --full", check.target_has("%DLQ%$group", DEAD), check.target_has_offsets,
             TOOLS_GROUP, after=MIRROR, has_backlog=True, waits=MIRROR_SECONDS, only=without_proxy),
 ]
@@ -388,8 +408,8 @@ EXTENSIONS = [
     changes("limit set group $group --receive-messages 500", impossible, ONLY_RMQ, ADMIN),
     reads("limit list", prints("(?i)no limits"), ONLY_RMQ, ADMIN),
     changes("group keep $group", impossible, ONLY_RMQ, ADMIN),
-    reads("group losses", impossible, ONLY_RMQ, ADMIN),
-    changes("group acknowledge $group", impossible, ONLY_RMQ, ADMIN),
+    reads("group losses", prints("Apache keeps no ledger"), ONLY_RMQ, ADMIN),
+    changes("group acknowledge $group", prints("No new losses", "Apache keeps no ledger"), ONLY_RMQ, ADMIN),
     changes("group unblock $group -t $topic -b broker-a --queue 0 --offset 1 --force", offsets(2, OWN_OFFSET), ONLY_RMQ, ADMIN),
     changes("message recall $delayed_id", impossible, DELAY_LEVEL, ONLY_RMQ, ADMIN, has_backlog=True),
     changes("broker scrub", impossible, ONLY_RMQ, ADMIN),

@@ -1,7 +1,7 @@
 //! `rmq acl delete`: delete an account.
 
-use super::of_both_kinds;
-use super::{account, conclude_asked, summary, users};
+use super::{UNKNOWN, conclude_for_change, of_both_kinds};
+use super::{account, summary, users};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -37,8 +37,11 @@ impl Command for AclDelete {
         cli.change(self.dry_run, async |run| {
             let admin = &run.admin;
             let mut brokers = admin.access_of(run.select(self.target.view(admin).await?)).await;
-            conclude_asked(brokers.iter().map(|access| &access.accounts))?;
+            conclude_for_change(&brokers)?;
             let described = |access: &Access| {
+                if access.hides_accounts {
+                    return Some(UNKNOWN.to_owned());
+                }
                 let account = account(&access.accounts, name).map(summary);
                 account.or_else(|| access.user(name).map(users::summary))
             };
@@ -55,7 +58,8 @@ impl Command for AclDelete {
             let question = format!("Delete account {name}?");
             run.concerns(of_both_kinds(name).map(Missed::deleted));
             let changes = brokers.iter().map(|access| {
-                let account = account(&access.accounts, name).map(|_| account_deletion(name));
+                let may_exist = access.hides_accounts || account(&access.accounts, name).is_some();
+                let account = may_exist.then(|| account_deletion(name));
                 let user = access.user(name).map(|_| UserChange::Delete(name.clone()).request());
                 (access.accounts.broker.clone(), account.into_iter().chain(user).collect())
             });

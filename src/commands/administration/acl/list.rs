@@ -47,7 +47,7 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<AccountRow> {
     let brokers =
         cli.with_admin(async |admin| Ok(admin.access_of(target.brokers(&admin).await?).await))?;
     let mut rows = Vec::new();
-    for Access { accounts: row, users } in &brokers {
+    for Access { accounts: row, users, .. } in &brokers {
         rows.extend(accounts(row).map(|account| AccountRow::new(&row.broker, account)));
         let users = users.iter().flat_map(|table| &table.users);
         rows.extend(users.map(|user| AccountRow::of_user(&row.broker, user)));

@@ -11,6 +11,7 @@ pub mod versions;
 pub mod white_list;
 
 use crate::commands::cli::error::CommandResult;
+use crate::engine::admin::access::users::Access;
 use crate::engine::admin::toolkit::masters::object::{Kind, Subject};
 use crate::engine::admin::view::AclConfigRow;
 use crate::engine::admin::{Answer, Answers};
@@ -80,6 +81,16 @@ fn conclude_asked<'r>(rows: impl IntoIterator<Item = &'r AclConfigRow>) -> Comma
     let mut answers = Answers::default();
     rows.into_iter().for_each(|row| answers.add(row.subject(), row.failure()));
     answers.conclude("brokers did not return their accounts")
+}
+
+/// The state before a change on a broker that cannot list its accounts.
+const UNKNOWN: &str = "unknown";
+
+/// Returns an error if a broker that can list its accounts did not return them.
+fn conclude_for_change(brokers: &[Access]) -> CommandResult {
+    conclude_asked(
+        brokers.iter().filter(|access| !access.hides_accounts).map(|access| &access.accounts),
+    )
 }
 
 #[cfg(test)]

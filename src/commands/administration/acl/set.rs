@@ -1,7 +1,7 @@
 //! `rmq acl set`: create or change an account.
 
-use super::of_both_kinds;
-use super::{account, conclude_asked, named_right, right, summary, users};
+use super::{UNKNOWN, conclude_for_change, of_both_kinds};
+use super::{account, named_right, right, summary, users};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -93,12 +93,15 @@ impl Command for AclSet {
         cli.change(self.dry_run, async |run| {
             let admin = &run.admin;
             let brokers = admin.access_of(run.select(self.target.view(admin).await?)).await;
-            conclude_asked(brokers.iter().map(|access| &access.accounts))?;
+            conclude_for_change(&brokers)?;
             let planned = brokers.iter().map(|access| self.plan(access));
             let (plan, wanted): (Vec<_>, Vec<_>) = planned.collect::<CommandResult<_>>()?;
             run.concerns(of_both_kinds(&self.account).map(Missed::created));
-            let changes = brokers.into_iter().map(|access| access.accounts.broker).zip(wanted);
-            run.carry_out(plan, None, admin.change_in_turn(changes.collect())).await
+            let question = brokers.iter().find(|access| access.hides_accounts).map(|access| format!(
+"{} cannot list its accounts. If {} exists, this replaces its secret and its admin \
+                     flag; --topic replaces all its topics, and --group all its groups. Continue?", access.accounts.broker.name, self.account));
+let changes = brokers.into_iter().map(|access| access.accounts.broker).zip(wanted);
+            run.carry_out(plan, question.as_deref(), admin.change_in_turn(changes.collect())).await
         })
     }
 }
@@ -112,7 +115,8 @@ impl AclSet {
             (account(&access.accounts, &self.account), access.user(&self.account));
         let needs_user = self.enabled.is_some()
             || self.allow.len() + self.deny.len() + self.source.len() + self.revoke.len() > 0;
-        let is_user = needs_user || old_user.is_some() || access.accounts.config.is_none();
+        let has_accounts = access.accounts.config.is_some() || access.hides_accounts;
+        let is_user = needs_user || old_user.is_some() || !has_accounts;
         if is_user && access.users.is_none() {
             return Err(CommandError::usage(format!("{} has no users of ACL 2.0", broker.address))
                 .hint("use --topic and --group, or set authenticationEnabled=true on the broker"));
@@ -123,11 +127,24 @@ impl AclSet {
                 .hint("leave out --unsigned-from"));
         }
         let (mut states, mut requests) = (Vec::new(), Vec::new());
+        if access.hides_accounts && self.secret.is_none() {
+            return Err(CommandError::usage(format!(
+                "{} needs the secret in every change of an account",
+                broker.name
+            ))
+            .because("its release of Apache cannot list accounts")
+            .hint("add --secret, and all permissions of the account"));
+        }
         if is_account {
             let new = self.applied_to(old_account)?;
             let has_new_secret = old_account.is_some_and(|old| old.secret_key != new.secret_key);
             let after = summary(&new) + if has_new_secret { " with a new secret" } else { "" };
-            states.push((old_account.map(summary), after));
+            let before = if access.hides_accounts {
+                Some(UNKNOWN.to_owned())
+            } else {
+                old_account.map(summary)
+            };
+            states.push((before, after));
             requests.push(account_change(&new));
         }
         if is_user {

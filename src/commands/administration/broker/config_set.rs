@@ -9,13 +9,11 @@ use crate::commands::cli::values::pair;
 use crate::commands::output::changes::{ChangeRow, Way, conclude_outcomes, with_outcomes};
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::abilities::{Abilities, BrokerKind};
 use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::view::BrokerConfigRow;
+use crate::engine::client::session::abilities::ServerKind;
 use crate::engine::node::settings;
 use crate::engine::util::config_keys::SetError;
 use crate::engine::util::config_keys::apache;
-use crate::engine::util::generics::CollectSorted;
 
 /// Change the configuration of running brokers
 ///
@@ -99,9 +97,11 @@ async fn values(
     let keys = configs.iter().flat_map(|row| &row.config).map(|(key, _)| key.as_str());
     let mut keys: Vec<&str> = keys.collect();
     // Brokers do not show keys without a value. Those of Apache 4 cannot set them either.
-    let kind =
-        |row: &BrokerConfigRow| Abilities::of(&row.config.iter().cloned().collect_sorted()).kind;
-    if configs.iter().any(|row| kind(row) != BrokerKind::Apache4) {
+    let mut has_hidden_keys = false;
+    for row in configs.iter().filter(|row| row.error.is_none()) {
+        has_hidden_keys |= admin.abilities(&row.address).await?.kind != ServerKind::Apache4;
+    }
+    if has_hidden_keys {
         keys.extend(
             settings::broker_keys()
                 .into_iter()

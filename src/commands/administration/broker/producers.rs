@@ -6,9 +6,10 @@ use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::local_time;
+use crate::commands::cli::values::{local_time, or_dash};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Answers;
+use crate::engine::client::error::ClientError;
 use crate::engine::protocol::names::{BrokerName, ClientId, GroupName};
 use crate::engine::protocol::version::version_name;
 use crate::engine::util::clock::TimestampMs;
@@ -38,6 +39,26 @@ impl Command for BrokerProducers {
             let mut answers = Answers::default();
             for broker in self.target.masters(&admin).await? {
                 let table = admin.producers_of(&broker.address).await;
+                if let Some(group) = self.group.as_deref().map(GroupName::from)
+                    && table.as_ref().is_err_and(ClientError::is_unsupported)
+                {
+                    let members = answers.take(
+                        &broker.address,
+                        admin.producer_group_at(&broker.address, &group).await,
+                    );
+                    rows.extend(members.unwrap_or_default().connection_set.into_iter().map(
+                        |producer| ProducerRow {
+                            group: group.clone(),
+                            client_id: producer.client_id,
+                            address: producer.client_addr,
+                            language: producer.language.name(),
+                            version: version_name(producer.version),
+                            last_heartbeat: None,
+                            broker_name: broker.name.clone(),
+                        },
+                    ));
+                    continue;
+                }
                 let Some(table) = answers.take(&broker.address, table) else { continue };
                 for (group, producers) in table.data {
                     rows.extend(producers.into_iter().map(|producer| ProducerRow {
@@ -46,7 +67,7 @@ impl Command for BrokerProducers {
                         client_id: producer.client_id,
                         language: producer.language.name(),
                         version: version_name(producer.version),
-                        last_heartbeat: producer.last_update_timestamp,
+                        last_heartbeat: Some(producer.last_update_timestamp),
                         broker_name: broker.name.clone(),
                     }));
                 }
@@ -56,7 +77,7 @@ impl Command for BrokerProducers {
         rows.retain(|row: &ProducerRow| {
             self.group.as_ref().is_none_or(|group| row.group.as_str() == group)
         });
-        if rows.is_empty() {
+        if rows.is_empty() && answers.gaps.is_empty() {
             cli.out.note("No producers are connected");
         }
         cli.out.list(&rows)?;
@@ -78,8 +99,8 @@ struct ProducerRow {
     language: &'static str,
     /// Protocol version of the client library, such as `V4_9_7`.
     version: String,
-    /// Time of the last heartbeat.
-    last_heartbeat: TimestampMs,
+    /// Time of the last heartbeat; null on Apache before 4.9.4.
+    last_heartbeat: Option<TimestampMs>,
     /// Name of the broker.
     broker_name: BrokerName,
 }
@@ -94,7 +115,7 @@ impl View for ProducerRow {
             Column::text("ADDRESS", |r| r.address.clone()),
             Column::text("LANGUAGE", |r| r.language.to_owned()),
             Column::text("VERSION", |r| r.version.clone()),
-            Column::text("LAST HEARTBEAT", |r| local_time(r.last_heartbeat)),
+            Column::text("LAST HEARTBEAT", |r| or_dash(r.last_heartbeat.map(local_time))),
             Column::text("BROKER", |r| r.broker_name.to_string()),
         ]
     }

@@ -49,7 +49,7 @@ pub(crate) fn fetch(cli: &Cli, cluster: Option<&str>) -> Rows<BrokerRow> {
         let (listed, vanished) =
             tokio::join!(admin.brokers_with_pairs(view.present()), admin.vanished_nodes());
         let mut rows = Vec::new();
-        for Listed { row, pair } in listed {
+        for Listed { row, pair, .. } in listed {
             if let Some(problem) = pair.and_then(|pair| pair.problem()) {
                 cli.out.warn(&format!("{}: {problem}", row.broker_name));
             }

@@ -110,6 +110,10 @@ impl GroupDelete {
                 "consumer group {group} has {members} online, which will create it again"
             ));
         }
+        let deletion = group_deletion(&group, self.offsets);
+        for holder in &holders {
+            admin.refuse_ignored(&holder.address, &deletion).await?;
+        }
         if self.dry_run {
             return cli.out.list(&plan);
         }
@@ -119,7 +123,7 @@ impl GroupDelete {
             masters.retain(|master| holders.iter().any(|holder| holder.cluster == master.cluster));
             delete_topics(run, &masters, &group).await?;
         }
-        let outcomes = admin.change_each(&holders, group_deletion(&group, self.offsets)).await;
+        let outcomes = admin.change_each(&holders, deletion).await;
         cli.out.list(&with_outcomes(&plan, &outcomes))?;
         conclude_outcomes(&outcomes)
     }

@@ -91,8 +91,20 @@ pub(crate) struct GroupOnOne {
 rows_are_answers! { GroupOnOne: settings.address, settings.error; }
 
 async fn describe(cli: &Cli, admin: &Admin, group: &GroupName) -> CommandResult<Vec<GroupOnOne>> {
-    let (settings, mut state) =
+    let (mut settings, mut state) =
         tokio::try_join!(admin.group_configs(group), admin.group_state(group))?;
+    for row in &mut settings {
+        let mut parts = state.parts.iter().filter(|(broker, _)| broker.name == row.broker_name);
+        if parts.any(|(_, part)| part.online.is_some()) {
+            admin.complete_group_configs(group, std::slice::from_mut(row)).await;
+        }
+        if state.has_begun() && row.error.take_if(|error| error.refused).is_some() {
+            admin.warn(
+                "this account can read the settings of a group only while it has members"
+                    .to_owned(),
+            );
+        }
+    }
     if cli.may_ask_members() && state.may_hide_stall() {
         admin.ask_members(group, &mut state).await;
     }

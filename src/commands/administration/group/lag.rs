@@ -12,6 +12,7 @@ use crate::commands::output::view::{Column, View};
 use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
 use crate::engine::admin::view::GroupRow;
 use crate::engine::admin::{Admin, Answers};
+use crate::engine::protocol::names::TopicName;
 
 /// Pause between two checks with `--wait`.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
@@ -28,6 +29,9 @@ const LOOK_AGAIN: Duration = Duration::from_millis(250);
 pub(crate) struct GroupLag {
     /// Only this consumer group
     group: Option<String>,
+    /// Count only this topic and the retries; needed through a proxy; can be repeated
+    #[arg(long = "topic", value_name = "TOPIC", requires = "group")]
+    topics: Vec<String>,
     /// Include the groups of brokers and tools
     #[arg(long)]
     internal: bool,
@@ -52,7 +56,7 @@ impl Command for GroupLag {
     fn run(self, cli: &Cli) -> CommandResult {
         let report = match self.wait {
             Some(wait) => self.wait_for_bounds(cli, wait)?,
-            None => fetch(cli, self.group.as_deref(), self.internal)?,
+            None => self.report(cli)?,
         };
         let excess = report.found.iter().find_map(|group| self.excess(group));
         if self.wait.is_none() && (self.max_lag.is_some() || self.max_age.is_some()) {
@@ -66,6 +70,24 @@ impl Command for GroupLag {
 }
 
 impl GroupLag {
+    async fn outlook(&self, admin: &Admin) -> CommandResult<Vec<GroupOutlook>> {
+        let Some(name) = self.group.as_deref() else {
+            return Ok(admin.group_outlook(self.internal).await?);
+        };
+        let topics =
+            Vec::from_iter(self.topics.iter().map(|topic| TopicName::from(topic.as_str())));
+        if let Some(group) = admin.outlook_of(&name.into(), &topics).await? {
+            return Ok(vec![group]);
+        }
+        let known = admin.for_side_question().all_group_names().await?;
+        Err(super::describe::unknown(&name.into())
+            .did_you_mean(name, known.iter().map(|group| group.as_str())))
+    }
+
+    fn report(&self, cli: &Cli) -> Rows<GroupOutlook> {
+        Ok(report_of(cli, cli.inquire(async |admin| self.outlook(&admin).await)?))
+    }
+
     /// Describes the bound that the group exceeds. A lag of unknown age exceeds every age.
     fn excess(&self, GroupOutlook { row, pace, .. }: &GroupOutlook) -> Option<String> {
         if self.wait.is_some() && *pace == Pace::NotStarted {
@@ -101,7 +123,7 @@ impl GroupLag {
     /// retry topic at that moment.
     fn wait_for_bounds(&self, cli: &Cli, wait: Duration) -> Rows<GroupOutlook> {
         let _spinner = spinner(&cli.out, "waiting for the consumer group");
-        let report = || fetch(cli, self.group.as_deref(), self.internal);
+        let report = || self.report(cli);
         // A wrong context or certificate is no reason to wait.
         cli.client_config()?;
         let began = Instant::now();
@@ -126,8 +148,7 @@ impl GroupLag {
     /// Whether all brokers answer within `timeout`, and the group is within the bounds. Prints nothing.
     fn check(&self, cli: &Cli, timeout: Duration) -> CommandResult<bool> {
         cli.inquire(async |admin| {
-            let groups =
-                tokio::time::timeout(timeout, outlook(&admin, self.group.as_deref(), true)).await;
+            let groups = tokio::time::timeout(timeout, self.outlook(&admin)).await;
             let is_complete = admin.take_gaps().causes().is_empty();
             let Ok(groups) = groups else { return Ok(false) };
             Ok(self.is_within_bounds(&groups?) && is_complete)
@@ -144,47 +165,17 @@ fn not_started(row: &GroupRow) -> String {
     format!("consumer group `{}` has not started to consume, so its lag is unknown", row.group)
 }
 
-/// All groups. With `only`, an absent master counts only if it can add to the lag of that group.
-async fn outlook(
-    admin: &Admin,
-    only: Option<&str>,
-    with_internal: bool,
-) -> CommandResult<Vec<GroupOutlook>> {
-    let Some(group) = only else { return Ok(admin.group_outlook(with_internal).await?) };
-    let all = admin.for_side_question();
-    let groups = all.group_outlook(true).await?;
-    let answers = all.take_gaps();
-    answers.gaps.into_iter().for_each(|gap| admin.add_gap(gap));
-    answers.warnings.into_iter().for_each(|warning| admin.warn(warning));
-    if !answers.absent.is_empty() {
-        let view = admin.view_of_progress(&group.into()).await?;
-        // A master that has returned meanwhile is missing in `groups` too.
-        answers
-            .absent
-            .iter()
-            .filter(|master| view.has(&master.name))
-            .for_each(|master| admin.note_absent(master));
-    }
-    Ok(groups)
+/// All groups.
+pub(crate) fn fetch(cli: &Cli, with_internal: bool) -> Rows<GroupOutlook> {
+    Ok(report_of(cli, cli.inquire(async |admin| Ok(admin.group_outlook(with_internal).await?))?))
 }
 
-pub(crate) fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<GroupOutlook> {
-    let mut rows = cli.inquire(async |admin| outlook(&admin, only, with_internal).await)?;
-    if let Some(group) = only {
-        let names = || rows.iter().map(|own| own.row.group.as_str());
-        if names().all(|name| name != group) {
-            // A broker that has not answered may know the group.
-            Answers::of(&rows).conclude("consumer groups have incomplete data")?;
-            return Err(super::describe::unknown(&group.into()).did_you_mean(group, names()));
-        }
-        rows.retain(|own| own.row.group.as_str() == group);
-    }
+fn report_of(cli: &Cli, rows: Vec<GroupOutlook>) -> Report<Vec<GroupOutlook>> {
     if rows.is_empty() {
         cli.out.note("No consumer groups");
     }
-
     let ending = Answers::of(&rows).conclude("consumer groups have incomplete data");
-    Ok(Report { found: rows, ending })
+    Report { found: rows, ending }
 }
 
 impl View for GroupOutlook {

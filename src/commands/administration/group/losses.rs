@@ -41,9 +41,12 @@ impl Command for GroupLosses {
     fn run(self, cli: &Cli) -> CommandResult {
         let rows: Vec<LossRow> = cli.inquire(async |admin| {
             if let Some(group) = &self.group {
-                return Ok(known_state(&admin, &group.as_str().into()).await?.losses());
+                let state = known_state(&admin, &group.as_str().into()).await?;
+                warn_of_apache(&admin, &state);
+                return Ok(state.losses());
             }
             let survey = admin.counted_survey(None, &Counting::Reported).await?;
+            survey.groups.values().for_each(|state| warn_of_apache(&admin, state));
             survey.gaps.iter().for_each(|gap| admin.add_gap(gap.clone()));
             Ok(survey
                 .groups
@@ -56,6 +59,12 @@ impl Command for GroupLosses {
             cli.out.note("No losses are known");
         }
         cli.out.list(&rows)
+    }
+}
+
+fn warn_of_apache(admin: &Admin, state: &GroupState) {
+    if state.is_on_apache {
+        admin.warn("Apache keeps no ledger: a loss shows only until its group moves on".to_owned());
     }
 }
 
@@ -166,6 +175,7 @@ impl Command for GroupAcknowledge {
                 selections.push((broker, selection));
             }
             if plan.is_empty() {
+                warn_of_apache(admin, &state);
                 cli.out.note("No new losses");
             }
             let ending = run.carry_out(plan, None, async {

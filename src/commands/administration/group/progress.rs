@@ -56,6 +56,7 @@ pub(crate) fn fetch(
 ) -> CommandResult<Report<Progress>> {
     let (group, topic) = (GroupName::from(group), topic.map(TopicName::from));
     let progress = cli.inquire(async |admin| {
+        let admin = admin.about_topics(topic.as_slice());
         let (progress, survey) = tokio::join!(
             progress(&admin, &group, topic.as_ref()),
             admin.counted_survey(Some(&group), &Counting::Reported)

@@ -189,6 +189,9 @@ impl Plan<'_> {
                 .hint("`rmq topic status TOPIC` shows the queues"));
         }
         let has_members = self.check_members(admin, &masters).await?;
+        if !has_members && let Some(hidden) = admin.hidden_members(&masters[0].address).await {
+            cli.out.warn(&format!("{}; they would undo this change", hidden.message));
+        }
         let changes_nothing = self.moves.iter().all(|row| row.result != WOULD_CHANGE);
         if self.dry_run || changes_nothing || (is_relative && self.conclude().is_err()) {
             cli.out.list(&self.moves)?;

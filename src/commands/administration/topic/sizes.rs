@@ -46,7 +46,10 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs, topic: Option<&str>) -> Rows
         let mut report = rows_of(&masters, async |master| {
             let spaces = admin.space_on(master, topic).await?;
             if spaces.is_none() {
-                admin.note_gap(&format!("{} does not tell the sizes of topics", master.name));
+                admin.note_gap(&format!(
+                    "{} does not tell the sizes of topics, which only brokers of rmq do",
+                    master.name
+                ));
             }
             let row = |space| SizeRow { broker_name: master.name.clone(), space };
             Ok(spaces.into_iter().flatten().map(row).collect())

@@ -7,14 +7,12 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 use super::command::cli_of;
-use crate::commands::administration::{cluster, group, stats};
 use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::console::access::User;
-use crate::commands::messages::dlq;
+use crate::commands::console::data::census::Census;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
-use crate::commands::output::report::Rows;
-use crate::engine::admin::cluster::log_end;
+use crate::engine::admin::cluster::Listed;
 use crate::engine::admin::view::BrokerRow;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
@@ -54,43 +52,36 @@ impl Sample {
     }
 
     /// Asks the cluster. Blocks. Figures that it does not return leave a gap in their lines.
-    pub fn take(global: &GlobalArgs) -> Self {
-        fn rows<T>(fetched: Rows<T>) -> Vec<T> {
-            fetched.map(|report| report.found).unwrap_or_default()
-        }
+    pub fn take(global: &GlobalArgs, census: &Census) -> Self {
         let cli = cli_of(&User::anonymous(global.clone(), false), Format::Json, Asked::default());
         let mut sample = Self::default();
-        let masters = cli.with_admin(async |admin| {
-            Ok(admin.broker_figures(admin.view().await?.masters().present()).await)
+        let nodes = cli.inquire(async |admin| {
+            Ok(admin.brokers_with_pairs(admin.view().await?.present()).await)
         });
-        for (master, figures) in masters.into_iter().flatten() {
-            sample.1.extend(
-                figures
-                    .ok()
-                    .as_ref()
-                    .and_then(log_end)
-                    .map(|end| (format!("{} {}", master.cluster, master.name), end)),
-            );
-        }
-        for row in rows(cluster::list::fetch(&cli, None)) {
+        for Listed { row, log_end, .. } in nodes.into_iter().flatten() {
             let Some(load) = &row.load else { continue };
             // Slaves count what they copy from their masters.
-            sample.add("in", load.in_tps.filter(|_| row.broker_id == 0));
+            if row.broker_id == 0 {
+                sample.1.extend(
+                    log_end.map(|end| (format!("{} {}", row.cluster, row.broker_name), end)),
+                );
+                sample.add("in", load.in_tps);
+            }
             sample.add("out", load.out_tps);
             sample.0.insert(node_line(&row.broker_name, &node_name(&row)), 1.0);
         }
-        for row in rows(group::list::fetch(&cli))
-            .iter()
-            .filter(|row| row.error.is_none() || row.diff_total > 0)
-        {
-            sample.0.insert(format!("lag of {}", row.group), row.diff_total as f32);
+        let survey = census.groups(global);
+        for (group, state) in &survey.groups {
+            let is_complete = survey.gaps.is_empty() && state.gap.is_none();
+            if is_complete || state.lag() > 0 {
+                sample.0.insert(format!("lag of {group}"), state.lag() as f32);
+            }
         }
-        for row in rows(stats::fetch(&cli, None, false)).iter().filter(|row| row.is_active()) {
-            sample.0.insert(format!("in of {}", row.topic), row.in_tps as f32);
+        let topics = census.topics(global);
+        for (topic, rate) in &topics.rates {
+            sample.0.insert(format!("in of {topic}"), *rate as f32);
         }
-        for row in rows(dlq::list::groups(&cli, false)) {
-            sample.add("dead letters", Some(row.messages as f64));
-        }
+        sample.add("dead letters", topics.dead_letters.map(|count| count as f64));
         sample
     }
 }

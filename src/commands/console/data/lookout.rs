@@ -1,6 +1,7 @@
 //! Examines a cluster without being asked, so that alerts and pages know its problems.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -9,12 +10,13 @@ use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::CommandResult;
 use crate::commands::cli::invocation::Cli;
 use crate::commands::console::access::User;
+use crate::commands::console::data::census::Census;
 use crate::commands::console::data::command::cli_of;
 use crate::commands::diagnosis::doctor;
 use crate::commands::diagnosis::doctor::seen::SeenBrokers;
 use crate::commands::output::Format;
 use crate::commands::output::html::Asked;
-use crate::engine::admin::groups::trouble::standstills::Standstills;
+use crate::engine::client::RequestBudget;
 use crate::engine::doctor::finding::Finding;
 use crate::engine::doctor::{Checkup, Examiner};
 use crate::engine::protocol::bodies::survey::AbsentBroker;
@@ -27,19 +29,23 @@ const MOST_PLACES: usize = 100;
 pub struct Lookout {
     /// When the last examination has ended, and its result.
     last: Mutex<Option<(Instant, CommandResult<Checkup>)>>,
-    standstills: Standstills,
+    pub census: Census,
+    /// For the requests about servers, which must not wait behind those of the census.
+    budget: Arc<RequestBudget>,
 }
 
 impl Lookout {
     /// Examines the cluster for the user of `cli`. Blocks.
     pub fn check_up(&self, cli: &Cli) -> CommandResult<Checkup> {
-        doctor::fetch(cli, &|_| true, Examiner::Console(&self.standstills))
+        doctor::fetch(cli, &|_| true, Examiner::Console(&self.census.standstills))
     }
 
     /// Examines the cluster for the alerts. Blocks.
     pub fn examine(&self, global: &GlobalArgs) {
         let cli = cli_of(&User::anonymous(global.clone(), false), Format::Json, Asked::default());
-        let checkup = self.check_up(&cli);
+        let groups = self.census.groups(global);
+        let examiner = Examiner::Background { groups: &groups, budget: &self.budget };
+        let checkup = doctor::fetch(&cli, &|_| true, examiner);
         if let (Ok(Checkup { seen, vanished, .. }), Ok(name_servers)) =
             (&checkup, cli.name_servers())
         {
@@ -78,6 +84,11 @@ impl Lookout {
             "rmq_doctor_age_seconds",
             "Time since the last examination",
             ended.elapsed().as_secs_f64(),
+        );
+        metrics.gauges(
+            "rmq_figures_age_seconds",
+            "Age of the figures about single groups and topics",
+            self.census.age().map(|age| (Labels::new(), age.as_secs_f64())),
         );
         let mut by_rule = BTreeMap::<_, BTreeMap<Labels, f64>>::new();
         for Finding { code, severity, place, title, fix, .. } in

@@ -1,6 +1,7 @@
 //! Fetches what pages show, and keeps it and the history of each cluster.
 
 pub mod cache;
+pub mod census;
 pub mod clusters;
 pub mod command;
 mod expression;

@@ -106,7 +106,7 @@ sources! {
     TRACE: Vec<trace::StepRow>, 30, "message trace -- {id}",
         |cli, given| trace::fetch(cli, TRACE_TOPIC, given.text("id")?);
     GROUPS: Vec<GroupOutlook>, 10, "group lag --internal{internal!}",
-        |cli, given| group::lag::fetch(cli, None, given.optional("internal").is_some());
+        |cli, given| group::lag::fetch(cli, given.optional("internal").is_some());
     GROUP: Vec<group::describe::GroupOnOne>, 10, "group describe -- {group}",
         |cli, given| group::describe::fetch(cli, given.text("group")?);
     PROGRESS: Vec<ProgressRow>, 5, "group progress -- {group}",

@@ -60,10 +60,24 @@ pub fn page(s: &Scene, is_live: bool, content: &Markup) -> Markup {
             main {
                 p.offline.notice.warning { (s.say("The console does not answer. This page may be out of date.")) }
                 (content)
+                (age_of_charts(s).unwrap_or_default())
             }
         }
     };
     document(s.viewer.language, &title, &body)
+}
+
+/// On a large cluster of Apache, the recorded figures of single groups and topics are minutes old.
+fn age_of_charts(s: &Scene) -> Option<Markup> {
+    let minutes = s.viewer.cluster.lookout.census.age()?.as_secs() / 60;
+    if minutes == 0 {
+        return None;
+    }
+    let text = s.fill(
+        "Charts and alerts about groups and topics are {0} min old, to spare the brokers.",
+        &[&minutes],
+    );
+    Some(html! { p.dim { (text) } })
 }
 
 fn side_bar(s: &Scene) -> Markup {

@@ -88,6 +88,11 @@ impl Command for BenchLatency {
             let stamps = Arc::new(Stamps::new(size));
             let consumer = Arc::new(PullConsumer::start(client, TOOLS_GROUP));
             let reading = Reading::all(self.topic.as_str().into(), Start::Last);
+            // An account that may not pull would otherwise fail only after the measurement.
+            if let Some(queue) = consumer.queues(&reading.topics[0]).await?.first() {
+                let end = consumer.max_offset(queue).await?;
+                consumer.pull(queue, end, 1, &reading.filter, None).await?;
+            }
             let mut reader = Reader::start(consumer, &reading).await?;
             reader.until_positioned().await;
             let arrivals = Arc::new(Mutex::new(Latencies::default()));

@@ -57,9 +57,11 @@ impl Command for Doctor {
             false => Examiner::Console(&no_history),
         };
         let is_chosen = |code| chosen.iter().any(|rule| rule.code == code);
-        let mut found =
-            fetch(cli, &|rule| rule.code == NOT_CHECKED || is_chosen(rule.code), examiner)?
-                .examination;
+        let Checkup { examination: mut found, restarting, .. } =
+            fetch(cli, &|rule| rule.code == NOT_CHECKED || is_chosen(rule.code), examiner)?;
+        for name in restarting {
+            cli.out.warn(&format!("the master of {name} has just stopped, and was not checked"));
+        }
         let gap =
             found.findings.iter().find(|own| own.code == NOT_CHECKED).map(|own| own.found.clone());
         found.findings.retain(|own| is_chosen(own.code));

@@ -1,7 +1,7 @@
 //! Tells a quiet topic from one that cannot be read.
 //!
 //! A waiting consumer repeats failed requests, so it sees silence in both cases. The probe asks each
-//! broker for offsets. It does not pull, because a broker reports a reset of the group only to the
+//! broker for offsets. It does not pull as a group, because a broker reports a reset of the group only to the
 //! first pull, which must be that of a member.
 
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
@@ -73,9 +73,10 @@ impl Probe {
     async fn check(&mut self) -> Result<()> {
         self.find_brokers().await?;
         for queue in &self.queues {
-            self.consumer.max_offset(queue).await?;
             if self.has_group {
                 self.consumer.committed(queue).await?;
+            } else {
+                self.consumer.max_offset(queue).await?;
             }
         }
         Ok(())

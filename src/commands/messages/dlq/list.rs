@@ -13,7 +13,7 @@ use crate::commands::messages::message_view::MessageView;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::{Answers, rows_are_answers};
+use crate::engine::admin::{Admin, Answers, rows_are_answers};
 use crate::engine::protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, TopicName, dead_letter_topic,
 };
@@ -76,39 +76,41 @@ impl Command for DlqList {
     }
 }
 
-pub(crate) fn groups(cli: &Cli, with_handled: bool) -> Rows<DeadRow> {
-    let rows = cli.inquire(async |admin| {
-        let mut rows = Vec::new();
-        for topic in admin.topic_names().await? {
-            let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) else { continue };
-            let mut row = DeadRow {
-                group: GroupName::from(group),
-                topic: topic.clone(),
-                messages: 0,
-                last: None,
-                failure: None,
-            };
-            match admin.topic_status(&topic).await {
-                Ok(status) => {
-                    for own in &status.queues {
-                        let (broker_name, queue_id) = (own.broker_name.clone(), own.queue_id);
-                        let queue = MessageQueue { topic: topic.clone(), broker_name, queue_id };
-                        let all = own.max_offset.since(own.min_offset);
-                        let ends = (own.min_offset, own.max_offset);
-                        row.messages = row.messages.saturating_add(match with_handled {
-                            true => all,
-                            false => admin.pending_letters(&queue, ends).await.unwrap_or(all),
-                        });
-                    }
-                    row.last = status.queues.iter().filter_map(|queue| queue.last_updated).max();
-                    row.failure = status.failures.into_iter().find_map(|outcome| outcome.error);
+pub(crate) async fn rows(admin: &Admin, with_handled: bool) -> CommandResult<Vec<DeadRow>> {
+    let mut rows = Vec::new();
+    for topic in admin.topic_names().await? {
+        let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) else { continue };
+        let mut row = DeadRow {
+            group: GroupName::from(group),
+            topic: topic.clone(),
+            messages: 0,
+            last: None,
+            failure: None,
+        };
+        match admin.topic_status(&topic).await {
+            Ok(status) => {
+                for own in &status.queues {
+                    let (broker_name, queue_id) = (own.broker_name.clone(), own.queue_id);
+                    let queue = MessageQueue { topic: topic.clone(), broker_name, queue_id };
+                    let all = own.max_offset.since(own.min_offset);
+                    let ends = (own.min_offset, own.max_offset);
+                    row.messages = row.messages.saturating_add(match with_handled {
+                        true => all,
+                        false => admin.pending_letters(&queue, ends).await.unwrap_or(all),
+                    });
                 }
-                Err(error) => row.failure = Some(Failure::from(&error)),
+                row.last = status.queues.iter().filter_map(|queue| queue.last_updated).max();
+                row.failure = status.failures.into_iter().find_map(|outcome| outcome.error);
             }
-            rows.push(row);
+            Err(error) => row.failure = Some(Failure::from(&error)),
         }
-        Ok(rows)
-    })?;
+        rows.push(row);
+    }
+    Ok(rows)
+}
+
+pub(crate) fn groups(cli: &Cli, with_handled: bool) -> Rows<DeadRow> {
+    let rows = cli.inquire(async |admin| rows(&admin, with_handled).await)?;
     if rows.is_empty() {
         cli.out.note("No dead-letter messages");
     }

@@ -48,7 +48,13 @@ impl Command for MessageByOffset {
         let config = cli.client_config()?;
         cli.block_on(async {
             let consumer = Arc::new(PullConsumer::start(config, TOOLS_GROUP));
-            cli.admin()?.view().await?.named(&self.broker).or_slaves().require_all()?;
+            cli.admin()?
+                .about_topics(std::slice::from_ref(&queue.topic))
+                .view()
+                .await?
+                .named(&self.broker)
+                .or_slaves()
+                .require_all()?;
             let lowest = QueueOffset(self.offset);
             let first = consumer.pull(&queue, lowest, 1, &Filter::All, None).await?;
             if first.messages.is_empty() {

@@ -1,6 +1,7 @@
 //! `rmq produce`: send messages from the command line, a file or standard input.
 
 mod delay;
+pub(super) mod proxy_checks;
 
 use std::fs::File;
 use std::num::NonZeroU32;
@@ -194,7 +195,11 @@ impl Command for Produce {
             sending.sequence = self.message_group.clone().map(Sequence::MessageGroup).or(lite);
             if let Some(end) = self.transaction {
                 let state = LocalState::from(end);
-                let producer = TransactionProducer::start(config, move |_| async move { state });
+                let unchecked = sending.unchecked.clone();
+                let producer = TransactionProducer::start(config, move |half| {
+                    unchecked.remove(&half.message_id());
+                    async move { state }
+                });
                 let outcome = sending.transactions(&producer, state).await;
                 producer.shutdown().await;
                 return sending.end(outcome);

@@ -112,7 +112,11 @@ impl BackupCreate {
 
     /// Expects the brokers of the backup that this one continues, or else of the one that it replaces.
     async fn connect(&self, cli: &Cli, earlier: Option<&Summary>) -> CommandResult<Site> {
-        let mut coverage = self.coverage.of(&self.topics, self.site.patience);
+        let topics = match earlier {
+            Some(earlier) if self.topics.is_empty() => &earlier.header.patterns,
+            _ => &self.topics,
+        };
+        let mut coverage = self.coverage.of(topics, self.site.patience);
         let header = match earlier {
             Some(earlier) => Some(earlier.header.clone()),
             // The replaced file need not be a backup.

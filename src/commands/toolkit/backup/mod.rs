@@ -41,9 +41,12 @@ struct SiteArgs {
 impl SiteArgs {
     async fn connect(&self, cli: &Cli, coverage: Coverage) -> CommandResult<Site> {
         let admin = cli.admin()?;
-        let cluster = match TargetArgs::of_cluster(self.cluster.clone()).resolve(&admin).await? {
-            Target::Cluster(cluster) => Some(cluster),
-            Target::Broker(_) => None,
+        let cluster = match admin.view().await {
+            Err(error) if error.is_from_proxy() => self.cluster.as_deref().map(Into::into),
+            view => match TargetArgs::of_cluster(self.cluster.clone()).resolve_in(view?)? {
+                Target::Cluster(cluster) => Some(cluster),
+                Target::Broker(_) => None,
+            },
         };
         Ok(Coverage { cluster, patience: self.patience, ..coverage }.connect(admin).await?)
     }

@@ -70,6 +70,8 @@ pub(super) struct BackupView {
     groups: Vec<GroupName>,
     /// Names of the masters that were down and left out; empty unless the backup is partial.
     missing_brokers: Vec<BrokerName>,
+    /// Whether the backup was made through a proxy, and so has only the messages of its topics.
+    from_proxy: bool,
 }
 
 #[derive(Serialize, schemars::JsonSchema)]
@@ -114,6 +116,7 @@ impl BackupView {
             delayed: trailer.delayed,
             brokers: header.brokers.clone(),
             missing_brokers: header.missing_brokers.clone(),
+            from_proxy: header.is_from_proxy,
             topics: topics.into_values().collect(),
             groups: header.catalog.groups.keys().cloned().collect(),
         }
@@ -122,6 +125,7 @@ impl BackupView {
     pub(super) fn contents(&self) -> String {
         let brokers: Vec<&str> = self.brokers.iter().map(|broker| &**broker).collect();
         let missing = match self.missing_brokers.as_slice() {
+            [] if self.from_proxy => "; partial, through a proxy".to_owned(),
             [] => String::new(),
             missing => format!("; partial, without {}", missing.join(", ")),
         };

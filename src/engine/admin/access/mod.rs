@@ -150,7 +150,11 @@ impl Admin {
         let code = RequestCode::GetBrokerClusterAclInfo;
         let answer = self.session().ask(address, None, &Request::bare(code)).await?;
         let reply: AclInfoReply = answer.header().map_err(unreadable(code, address))?;
-        let text = reply.all_acl_file_version.as_deref().unwrap_or("{}");
+        // Only Apache 4.9 from 4.9.3 on, and rmq, name their files.
+        let text = reply
+            .all_acl_file_version
+            .clone()
+            .unwrap_or_else(|| format!(r#"{{"plain_acl.yml":{}}}"#, reply.version));
         let files = fastjson::read(text.as_bytes())
             .map_err(|error| ClientError::bad_answer(code, address, error))?;
         Ok((reply, files))

@@ -5,6 +5,7 @@ use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::view::AclConfigRow;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{Result, unreadable_body};
+use crate::engine::client::session::abilities::Abilities;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::users::{
     AclInfo, UserInfo, UserRecord, UserTable, subject_of,
@@ -37,6 +38,8 @@ pub(crate) struct Access {
     /// The accounts of RocketMQ 4. It has an error only if the users are missing too.
     pub accounts: AclConfigRow,
     pub users: Option<UserTable>,
+    /// Whether the broker has accounts that it can change, but not list.
+    pub hides_accounts: bool,
 }
 
 impl Access {
@@ -100,20 +103,27 @@ impl Admin {
             let admin = self.clone();
             async move {
                 if accounts.error.as_ref().is_some_and(|error| error.unreachable) {
-                    return Access { accounts, users: None };
+                    return Access { accounts, users: None, hides_accounts: false };
                 }
                 let users = admin.user_table_at(&accounts.broker.address).await;
-                let unknown = Some(ResponseCode::RequestCodeNotSupported.code());
+
                 accounts.error = accounts.error.take().and_then(|failure| {
                     let error = users.as_ref().err()?;
-                    let is_about_users = failure.code == unknown
+                    let is_about_users = (failure.is_unsupported() && !error.is_unsupported())
                         || error.response_code() == Some(ResponseCode::NoPermission);
                     Some(if is_about_users { Failure::from(error) } else { failure })
                 });
-                Access { accounts, users: users.ok() }
+                let hides_accounts = admin.hides_accounts(&accounts).await;
+                Access { accounts, users: users.ok(), hides_accounts }
             }
         });
         rows.await
+    }
+
+    /// Whether `row` has an error only because the release of its broker cannot list accounts.
+    pub(crate) async fn hides_accounts(&self, row: &AclConfigRow) -> bool {
+        row.error.as_ref().is_some_and(Failure::is_unsupported)
+            && self.abilities(&row.broker.address).await.is_ok_and(Abilities::hides_accounts)
     }
 
     /// Returns a user of the broker at `address`, with the password.

@@ -131,10 +131,6 @@ impl Effect {
         };
         Ok(vec![effect])
     }
-
-    pub(super) fn is_of_rights(&self) -> bool {
-        matches!(self, Self::Account(_) | Self::User(_))
-    }
 }
 
 fn header<'r, H: Header<'r>>(request: &'r Request) -> Decoded<H> {

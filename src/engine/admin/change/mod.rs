@@ -5,6 +5,7 @@
 //! while they are read back, and have their own rules in `groups/moving.rs`.
 
 mod effect;
+mod ignored;
 mod rights;
 mod state;
 
@@ -18,9 +19,11 @@ use crate::engine::admin::servers::cluster_view::ClusterView;
 use crate::engine::admin::servers::outcome::{Failure, Outcome};
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::client::session::abilities::Abilities;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::join_all;
 
-/// How long a broker may show its old accounts and users. Apache reloads them in the background.
+/// How long a broker that answers before it makes a change may show the old state.
 const RELOAD_TIME: Duration = Duration::from_secs(2);
 const RELOAD_PAUSE: Duration = Duration::from_millis(200);
 
@@ -47,11 +50,24 @@ impl Admin {
         &self,
         changes: Vec<(BrokerAt, Vec<Request>)>,
     ) -> Vec<Outcome> {
+        let checks =
+            Vec::from_iter(changes.iter().map(|(server, steps)| self.check_steps(server, steps)));
+        let objections = join_all(checks).await;
+        // In a cluster of mixed releases, the masters would differ afterwards.
+        if let Some(failure) = objections.iter().flatten().find(|failure| failure.is_unsupported())
+        {
+            return changes
+                .iter()
+                .map(|(server, _)| server.outcome(Some(failure.clone())))
+                .collect();
+        }
         let mut outcomes = Vec::new();
         let mut by_server = BTreeMap::<BrokerAt, Vec<_>>::new();
-        for (server, steps) in changes {
-            outcomes.push(server.outcome(None));
-            by_server.entry(server).or_default().push((outcomes.len() - 1, steps));
+        for ((server, steps), objection) in changes.into_iter().zip(objections) {
+            if objection.is_none() {
+                by_server.entry(server.clone()).or_default().push((outcomes.len(), steps));
+            }
+            outcomes.push(server.outcome(objection));
         }
         let failures = for_all(by_server, |(server, changes)| {
             let admin = self.clone();
@@ -95,6 +111,16 @@ impl Admin {
         self.change_servers(vec![(server.clone(), steps)]).await.remove(0)
     }
 
+    /// Returns why `server` must not get `steps`.
+    async fn check_steps(&self, server: &BrokerAt, steps: &[Request]) -> Option<Failure> {
+        for request in steps {
+            if let Err(error) = self.refuse_ignored(&server.address, request).await {
+                return Some(error.into());
+            }
+        }
+        None
+    }
+
     /// Returns for each of `changes` why it is not done.
     async fn change_many(
         &self,
@@ -121,12 +147,24 @@ impl Admin {
     /// Returns what `server` has promised by accepting the steps.
     async fn send_steps(&self, server: &BrokerAt, steps: &[Request]) -> Result<Vec<Effect>> {
         let mut effects = Vec::new();
+
         for request in steps {
             let answer = self.session.ask(&server.address, server.named(), request).await?;
             let invalid = |error| ClientError::bad_answer(request.code, &server.address, error);
             effects.extend(Effect::of(request, &answer).map_err(invalid)?);
         }
         Ok(effects)
+    }
+
+    async fn may_show_late(&self, server: &BrokerAt, effect: &Effect) -> bool {
+        match effect {
+            // Apache reloads them in the background.
+            Effect::Account(_) | Effect::User(_) => true,
+            Effect::Topic(_) => {
+                self.abilities(&server.address).await.is_ok_and(Abilities::changes_topics_late)
+            }
+            _ => false,
+        }
     }
 
     async fn read_back(
@@ -140,11 +178,11 @@ impl Admin {
         for effect in effects {
             let mut difference = state.difference(effect).await;
             while matches!(difference, Ok(Some(_)))
-                && effect.is_of_rights()
                 && Instant::now() < deadline
+                && self.may_show_late(server, effect).await
             {
                 tokio::time::sleep(RELOAD_PAUSE).await;
-                state.forget_rights();
+                state.forget_tables();
                 difference = state.difference(effect).await;
             }
             match difference {

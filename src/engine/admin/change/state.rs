@@ -10,10 +10,10 @@ use super::effect::Effect;
 use super::rights::AccountEffect;
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::abilities::BrokerKind;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::toolkit::apply::catalog::DEFAULT_ATTRIBUTES;
 use crate::engine::client::error::Result;
+use crate::engine::client::session::abilities::ServerKind;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::acl::AclConfig;
 use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModeBody};
@@ -28,7 +28,7 @@ use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
 use crate::engine::protocol::headers::groups::DeleteSubscriptionGroupHeader;
 use crate::engine::protocol::headers::own::{AcknowledgeLossesHeader, MessageOfGroupHeader};
 use crate::engine::protocol::headers::route::DeleteTopicInNamesrvHeader;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::properties;
@@ -55,10 +55,8 @@ pub(super) struct ServerState<'s> {
     admin: &'s Admin,
     server: &'s BrokerAt,
     changed_topics: Vec<TopicName>,
-
     topics: Table<BTreeMap<TopicName, TopicConfig>>,
     groups: Table<SubscriptionGroupTable>,
-
     accounts: Table<AclConfig>,
     users: Table<UserTable>,
 }
@@ -78,16 +76,15 @@ impl<'s> ServerState<'s> {
             admin,
             server,
             changed_topics,
-
             topics: Table::unread(),
             groups: Table::unread(),
-
             accounts: Table::unread(),
             users: Table::unread(),
         }
     }
 
-    pub(super) fn forget_rights(&mut self) {
+    pub(super) fn forget_tables(&mut self) {
+        self.topics = Table::unread();
         self.accounts = Table::unread();
         self.users = Table::unread();
     }
@@ -116,7 +113,12 @@ impl<'s> ServerState<'s> {
             }
 
             Effect::Unblocked(MessageOfGroupHeader { group, topic, queue_id, offset }) => {
-                let next = self.admin.stored_offset_at(address, group, topic, *queue_id).await?;
+                let queue = MessageQueue {
+                    topic: topic.clone(),
+                    broker_name: self.server.name.clone(),
+                    queue_id: *queue_id,
+                };
+                let next = self.admin.stored_offset_at(address, group, &queue).await?;
                 Ok((next <= Some(*offset))
                     .then(|| format!("{group} has not passed offset {offset}")))
             }
@@ -196,9 +198,9 @@ impl<'s> ServerState<'s> {
 
     async fn other_mode(&self, wanted: &ReceiveModeBody) -> Difference {
         let ReceiveModeBody { consumer_group: group, mode, topic } = wanted;
-        let pops = if self.admin.abilities(&self.server.address).await?.kind == BrokerKind::Apache5
+        let pops = if self.admin.abilities(&self.server.address).await?.kind == ServerKind::Apache5
         {
-            let modes: ReceiveModes = self.read(ALL_RECEIVE_MODES.into()).await?;
+            let modes: ReceiveModes = self.read(RequestCode::GetAllReceiveModes).await?;
             let found =
                 modes.message_request_mode_map.get(topic).and_then(|groups| groups.get(group));
             found.is_some_and(|found| found.mode == ReceiveMode::Pop)
@@ -243,9 +245,6 @@ impl<'s> ServerState<'s> {
         })
     }
 }
-
-/// The request of Apache 5 that returns [`ReceiveModes`].
-const ALL_RECEIVE_MODES: i32 = 402;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

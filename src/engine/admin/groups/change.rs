@@ -112,6 +112,24 @@ impl Admin {
         Ok(rows)
     }
 
+    /// Fills in the `rows` of [`Admin::group_configs`] for which the account may not list all groups. A broker creates a
+    /// group that is asked for by name, so the caller must know that it exists.
+    pub(crate) async fn complete_group_configs(
+        &self,
+        group: &GroupName,
+        rows: &mut [GroupConfigRow],
+    ) {
+        let request = with_field(Request::bare(RequestCode::GetGroupConfig), "group", group);
+        for row in
+            rows.iter_mut().filter(|row| row.error.as_ref().is_some_and(|error| error.refused))
+        {
+            if let Ok(config) = self.body_of(&row.address, None, &request, self.timeout()).await {
+                row.config = Some(config);
+                row.error = None;
+            }
+        }
+    }
+
     /// Reads the whole table, because the request for one group would create it.
     pub(crate) async fn group_config_at(
         &self,

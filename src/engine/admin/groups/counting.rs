@@ -103,25 +103,12 @@ impl Corrections {
                 let open = self.open_before(broker, group, &queue, progress.next).await;
                 progress.unacknowledged = open.len() as i64;
                 if let Some(oldest) = open.first() {
-                    let age_ms = self.age_ms(broker, &queue, *oldest).await;
+                    let age_ms = self.admin.age_ms(broker, &queue, *oldest).await;
                     progress.behind_ms = progress.behind_ms.max(age_ms);
                 }
             });
             join_all(corrections.collect::<Vec<_>>()).await;
         }
-    }
-
-    /// `None` if the message cannot be read.
-    async fn age_ms(
-        &self,
-        broker: &BrokerAt,
-        queue: &MessageQueue,
-        offset: QueueOffset,
-    ) -> Option<i64> {
-        let site = Site::of_broker(self.admin.clone(), broker);
-        let bytes = site.record_at(queue, offset).await.ok()?;
-        let (record, _) = records(&bytes).next()?;
-        Some(TimestampMs::now().since(record.store_timestamp).max(0))
     }
 
     /// The unacknowledged messages of `queue` before the offset `committed`, oldest first.
@@ -145,9 +132,9 @@ impl Corrections {
 
     async fn read_deliveries(&self, broker: &BrokerAt) -> OpenDeliveries {
         let site = Site::of_broker(self.admin.clone(), broker);
-        let found = match self.admin.is_apache_5(&broker.address).await {
-            Ok(false) => return OpenDeliveries::default(),
-            Ok(true) => site.open_deliveries(&broker.name).await,
+        let found = match self.admin.abilities(&broker.address).await {
+            Ok(server) if server.commits_at_delivery() => site.open_deliveries(&broker.name).await,
+            Ok(_) => return OpenDeliveries::default(),
             Err(error) => Err(error),
         };
         let found = found.unwrap_or_else(|error| {
@@ -171,5 +158,20 @@ impl Corrections {
 
     fn warn(&self, broker: &BrokerAt, effect: &str, cause: &str) {
         self.admin.warn(format!("the lag on {} can {effect} messages: {cause}", broker.name));
+    }
+}
+
+impl Admin {
+    /// The age of the message at `offset`; `None` if the message cannot be read.
+    pub(super) async fn age_ms(
+        &self,
+        broker: &BrokerAt,
+        queue: &MessageQueue,
+        offset: QueueOffset,
+    ) -> Option<i64> {
+        let site = Site::of_broker(self.clone(), broker);
+        let bytes = site.record_at(queue, offset).await.ok()?;
+        let (record, _) = records(&bytes).next()?;
+        Some(TimestampMs::now().since(record.store_timestamp).max(0))
     }
 }

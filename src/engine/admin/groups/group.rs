@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::counting::Counting;
 use super::lag::MissingQueues;
 use super::members::RunningReport;
-use crate::engine::admin::Admin;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::topics::reports::{Part, total};
 use crate::engine::admin::view::{GroupProgress, ProgressRow};
+use crate::engine::admin::{Admin, Gap};
 use crate::engine::client::error::{ClientError, Result, none_on, unreadable_body};
 use crate::engine::protocol::bodies::five::reports::GroupStats;
 use crate::engine::protocol::bodies::groups::connections::{
@@ -67,7 +67,8 @@ impl Admin {
             unknown @ Err(ClientError::NoRoute { .. }) => unknown,
             route => Ok(route?),
         };
-        let parts = self.progress_parts(group, topic, route.as_ref().ok()).await?;
+        let about = self.about_topics(topic.cloned().as_slice());
+        let parts = about.progress_parts(group, topic, route.as_ref().ok()).await?;
         let has_offsets = parts.iter().flatten().any(|stats| !stats.offset_table.is_empty());
         if !has_offsets {
             parts
@@ -176,11 +177,28 @@ impl Admin {
     async fn members(&self, group: &GroupName) -> Result<Option<(ConsumerConnection, String)>> {
         let no_route = match self.for_side_question().route(&retry_topic(group)).await {
             Err(error @ ClientError::NoRoute { .. }) => error,
-            route => return self.members_on(group, &route?.broker_datas).await,
+            route => {
+                let brokers = route?.broker_datas;
+                let members = self.members_on(group, &brokers).await?;
+                if members.is_none()
+                    && let Some(address) = brokers.first().and_then(BrokerData::any_addr)
+                    && let Some(failure) = self.hidden_members(address).await
+                {
+                    self.add_gap(Gap { subject: None, failure });
+                }
+                return Ok(members);
+            }
         };
         // A pull consumer has no retry topic, and on Apache 5 neither has a group that pops. A broker
         // that fails may have nothing to do with the group.
-        let brokers = self.for_side_question().view().await?.present_by_name();
+        let brokers = match self.about_topics(&[]).for_side_question().view().await {
+            Err(error) if error.is_from_proxy() => {
+                let address = error.server().unwrap_or_default();
+                let online = self.group_connections_at(group, address).await?;
+                return Ok(online.map(|online| (online, address.to_owned())));
+            }
+            view => view?.present_by_name(),
+        };
         if let Ok(Some(online)) = self.members_on(group, &brokers).await {
             return Ok(Some(online));
         }

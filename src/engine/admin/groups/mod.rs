@@ -1,5 +1,6 @@
 //! Consumer groups: settings, members and offsets.
 
+mod assembly;
 pub mod change;
 pub mod clients;
 pub(crate) mod counting;

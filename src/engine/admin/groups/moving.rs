@@ -9,7 +9,7 @@ use crate::engine::protocol::bodies::groups::offsets::ResetOffsetBody;
 use crate::engine::protocol::headers::offsets::{
     OffsetReply, QueryConsumerOffsetHeader, ResetOffsetHeader,
 };
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
@@ -30,20 +30,19 @@ impl Admin {
         &self,
         address: &str,
         group: &GroupName,
-        topic: &TopicName,
-        queue_id: QueueId,
+        queue: &MessageQueue,
     ) -> Result<Option<QueueOffset>> {
         let header = QueryConsumerOffsetHeader {
             consumer_group: group.clone(),
-            topic: topic.clone(),
-            queue_id,
+            topic: queue.topic.clone(),
+            queue_id: queue.queue_id,
         };
         let request = with_field(
             Request::new(RequestCode::QueryConsumerOffset, &header),
             "setZeroIfNotFound",
             false,
         );
-        let answer = self.session().ask(address, None, &request).await;
+        let answer = self.session().ask(address, Some(&queue.broker_name), &request).await;
         let Some(answer) = none_on(ResponseCode::QueryNotFound, answer)? else { return Ok(None) };
         Ok(answer.header::<OffsetReply>().map_err(unreadable(request.code, address))?.offset)
     }
@@ -98,7 +97,7 @@ impl Admin {
         change: &OffsetChange,
     ) -> Result<()> {
         let OffsetChange { queue, before, after } = change;
-        let now = match self.stored_offset_at(address, group, &queue.topic, queue.queue_id).await {
+        let now = match self.stored_offset_at(address, group, queue).await {
             Err(error) if error.is_refused() => {
                 self.warn(format!("the change on {} is unconfirmed: {error}", queue.broker_name));
                 return Ok(());

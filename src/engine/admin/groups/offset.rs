@@ -1,6 +1,6 @@
 //! Shows, computes and changes the offsets of consumer groups.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::engine::admin::groups::moving::OffsetChange;
 use crate::engine::admin::servers::BrokerAt;
@@ -8,7 +8,7 @@ use crate::engine::admin::servers::outcome::{Failure, Outcome};
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::consume::pull::first_offset_since;
 use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::route::BrokerData;
+use crate::engine::protocol::bodies::route::{BrokerData, MASTER_ID};
 use crate::engine::protocol::headers::offsets::ResetOffsetHeader;
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
@@ -91,10 +91,10 @@ impl Admin {
         topic: &TopicName,
     ) -> Result<Vec<(MessageQueue, Result<Place, Failure>)>> {
         let route = self.route_with_queues(topic).await?;
-        let strangers = self.brokers_without(group, topic, &route.data.broker_datas).await;
+        let knowing = self.knowledge_of_brokers(group, topic, &route.data.broker_datas).await;
         let places = for_all(route.readable.clone(), |queue| {
             let (admin, group) = (self.clone(), group.clone());
-            let is_known = !strangers.contains(&queue.broker_name);
+            let is_known = knowing.get(&queue.broker_name).copied();
             async move {
                 let place = admin.place(&group, &queue, is_known).await;
                 (queue, place.map_err(|error| Failure::from(&error)))
@@ -103,23 +103,26 @@ impl Admin {
         Ok(places.await)
     }
 
-    /// Returns the brokers that do not know `group` in `topic` (request code 300).
+    /// Returns whether each broker knows `group` in `topic` (request code 300), unless it cannot tell.
     ///
-    /// These brokers must not be asked for the offset of the group. If no offset is stored, a
+    /// A broker without the group must not be asked for its offset. If no offset is stored, a
     /// broker returns 0 as long as the queue still has its first message (Apache's
     /// `ConsumerManageProcessor`).
-    async fn brokers_without(
+    async fn knowledge_of_brokers(
         &self,
         group: &GroupName,
         topic: &TopicName,
         brokers: &[BrokerData],
-    ) -> BTreeSet<BrokerName> {
+    ) -> BTreeMap<BrokerName, bool> {
         let asked = for_all(brokers.to_vec(), |broker| {
             let (admin, group, topic) = (self.clone(), group.clone(), topic.clone());
             async move {
-                let groups = admin.groups_of_topic(&broker, &topic).await;
-                let knows = groups.map_or(true, |groups| groups.contains(&group));
-                (!knows).then_some(broker.broker_name)
+                match admin.groups_of_topic(&broker, &topic).await {
+                    Ok(groups) => Some((broker.broker_name, groups.contains(&group))),
+                    Err(error) if error.is_beyond_account_or_version() => None,
+                    // The request for the offset also tries the slaves, or reports the failure.
+                    Err(_) => Some((broker.broker_name, true)),
+                }
             }
         });
         asked.await.into_iter().flatten().collect_sorted()
@@ -129,13 +132,17 @@ impl Admin {
         &self,
         group: &GroupName,
         queue: &MessageQueue,
-        is_known: bool,
+        is_known: Option<bool>,
     ) -> Result<Place> {
         let session = self.session();
         let (min, max) = (session.min_offset(queue).await?, session.max_offset(queue).await?);
         let stored = match is_known {
-            true => session.committed_offset(group, queue).await?,
-            false => None,
+            Some(true) => session.committed_offset(group, queue).await?,
+            Some(false) => None,
+            None => {
+                let (address, _) = session.routes.reading_address(&queue.broker_name, MASTER_ID)?;
+                self.stored_offset_at(&address, group, queue).await?
+            }
         };
         Ok(Place { queue: queue.clone(), min, max, stored })
     }

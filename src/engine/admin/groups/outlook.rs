@@ -2,13 +2,15 @@
 
 use serde::Serialize;
 
+use super::survey::{GroupState, Survey};
 use crate::engine::admin::Admin;
 use crate::engine::admin::groups::counting::Counting;
 use crate::engine::admin::rows_are_answers;
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::admin::view::GroupRow;
-use crate::engine::client::error::Result;
+use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::light::is_light_queue;
+use crate::engine::protocol::names::{GroupName, RETRY_TOPIC_PREFIX, TopicName, retry_topic};
 
 /// A group counts as up to date if it consumes its lag within this number of seconds. Members commit
 /// their offsets every 5 s, so a busy group always has some lag.
@@ -53,34 +55,66 @@ rows_are_answers! { GroupOutlook: row.group, row.error; }
 impl Admin {
     /// Returns the groups of users and, if `with_internal` is true, all others.
     pub(crate) async fn group_outlook(&self, with_internal: bool) -> Result<Vec<GroupOutlook>> {
-        let rows = self.groups_with(with_internal, &Counting::corrected(self)).await?.into_iter();
-        let rows = rows.filter(|(row, _)| with_internal || is_user_group(&row.group)).map(
-            |(row, state)| {
-                let is_recent = row.behind_ms.is_some_and(|ms| ms as f64 <= UP_TO_DATE_S * 1000.0);
-                let is_behind =
-                    row.diff_total as f64 > row.consume_tps * UP_TO_DATE_S && !is_recent;
-                // Brokers do not measure the rate at which messages arrive in light queues.
-                let has_rate = state.topics().all(|(_, consumed)| !is_light_queue(&consumed.topic));
-                let in_tps = (is_behind && row.members > 0 && has_rate)
-                    .then(|| state.topics().map(|(_, topic)| topic.in_tps).sum());
-                let (pace, catch_up_ms) = match in_tps {
-                    _ if row.members == 0 && row.diff_total > 0 => (Pace::Offline, None),
-                    _ if row.error.is_some() => (Pace::Unknown, None),
-                    _ if !state.has_begun() => (Pace::NotStarted, None),
-                    _ if !is_behind => (Pace::UpToDate, None),
-                    Some(in_tps) => estimate(row.diff_total, in_tps, row.consume_tps),
-                    None => (Pace::Unknown, None),
-                };
-                GroupOutlook {
-                    internal: !is_user_group(&row.group),
-                    row,
-                    pace,
-                    in_tps,
-                    catch_up_ms,
-                }
-            },
-        );
-        Ok(rows.collect())
+        let mut groups = self.groups_with(with_internal, &Counting::corrected(self)).await?;
+        groups.retain(|(row, _)| with_internal || is_user_group(&row.group));
+        Ok(groups.into_iter().map(|(row, state)| GroupOutlook::new(row, &state)).collect())
+    }
+
+    /// Asks about `group` alone; `None` if it does not exist. If there are `topics`, only they and the retries count.
+    pub(crate) async fn outlook_of(
+        &self,
+        group: &GroupName,
+        topics: &[TopicName],
+    ) -> Result<Option<GroupOutlook>> {
+        let Survey { mut groups, mut gaps } = self.about_topics(topics).survey(Some(group)).await?;
+        let mut state = groups.remove(group).unwrap_or_default();
+        state.gap = gaps.pop().or(state.gap);
+        let is_seen = state.online().is_some() || state.topics().next().is_some();
+        if !is_seen && state.gap.is_none() && !self.has_unused_group(group).await? {
+            return Ok(None);
+        }
+        if !topics.is_empty() {
+            for (_, part) in &mut state.parts {
+                part.topics.retain(|consumed| {
+                    topics.contains(&consumed.topic)
+                        || consumed.topic.starts_with(RETRY_TOPIC_PREFIX)
+                });
+            }
+        }
+        Ok(Some(GroupOutlook::new(state.row(group.clone()), &state)))
+    }
+
+    /// Whether a group without members and offsets has a retry topic or settings. Settings that cannot be read count as present.
+    async fn has_unused_group(&self, group: &GroupName) -> Result<bool> {
+        let side = self.for_side_question();
+        match side.route(&retry_topic(group)).await {
+            Err(ClientError::NoRoute { .. }) => {}
+            route => return route.map(|_| true),
+        }
+        match side.group_configs(group).await {
+            Err(error) if error.is_from_proxy() => Ok(true),
+            rows => Ok(!rows?.is_empty()),
+        }
+    }
+}
+
+impl GroupOutlook {
+    fn new(row: GroupRow, state: &GroupState) -> Self {
+        let is_recent = row.behind_ms.is_some_and(|ms| ms as f64 <= UP_TO_DATE_S * 1000.0);
+        let is_behind = row.diff_total as f64 > row.consume_tps * UP_TO_DATE_S && !is_recent;
+        // Brokers do not measure the rate at which messages arrive in light queues.
+        let has_rate = state.topics().all(|(_, consumed)| !is_light_queue(&consumed.topic));
+        let in_tps = (is_behind && row.members > 0 && has_rate)
+            .then(|| state.topics().map(|(_, topic)| topic.in_tps).sum());
+        let (pace, catch_up_ms) = match in_tps {
+            _ if row.members == 0 && row.diff_total > 0 => (Pace::Offline, None),
+            _ if row.error.is_some() => (Pace::Unknown, None),
+            _ if !state.has_begun() => (Pace::NotStarted, None),
+            _ if !is_behind => (Pace::UpToDate, None),
+            Some(in_tps) => estimate(row.diff_total, in_tps, row.consume_tps),
+            None => (Pace::Unknown, None),
+        };
+        Self { internal: !is_user_group(&row.group), row, pace, in_tps, catch_up_ms }
     }
 }
 

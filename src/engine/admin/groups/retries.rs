@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::admin::topics::change::TopicSpec;
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::client::produce::outgoing::Message;
 use crate::engine::client::produce::producer::QueueChoice;
+use crate::engine::client::session::abilities::ServerKind;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{
@@ -52,13 +52,7 @@ impl Retries {
         for source @ (broker, topic) in sources {
             let master = masters.iter().find(|master| master.name == *broker);
             let master = master.ok_or_else(|| ClientError::NoBroker { broker: broker.clone() })?;
-            let is_apache_5 = match admin.is_apache_5(&master.address).await {
-                Err(error) if error.is_refused() => {
-                    tracing::warn!(target: INPUT_LOG, %broker, "this account cannot see the kind of broker; on Apache 5, gRPC consumers get only what an administrator resends");
-                    false
-                }
-                answer => answer?,
-            };
+            let is_apache_5 = admin.abilities(&master.address).await?.kind == ServerKind::Apache5;
             if is_apache_5 && retries.pops(master, topic).await? {
                 let queue = retries.pop_queue(master, topic).await?;
                 retries.of_pop.insert(source.clone(), queue);
@@ -74,8 +68,8 @@ impl Retries {
         if let Some(online) = online.filter(|online| !online.connection_set.is_empty()) {
             return Ok(!online.subscription_table.contains_key(&retry_topic(group)));
         }
-        let committed = Site::of_broker(admin.clone(), master).committed(&master.name).await?;
-        let reads = |topic: &str| committed.contains_key(&(topic.into(), group.clone()));
+        let progress = admin.group_stats_at(&master.address, group).await?;
+        let reads = |topic: &str| progress.offset_table.keys().any(|queue| *queue.topic == *topic);
         match (
             reads(&retry_topic(group)),
             pop_retry_topics(group, topic).iter().any(|own| reads(own)),

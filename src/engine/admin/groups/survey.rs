@@ -1,45 +1,33 @@
 //! Collects the state of consumer groups from all brokers. Lists, descriptions and the doctor are made from it.
 //!
-//! A broker of rmq tells everything in one answer. For Apache, the same is put together from several requests,
-//! as far as they tell it.
+//! A broker of rmq tells everything in one answer. For other brokers, `assembly.rs` sends several requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::assembly::Assembly;
 use crate::engine::admin::Gap;
 use crate::engine::admin::groups::counting::Counting;
 use crate::engine::admin::groups::lag::MissingQueues;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
-use crate::engine::admin::topics::reports::group_stats_request;
-use crate::engine::admin::traffic::TOPIC_PUT_NUMS;
 use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result, none_on};
-use crate::engine::protocol::bodies::five::reports::GroupStats;
+use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
-use crate::engine::protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
-use crate::engine::protocol::bodies::survey::{
-    ConsumedQueue, ConsumedTopic, GroupOnBroker, Loss, LossCause,
-};
+use crate::engine::protocol::bodies::survey::{ConsumedQueue, ConsumedTopic, GroupOnBroker};
 use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
-use crate::engine::protocol::headers::groups::QueryConsumeTimeSpanHeader;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{
-    ClientId, GroupName, MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
-};
-use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
 
 /// What the members of a group tell about themselves.
 pub(crate) type MemberInfos = BTreeMap<ClientId, Result<ConsumerRunningInfo, Failure>>;
 
 /// A consumer group on all brokers that know it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct GroupState {
     pub(crate) parts: Vec<(BrokerAt, GroupOnBroker)>,
     /// Whether a broker counts only deliveries, and keeps no ledger.
@@ -52,7 +40,7 @@ pub(crate) struct GroupState {
     pub(crate) spared: Vec<ClientId>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) groups: BTreeMap<GroupName, GroupState>,
     /// The brokers that have failed.
@@ -217,7 +205,7 @@ impl Admin {
             let Some(broker) = brokers.iter().find(|broker| Some(&broker.name) == name) else {
                 continue;
             };
-            match self.completed(&broker.address, group.clone(), vec![stats]).await {
+            match Assembly::new(self, broker).complete(group.clone(), vec![stats]).await {
                 Ok(part) => state.parts.push((broker.clone(), part)),
                 Err(error) => state.gap = Some(Gap::at(&broker.address, Failure::from(&error))),
             }
@@ -244,150 +232,6 @@ impl Admin {
             Err(error) if error.is_refused() && only.is_none() => false,
             Err(error) => return Err(error),
         };
-        let groups = for_all(self.progress_on(&broker.address, only).await?, |(group, stats)| {
-            let admin = self.clone();
-            let broker = broker.clone();
-            let counting = counting.clone();
-            async move {
-                let online = admin.group_connections_at(&group, &broker.address).await?;
-                let is_counted = stats.iter().all(GroupStats::is_counted);
-                let part = admin.completed(&broker.address, group, stats).await?;
-                let mut part = without_left_topics(GroupOnBroker { online, ..part });
-                if !is_counted && let Counting::Corrected(corrections) = counting {
-                    corrections.correct_survey(&broker, &mut part).await;
-                }
-                Ok(part)
-            }
-        });
-        Ok((groups.await.into_iter().collect::<Result<_>>()?, is_apache))
+        Ok((Box::pin(Assembly::new(self, broker).groups(only, counting)).await?, is_apache))
     }
-
-    async fn progress_on(
-        &self,
-        address: &str,
-        only: Option<GroupName>,
-    ) -> Result<Vec<(GroupName, Vec<GroupStats>)>> {
-        let groups = match only {
-            Some(group) => vec![group],
-            None => match self.all_group_stats_at(address, false).await {
-                Ok(groups) => return Ok(groups),
-                Err(error) if error.is_refused() => self.group_names().await?,
-                // The answer can be too long for a frame.
-                Err(ClientError::Broker { .. }) => {
-                    self.user_groups(address).await?.subscription_group_table.into_keys().collect()
-                }
-                Err(error) => return Err(error),
-            },
-        };
-        let mut progress = Vec::new();
-        for group in groups {
-            let request = group_stats_request(&group, None);
-            let stats = self.body_of(address, None, &request, self.timeout() * 3).await?;
-            progress.push((group, vec![stats]));
-        }
-        Ok(progress)
-    }
-
-    /// Adds to `stats` what further requests tell about the topics with a lag.
-    async fn completed(
-        &self,
-        address: &str,
-        group: GroupName,
-        stats: Vec<GroupStats>,
-    ) -> Result<GroupOnBroker> {
-        let mut part = GroupOnBroker { group, ..GroupOnBroker::default() };
-        for GroupStats { consume_tps, offset_table } in stats {
-            let mut topics = BTreeMap::<TopicName, Vec<ConsumedQueue>>::new();
-            for (queue, at) in offset_table {
-                let own = ConsumedQueue {
-                    id: queue.queue_id,
-                    next: at.consumer_offset,
-                    end: at.broker_offset,
-                    finished: at.finished,
-                    ..ConsumedQueue::default()
-                };
-                topics.entry(queue.topic).or_default().push(own);
-            }
-            let rate = consume_tps / topics.len() as f64;
-            for (topic, queues) in topics {
-                let mut topic = ConsumedTopic {
-                    topic,
-                    in_tps: rate,
-                    finished_tps: rate,
-                    queues,
-                    ..ConsumedTopic::default()
-                };
-                if topic.queues.iter().any(|queue| queue.lag() > 0) {
-                    self.look_closer(address, &mut part, &mut topic).await?;
-                }
-                part.topics.push(topic);
-            }
-        }
-        Ok(part)
-    }
-
-    async fn look_closer(
-        &self,
-        address: &str,
-        part: &mut GroupOnBroker,
-        own: &mut ConsumedTopic,
-    ) -> Result<()> {
-        let header =
-            QueryConsumeTimeSpanHeader { topic: own.topic.clone(), group: part.group.clone() };
-        let request = Request::new(RequestCode::QueryConsumeTimeSpan, &header);
-        let (spans, ends, puts) = tokio::join!(
-            self.body_of::<ConsumeTimeSpanBody>(address, None, &request, self.timeout()),
-            self.topic_ends_at(address, &own.topic),
-            self.statistic(address, TOPIC_PUT_NUMS, &own.topic)
-        );
-        let spans =
-            none_on(ResponseCode::TopicNotExist, spans)?.unwrap_or_default().consume_time_span_set;
-        let ends = ends?.unwrap_or_default().offset_table;
-        let now = TimestampMs::now();
-        own.in_tps = self.or_gap(puts).flatten().map_or(0.0, |puts| puts.stats_minute.tps);
-        for queue in &mut own.queues {
-            let min = ends
-                .iter()
-                .find(|(at, _)| at.queue_id == queue.id)
-                .map_or(QueueOffset(0), |(_, ends)| ends.min_offset);
-            // Apache also reports 0 for a queue without an offset.
-            if (1..min.0).contains(&queue.next.0) {
-                let loss = Loss {
-                    cause: LossCause::Expired,
-                    offsets: queue.next..min,
-                    messages: min.since(queue.next),
-                    time: now,
-                    acknowledged: false,
-                };
-                part.losses.push((own.topic.clone(), queue.id, loss));
-            }
-            queue.next = queue.next.max(min);
-            let span = spans
-                .iter()
-                .find(|span| span.message_queue.queue_id == queue.id)
-                .filter(|_| queue.lag() > 0);
-            let age = span.map(|span| {
-                if queue.next == min { now.since(span.min_time_stamp) } else { span.delay_time }
-            });
-            // An unknown store time is -1, which gives the age of the epoch.
-            queue.behind_ms = age.filter(|age| *age < now.0 / 2).map(|age| age.max(0));
-        }
-        Ok(())
-    }
-}
-
-/// Removes the topics whose offsets no online member moves: it broadcasts, or subscribes to others.
-fn without_left_topics(mut part: GroupOnBroker) -> GroupOnBroker {
-    let Some(online) = &part.online else { return part };
-    let subscribed = &online.subscription_table;
-    let is_consumed = |topic: &TopicName| {
-        online.message_model == MessageModel::Clustering
-            && (subscribed.is_empty()
-                || subscribed.contains_key(topic)
-                || is_light_queue(topic)
-                || topic.starts_with(RETRY_TOPIC_PREFIX))
-    };
-    part.topics.retain(|own| is_consumed(&own.topic));
-    part.losses.retain(|(topic, ..)| is_consumed(topic));
-    part
 }

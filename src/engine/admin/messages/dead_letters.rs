@@ -112,7 +112,10 @@ impl Admin {
         // An offset after the end is from a topic that was deleted.
         let floor = committed.filter(|offset| *offset <= max).unwrap_or(min).max(min);
         let mut handled = Handled { floor: floor.0.max(0), ..Handled::default() };
-        if let Some(value) = self.kv_get(NAMESPACE, &key(queue)).await? {
+        let listed = self.kv_get(NAMESPACE, &key(queue)).await;
+        if let Some(value) =
+            self.if_available("which single dead letters are handled", listed)?.flatten()
+        {
             handled.is_listed = true;
             if let Some(oldest) = self.session().earliest_store_time(queue).await? {
                 handled.add_listed(&value, oldest);

@@ -2,13 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::client::session::abilities::ServerKind;
 use crate::engine::protocol::bodies::consume_queue::ConsumeQueueData;
 use crate::engine::protocol::bodies::five::timers::TimerMetrics;
 use crate::engine::protocol::bodies::stats::ConsumeStats;
 use crate::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
 use crate::engine::protocol::message::properties::property;
+use crate::engine::protocol::message::received::{ReceivedMessage, decode_records};
 use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
@@ -53,8 +57,7 @@ impl Admin {
         let group = GroupName::from(CHECKING_GROUP);
         let progress = self.or_gap(self.group_stats_at(address, &group).await)?;
         let (waiting, queue, next) = furthest_behind(&progress)?;
-        let unit = self.unit(address, &queue.topic, queue.queue_id, next).await?;
-        let message = self.or_gap(self.message_on(address, unit.physical_offset).await)??;
+        let message = self.half_message(address, queue, next).await?;
         let checks = message.property(property::TRANSACTION_CHECK_TIMES);
         Some(Half {
             waiting,
@@ -64,18 +67,29 @@ impl Admin {
         })
     }
 
+    /// Reads by the entry of the queue, which needs no right to pull. Old brokers show no entries.
+    async fn half_message(
+        &self,
+        address: &str,
+        queue: &MessageQueue,
+        offset: QueueOffset,
+    ) -> Option<ReceivedMessage> {
+        if self.session.check_support(address, RequestCode::QueryConsumeQueue).await.is_err() {
+            let broker = BrokerAt { name: queue.broker_name.clone(), ..BrokerAt::at(address) };
+            let record =
+                self.or_gap(Site::of_broker(self.clone(), &broker).record_at(queue, offset).await)?;
+            return decode_records(record).0.pop();
+        }
+        let unit = self.unit(address, &queue.topic, queue.queue_id, offset).await?;
+        self.or_gap(self.message_on(address, unit.physical_offset).await)?
+    }
+
     /// Returns the delay levels with messages that are not delivered yet. `figures` is the runtime
     /// information of the broker at `address`.
     pub async fn delays(&self, address: &str, figures: &BTreeMap<String, String>) -> Vec<Delay> {
         let topic = TopicName::from(SCHEDULE_TOPIC);
-        let ends =
-            self.or_gap(self.topic_ends_at(address, &topic).await).flatten().unwrap_or_default();
         // A level has no figure before its first delivery.
-        let mut levels: BTreeMap<i32, (QueueOffset, QueueOffset)> = ends
-            .offset_table
-            .iter()
-            .map(|(queue, ends)| (queue.queue_id.0 + 1, (ends.min_offset, ends.max_offset)))
-            .collect_sorted();
+        let mut levels = self.or_gap(self.delay_level_ends(address).await).unwrap_or_default();
         for (key, value) in figures {
             let level = key.strip_prefix(DELAY_FIGURE).and_then(|level| level.parse::<i32>().ok());
             let offsets = value.split_once(',').and_then(|(next, max)| {
@@ -97,6 +111,25 @@ impl Admin {
         delays.await
     }
 
+    /// The first offset and the end of the queue of each delay level.
+    async fn delay_level_ends(
+        &self,
+        address: &str,
+    ) -> Result<BTreeMap<i32, (QueueOffset, QueueOffset)>> {
+        if let Some(stats) = self.topic_ends_at(address, &SCHEDULE_TOPIC.into()).await? {
+            let levels = stats
+                .offset_table
+                .iter()
+                .map(|(queue, ends)| (queue.queue_id.0 + 1, (ends.min_offset, ends.max_offset)));
+            return Ok(levels.collect_sorted());
+        }
+        // Apache before 4.7.1 has the queues without the topic.
+        let broker = BrokerAt::at(address);
+        let parts = Site::of_broker(self.clone(), &broker).delay_queues(&broker.name).await?;
+        let levels = parts.iter().filter(|part| *part.queue.topic == *SCHEDULE_TOPIC);
+        Ok(levels.map(|part| (part.queue.queue_id.0 + 1, part.ends)).collect_sorted())
+    }
+
     /// Returns the number of waiting timer messages. `figures` is the runtime information of the
     /// broker at `address`.
     pub(crate) async fn timers(
@@ -107,7 +140,7 @@ impl Admin {
         // This figure of rmq includes recalled messages, so the request is preferred.
         let with_recalled = figures.get("timerMessages").and_then(|count| count.parse().ok());
         // Apache 4 has no timers.
-        if with_recalled.is_none() && !figures.contains_key("timerCongestNum") {
+        if with_recalled.is_none() && self.abilities(address).await?.kind != ServerKind::Apache5 {
             return Ok(0);
         }
         let request = Request::bare(RequestCode::GetTimerMetrics);
@@ -130,7 +163,13 @@ impl Admin {
     ) -> Option<ConsumeQueueData> {
         let (topic, count, consumer_group) = (topic.clone(), 1, None);
         let header = QueryConsumeQueueHeader { topic, queue_id, index, count, consumer_group };
-        let body = self.or_gap(self.consume_queue_units(address, &header).await)??;
+        let body = match self.consume_queue_units(address, &header).await {
+            Err(error) if error.is_unsupported() => {
+                self.warn(format!("the times of waiting messages are unknown: {error}"));
+                return None;
+            }
+            body => self.or_gap(body)??,
+        };
         body.queue_data?.into_iter().next()
     }
 }

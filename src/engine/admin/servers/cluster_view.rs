@@ -21,9 +21,11 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::absence::{ABSENT_MASTERS, Absence, AbsentMaster};
 use crate::engine::protocol::bodies::five::reports::FullRoute;
 use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
+use crate::engine::protocol::bodies::topic_config::PERM_READ;
 use crate::engine::protocol::light::lite_parent;
 use crate::engine::protocol::names::{
-    BrokerName, ClusterName, GroupName, MessageQueue, TopicName, dead_letter_topic, retry_topic,
+    BrokerName, ClusterName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, RETRY_TOPIC_PREFIX,
+    TopicName, dead_letter_topic, retry_topic,
 };
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
@@ -205,10 +207,28 @@ impl NamesrvAnswer {
 }
 
 impl Admin {
-    /// The brokers of all clusters.
+    /// The brokers of all clusters. Through a proxy, those of the topics in [`Admin::about_topics`].
     pub(crate) async fn view(&self) -> Result<ClusterView> {
         let answer = self.ask_with_absent(Request::bare(RequestCode::GetBrokerClusterInfo)).await?;
-        Ok(ClusterView::new(self, brokers_in(&answer.body()?), answer))
+        let nodes = match answer.body() {
+            Err(error) if error.is_from_proxy() && !self.named_topics.is_empty() => {
+                Box::pin(self.nodes_of_named_topics()).await?
+            }
+            info => brokers_in(&info?),
+        };
+        Ok(ClusterView::new(self, nodes, answer))
+    }
+
+    /// The nodes in the routes of the named topics. A retry topic need not exist.
+    async fn nodes_of_named_topics(&self) -> Result<Vec<BrokerAt>> {
+        let mut nodes = BTreeSet::new();
+        for topic in self.named_topics.iter() {
+            match self.view_of_topic(topic).await {
+                Err(ClientError::NoRoute { .. }) if topic.starts_with(RETRY_TOPIC_PREFIX) => {}
+                view => nodes.extend(view?.nodes),
+            }
+        }
+        Ok(Vec::from_iter(nodes))
     }
 
     /// The brokers of `target`, including slaves.
@@ -242,7 +262,14 @@ impl Admin {
     /// The brokers that may have settings, offsets or messages of `group`. An absent master is left out if its cluster
     /// has nothing to do with the group.
     pub(crate) async fn view_of_group(&self, group: &GroupName) -> Result<ClusterView> {
-        let view = self.view().await?;
+        let view = match self.about_topics(&[]).view().await {
+            Err(error) if error.is_from_proxy() => {
+                let topics =
+                    self.topics_through_proxy(error.server().unwrap_or_default(), group).await?;
+                return self.about_topics(&topics).view().await;
+            }
+            view => view?,
+        };
         if view.absent.is_empty() {
             return Ok(view);
         }
@@ -304,7 +331,11 @@ impl Admin {
 
     /// Like [`Admin::route`], with the queues. The session then knows the addresses of their brokers.
     pub(crate) async fn route_with_queues(&self, topic: &TopicName) -> Result<Arc<TopicRoute>> {
-        let route = self.route(&lite_parent(topic).unwrap_or(topic).into()).await?;
+        let mut route = self.route(&lite_parent(topic).unwrap_or(topic).into()).await?;
+        // Old brokers create this topic without the permission to read. Tools then read it by its entries.
+        if topic.starts_with(DEAD_LETTER_TOPIC_PREFIX) {
+            route.queue_datas.iter_mut().for_each(|queues| queues.perm |= PERM_READ);
+        }
         Ok(self.session.routes.adopt(topic, route))
     }
 

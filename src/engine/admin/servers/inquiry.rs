@@ -84,6 +84,20 @@ impl Admin {
         }
     }
 
+    /// The answer to a side question. If the account or the server cannot give it, warns that the result lacks `what`.
+    pub(crate) fn if_available<T>(&self, what: &str, answer: Result<T>) -> Result<Option<T>> {
+        match answer {
+            Err(error) if error.is_refused() => {
+                self.warn(format!("this account cannot read {what}"))
+            }
+            Err(error) if error.is_unsupported() => {
+                self.warn(format!("cannot read {what}: {error}"))
+            }
+            answer => return answer.map(Some),
+        }
+        Ok(None)
+    }
+
     /// Returns the `brokers` that have answered, with their `answers`. The others are gaps.
     ///
     /// # Errors
@@ -137,9 +151,6 @@ impl Admin {
         &self,
         address: &str,
     ) -> Result<Option<NamesrvSurvey>> {
-        if !self.is_name_server_of_rmq(address).await? {
-            return Ok(None);
-        }
         let request = Request::bare(RequestCode::SurveyNamesrv);
         let survey = self.body_of(address, None, &request, self.timeout()).await;
         none_on(ResponseCode::RequestCodeNotSupported, survey)

@@ -1,6 +1,5 @@
 //! Selects the servers for an operation, and sends them a request.
 
-pub(crate) mod abilities;
 pub(super) mod answers;
 pub(crate) mod cluster_view;
 mod controller;
@@ -8,7 +7,9 @@ mod inquiry;
 pub(crate) mod maintenance;
 pub mod one_server;
 pub mod outcome;
+pub(super) mod pages;
 pub(crate) mod policies;
+mod proxy;
 
 use self::outcome::{Failure, Outcome};
 use super::{Admin, for_all};

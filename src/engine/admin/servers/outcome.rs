@@ -30,7 +30,11 @@ impl Failure {
 
     /// Whether the account lacks the right for the request, or the server does not know the request.
     pub(crate) fn is_beyond_account_or_version(&self) -> bool {
-        self.refused || self.code == Some(ResponseCode::RequestCodeNotSupported.code())
+        self.refused || self.is_unsupported()
+    }
+
+    pub(crate) fn is_unsupported(&self) -> bool {
+        self.code == Some(ResponseCode::RequestCodeNotSupported.code())
     }
 
     /// Whether a restart, a failover or less load can end it.

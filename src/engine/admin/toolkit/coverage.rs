@@ -5,12 +5,14 @@ use std::time::{Duration, Instant};
 use super::copy::catalog::matches;
 use super::transfer::error::{CopyError, Result};
 use super::transfer::site::RETRY_PAUSE;
-use crate::engine::admin::Admin;
 use crate::engine::admin::servers::cluster_view::ClusterView;
+use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::admin::{Admin, Gap};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::absence::{Absence, AbsentMaster};
-use crate::engine::protocol::names::{BrokerName, ClusterName};
+use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
+use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::util::text::INPUT_LOG;
 
 /// The part of a cluster that a job promises.
@@ -37,6 +39,7 @@ impl Coverage {
             Err(error @ ClientError::NoCluster { .. }) => {
                 return Err(self.view(&admin).await?.explain(error).into());
             }
+            Err(error) if error.is_from_proxy() => self.connect_through_proxy(admin, error).await?,
             site => site?,
         };
         let began = Instant::now();
@@ -69,6 +72,33 @@ impl Coverage {
         let expected = self.expected_masters.unwrap_or(1);
         if found.len() < expected {
             return Err(CopyError::TooFewMasters { found, expected });
+        }
+        Ok(site)
+    }
+
+    /// A proxy lists nothing, so the job must name its topics, and gets only their messages.
+    async fn connect_through_proxy(&self, admin: Admin, refusal: ClientError) -> Result<Site> {
+        if self.patterns.is_empty() || self.patterns.iter().any(|pattern| pattern.contains('*')) {
+            let reason = "a proxy cannot be a target, and as a source it needs the exact name of each \
+                          topic in --topic; otherwise use the address of a name server";
+            let address = refusal.server().unwrap_or_default();
+            return Err(ClientError::unsupported(
+                RequestCode::GetBrokerClusterInfo,
+                address,
+                reason.to_owned(),
+            )
+            .into());
+        }
+        let topics =
+            Vec::from_iter(self.patterns.iter().map(|name| TopicName::from(name.as_str())));
+        let mut site =
+            Site::connect(admin.about_topics(&topics), self.cluster.clone(), self.patience).await?;
+        site.is_behind_proxy = true;
+        tracing::warn!(target: INPUT_LOG, "the source is a proxy, so only the messages in its topics are read");
+        if !self.allows_partial {
+            let message =
+                "a proxy hides consumer groups, topic types and waiting messages".to_owned();
+            admin.add_gap(Gap { subject: None, failure: Failure { message, ..refusal.into() } });
         }
         Ok(site)
     }

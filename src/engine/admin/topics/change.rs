@@ -11,6 +11,7 @@ use crate::engine::admin::view::{TopicCreated, TopicDeleted};
 use crate::engine::admin::{Admin, Answers};
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::policy::is_set_by_broker;
+use crate::engine::protocol::bodies::route::QueueData;
 use crate::engine::protocol::bodies::topic_config::{
     PERM_READ, PERM_WRITE, TopicConfig, TopicFilterType,
 };
@@ -196,12 +197,7 @@ impl Admin {
         self.warn(format!(
             "this account cannot read topic {topic}; a change resets its order flag and filter type"
         ));
-        Ok(Some(TopicConfig {
-            perm: queues.perm,
-            topic_sys_flag: queues.topic_sys_flag,
-            write_queue_nums: queues.write_queue_nums,
-            ..TopicConfig::new(topic.clone(), queues.read_queue_nums)
-        }))
+        Ok(Some(settings_in_route(topic, queues)))
     }
 
     /// Makes `updates`, and waits until the routes show them. Returns their outcomes in the same order.
@@ -362,4 +358,14 @@ impl Admin {
 pub(crate) fn attribute_changes(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let changes = text.split(',').map(str::trim).filter(|change| !change.is_empty());
     changes.map(|change| change.split_once('=').unwrap_or((change, "")))
+}
+
+/// The settings of `topic` that its route shows. The others have their defaults.
+pub(crate) fn settings_in_route(topic: &TopicName, queues: &QueueData) -> TopicConfig {
+    TopicConfig {
+        perm: queues.perm,
+        topic_sys_flag: queues.topic_sys_flag,
+        write_queue_nums: queues.write_queue_nums,
+        ..TopicConfig::new(topic.clone(), queues.read_queue_nums)
+    }
 }

@@ -1,23 +1,23 @@
 //! Asks for the route of a topic, for the ends of its queues, and for the progress of groups in them.
 
-use std::time::Duration;
+use futures_util::future::BoxFuture;
 
 use super::topic::failed;
+use crate::engine::admin::Admin;
 use crate::engine::admin::servers::cluster_view::ClusterView;
 use crate::engine::admin::servers::maintenance::with_field;
 use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::reports::{FIELDS_OF_5, GroupStats, TopicStats};
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
 use crate::engine::protocol::headers::topics::TopicHeader;
 use crate::engine::protocol::light::LIGHT_QUEUE_PREFIX;
 use crate::engine::protocol::name_rules::hides_messages;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::join_all;
 
 impl Admin {
     /// Returns the brokers that have `topic`. `place` is a cluster to which they must belong. For a
@@ -41,7 +41,20 @@ impl Admin {
         brokers: Vec<BrokerData>,
         topic: &TopicName,
     ) -> (TopicStats, Vec<Outcome>) {
-        let parts = self.parts_from(brokers, topic_stats_request(topic), self.timeout()).await;
+        let parts = parts_from(&brokers, |address, name| {
+            Box::pin(async move {
+                match self
+                    .body_of(address, Some(name), &topic_stats_request(topic), self.timeout())
+                    .await
+                {
+                    Err(error) if error.is_from_proxy() => {
+                        self.ends_through_proxy(name, topic).await
+                    }
+                    stats => stats,
+                }
+            })
+        })
+        .await;
         summed(parts, |sum: &mut TopicStats, part| {
             sum.topic_put_tps += part.topic_put_tps;
             sum.offset_table.extend(part.offset_table);
@@ -55,30 +68,52 @@ impl Admin {
         group: &GroupName,
         topic: Option<&TopicName>,
     ) -> Vec<Part> {
-        // The broker reads its commit log for the answer. Apache's tools also wait three times as
-        // long as usual.
-        self.parts_from(brokers, group_stats_request(group, topic), self.timeout() * 3).await
+        parts_from(&brokers, |address, name| {
+            Box::pin(self.group_stats_of(address, name, group, topic))
+        })
+        .await
     }
 
-    async fn parts_from<B: Body + Send + 'static>(
+    /// Like [`Admin::group_stats_on`] for one broker.
+    pub(in crate::engine::admin) async fn group_stats_of(
         &self,
-        brokers: Vec<BrokerData>,
-        request: Request,
-        timeout: Duration,
-    ) -> Vec<Part<B>> {
-        let parts = for_all(brokers, |broker| {
-            let (admin, request) = (self.clone(), request.clone());
-            async move {
-                let name = &broker.broker_name;
-                let part = match broker.any_addr() {
-                    Some(address) => admin.body_of(address, Some(name), &request, timeout).await,
-                    None => Err(ClientError::NoBroker { broker: name.clone() }),
-                };
-                part.map_err(|error| failed(&broker, &error))
+        address: &str,
+        broker: &BrokerName,
+        group: &GroupName,
+        topic: Option<&TopicName>,
+    ) -> Result<GroupStats> {
+        // The broker reads its commit log for the answer. Apache's tools also wait three times as
+        // long as usual.
+        match self
+            .body_of(address, Some(broker), &group_stats_request(group, topic), self.timeout() * 3)
+            .await
+        {
+            Err(error) if error.is_from_proxy() => {
+                Box::pin(self.progress_through_proxy(address, broker, group, topic)).await
             }
-        });
-        parts.await
+            stats => stats,
+        }
     }
+}
+
+/// Calls `ask` with the address and the name of each of `brokers`, for all at the same time.
+async fn parts_from<'b, B: Send>(
+    brokers: &'b [BrokerData],
+    ask: impl Fn(&'b str, &'b BrokerName) -> BoxFuture<'b, Result<B>>,
+) -> Vec<Part<B>> {
+    let mut parts = Vec::new();
+    for broker in brokers {
+        let name = &broker.broker_name;
+        let answer = broker.any_addr().map(|address| ask(address, name));
+        parts.push(async move {
+            let part = match answer {
+                Some(answer) => answer.await,
+                None => Err(ClientError::NoBroker { broker: name.clone() }),
+            };
+            part.map_err(|error| failed(broker, &error))
+        });
+    }
+    join_all(parts).await
 }
 
 /// The answer of one broker.

@@ -44,7 +44,7 @@ impl Admin {
         topics: &[TopicName],
     ) -> Result<BTreeMap<TopicName, TopicConfig>> {
         if let [topic] = topics
-            && self.abilities(address).await?.has_topic_attributes()
+            && self.abilities(address).await?.shows_single_topics()
         {
             let request =
                 Request::new(RequestCode::GetTopicConfig, &TopicHeader { topic: topic.clone() });
@@ -70,7 +70,7 @@ impl Admin {
         address: &str,
         topic: &TopicName,
     ) -> Option<TopicConfig> {
-        if !self.abilities(address).await.ok()?.has_topic_attributes() {
+        if !self.abilities(address).await.ok()?.has_settings_of_5() {
             return None;
         }
         self.topic_config_at(address, topic).await.ok()?

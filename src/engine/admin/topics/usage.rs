@@ -17,7 +17,7 @@ use crate::engine::protocol::bodies::survey::{ConsumedQueue, TopicOnBroker};
 use crate::engine::protocol::names::{GroupName, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::CollectSorted;
+use crate::engine::util::generics::{CollectSorted, join_all};
 
 /// Size, rate and lag of a topic.
 #[derive(Clone, Debug, Default, Serialize, schemars::JsonSchema)]
@@ -82,6 +82,22 @@ impl Admin {
             .into_values()
             .map(|row| TopicUsage { error: error.clone().or(row.error), ..row })
             .collect())
+    }
+
+    /// Messages stored per second in each topic of users that has messages. A broker that fails is a gap.
+    pub(crate) async fn topic_rates(&self) -> Result<BTreeMap<TopicName, f64>> {
+        let masters = self.view().await?.masters().present();
+        let mut wanted = self.topic_names().await?;
+        wanted.retain(|topic| TopicKind::of(topic, &masters) == TopicKind::User);
+        let mut rates = BTreeMap::new();
+        for part in join_all(masters.iter().map(|master| self.topics_on(master, &wanted))).await {
+            for found in self.or_gap(part).into_iter().flatten() {
+                if found.messages > 0 && wanted.binary_search(&found.topic).is_ok() {
+                    *rates.entry(found.topic).or_default() += found.in_tps;
+                }
+            }
+        }
+        Ok(rates)
     }
 
     /// Those of `wanted` that `broker` has, and possibly others.

@@ -14,8 +14,10 @@ use super::subscription::Filter;
 use crate::engine::client::error::{ClientError, Result, unreadable};
 use crate::engine::client::session::Session;
 use crate::engine::client::session::config::ClientConfig;
+use crate::engine::client::session::entries::{EntryRecords, is_unreadable_topic};
 use crate::engine::client::session::namespace::{with_namespace, without_namespace};
-use crate::engine::protocol::bodies::groups::heartbeat::SubscriptionData;
+use crate::engine::client::session::requests::for_broker;
+use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SubscriptionData};
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
 use crate::engine::protocol::light::{is_light_queue, offset_in};
@@ -23,7 +25,10 @@ use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::{ReceiveError, ReceivedMessage, decode_some};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset, TopicName};
+use crate::engine::protocol::name_rules::TOOLS_GROUP;
+use crate::engine::protocol::names::{
+    DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueOffset, TopicName,
+};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
@@ -33,6 +38,8 @@ use crate::engine::util::clock::TimestampMs;
 const MAX_INFLATED_LEN: usize = 16 << 20;
 /// Messages that are read at a time to find the first one after a time.
 const SEARCH_BATCH: i32 = 8;
+/// Pause at the end of a queue whose broker cannot hold the request.
+const POLL_PAUSE: Duration = Duration::from_secs(1);
 
 /// How a pull ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +117,7 @@ async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
     if !pull.with_subscription {
         session.heartbeats.register(&address).await;
     }
-    let request = Request::new(code, &pull_header(pull, id));
+    let request = for_broker(Request::new(code, &pull_header(pull, id)), broker);
     let answer = match session.pull_within_limits(&address, &request, pull.timeout).await {
         Ok(answer) => answer,
         Err(error) => {
@@ -126,10 +133,50 @@ async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
         ResponseCode::PullNotFound => PullStatus::NoNewMessage,
         ResponseCode::PullRetryImmediately => PullStatus::NoMatchedMessage,
         ResponseCode::PullOffsetMoved => PullStatus::OffsetIllegal,
-        _ => return Err(ClientError::refused(code, &answer, &address, Some(broker))),
+        _ => {
+            let error = ClientError::refused(code, &answer, &address, Some(broker));
+            if is_unreadable_topic(&error) && pull.inspects_dead_letters() {
+                return Box::pin(fetch_by_entries(session, pull, &address)).await;
+            }
+            return Err(error);
+        }
     };
     let header: PullMessageReply = answer.header().map_err(unreadable(code, &address))?;
     Ok(Fetched { status, header, records: answer.body_bytes() })
+}
+
+impl Pull<'_> {
+    /// Whether a tool reads a dead-letter topic, with a filter that the client can apply itself.
+    fn inspects_dead_letters(&self) -> bool {
+        **self.group == *TOOLS_GROUP
+            && self.queue.topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
+            && self.subscription.expression_type == EXPRESSION_TAG
+    }
+}
+
+/// Answers `pull` for a topic without the permission to read.
+async fn fetch_by_entries(session: &Session, pull: &Pull<'_>, address: &str) -> Result<Fetched> {
+    let min_offset = session.min_offset(pull.queue).await?;
+    let max_offset = session.max_offset(pull.queue).await?.max(min_offset);
+    let mut read =
+        EntryRecords { next: pull.offset.clamp(min_offset, max_offset), ..EntryRecords::default() };
+    let status = if read.next != pull.offset {
+        PullStatus::OffsetIllegal
+    } else if pull.offset == max_offset {
+        tokio::time::sleep(pull.suspend.unwrap_or_default().min(POLL_PAUSE)).await;
+        PullStatus::NoNewMessage
+    } else {
+        let offsets = pull.offset..pull.offset.plus(pull.max.into());
+        read = session.read_by_entries(address, pull.queue, offsets, &|_| true).await?;
+        PullStatus::Found
+    };
+    let header = PullMessageReply {
+        suggest_which_broker_id: MASTER_ID,
+        next_begin_offset: read.next,
+        min_offset,
+        max_offset,
+    };
+    Ok(Fetched { status, header, records: read.records })
 }
 
 impl Fetched {
@@ -344,12 +391,23 @@ impl PullConsumer {
 
     /// First offset of `queue`.
     pub async fn min_offset(&self, queue: &MessageQueue) -> Result<QueueOffset> {
-        self.session.min_offset(queue).await
+        match self.session.min_offset(queue).await {
+            Err(error) if error.is_refused() => Ok(self.pull_for_ends(queue).await?.min_offset),
+            offset => offset,
+        }
     }
 
     /// One past the last offset of `queue`.
     pub async fn max_offset(&self, queue: &MessageQueue) -> Result<QueueOffset> {
-        self.session.max_offset(queue).await
+        match self.session.max_offset(queue).await {
+            Err(error) if error.is_refused() => Ok(self.pull_for_ends(queue).await?.max_offset),
+            offset => offset,
+        }
+    }
+
+    /// With ACL 2.0, a consumer can lack the right to ask for the ends of a queue. The answer to each pull has them.
+    async fn pull_for_ends(&self, queue: &MessageQueue) -> Result<PullResult> {
+        Box::pin(self.pull(queue, QueueOffset(0), 1, &Filter::All, None)).await
     }
 
     /// Offset of the message stored nearest to `time`.

@@ -181,6 +181,11 @@ impl Prepared {
         group: &'p GroupName,
         queue: &'p MessageQueue,
     ) -> (RequestCode, SendMessageHeader<'p>, &'p Bytes) {
+        let mut max_reconsume_times = self.max_reconsume_times;
+        if self.reconsume_times == 0 && self.topic.starts_with(RETRY_TOPIC_PREFIX) {
+            // Old brokers need the field in a retry topic. A first attempt is below every limit.
+            max_reconsume_times.get_or_insert(i32::MAX);
+        }
         let header = SendMessageHeader {
             producer_group: Cow::Borrowed(group),
             topic: Cow::Borrowed(&self.topic),
@@ -193,7 +198,7 @@ impl Prepared {
             properties: Some(Cow::Borrowed(&self.properties)),
             reconsume_times: Some(self.reconsume_times),
             unit_mode: false,
-            max_reconsume_times: self.max_reconsume_times,
+            max_reconsume_times,
             batch: self.code == RequestCode::SendBatchMessage,
             broker_name: Some(Cow::Borrowed(&queue.broker_name)),
         };

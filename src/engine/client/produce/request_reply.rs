@@ -15,6 +15,7 @@ use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::reply_topic;
 use crate::engine::protocol::names::TopicName;
+use crate::engine::protocol::request::table::RequestCode;
 
 impl Producer {
     /// Sends `message` and waits for the reply.
@@ -81,6 +82,12 @@ impl Producer {
             // If the reply topic has no route, only brokers of the request topic remain.
             let replies = reply_topic(&broker.cluster);
             let known = session.routes.get(&session.namesrv, &replies).await;
+            if known.is_err()
+                && let Some(address) = broker.master_addr()
+            {
+                // Old brokers store the request, and cannot pass on its reply.
+                session.check_support(address, RequestCode::SendReplyMessageV2).await?;
+            }
             let others = known.iter().flat_map(|route| &route.data.broker_datas);
             for broker in others.chain([broker]) {
                 if let Some(address) = broker.master_addr() {

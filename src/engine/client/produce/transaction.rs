@@ -11,6 +11,7 @@ use super::producer::{Producer, ProducerConfig, QueueChoice, SendResult, SendSta
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::client::session::Session;
 use crate::engine::client::session::listeners::{Pending, TransactionListener};
+use crate::engine::client::session::requests::for_broker;
 use crate::engine::client::trace::{Ended, Tracer};
 use crate::engine::protocol::headers::messages::transaction::{
     CheckTransactionStateHeader, EndTransactionHeader,
@@ -193,7 +194,7 @@ impl TransactionProducer {
             msg_id: half.msg_id.clone(),
             transaction_id: Some(half.msg_id.clone()),
         };
-        let request = Request::new(RequestCode::EndTransaction, &header);
+        let request = for_broker(Request::new(RequestCode::EndTransaction, &header), broker);
         if let Some(tracer) = self.producer.tracer() {
             tracer.ended(&Ended {
                 topic: &message.topic,

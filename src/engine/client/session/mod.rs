@@ -6,7 +6,9 @@
 //! sends a heartbeat to a broker before its first pull from this broker. A producer sends a
 //! heartbeat right after its first message to a broker.
 
+pub(crate) mod abilities;
 pub mod config;
+pub(crate) mod entries;
 pub mod heartbeats;
 pub mod identity;
 pub mod listeners;
@@ -14,6 +16,7 @@ pub mod namespace;
 pub mod namesrv;
 mod pushed;
 pub mod queue_offsets;
+pub(crate) mod requests;
 pub mod route;
 mod router;
 
@@ -24,19 +27,15 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
+use self::abilities::KnownAbilities;
 use self::config::ClientConfig;
 use self::heartbeats::Heartbeats;
 use self::listeners::Listeners;
 use self::namesrv::NameServers;
 use self::route::RouteTable;
 use self::router::ClientRouter;
-use super::error::{ClientError, Result};
-use crate::engine::protocol::bodies::policy::RATE_LIMIT;
-use crate::engine::protocol::names::{BrokerName, ClientId};
-use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::names::ClientId;
 use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::CallError;
-use crate::engine::remoting::frame::{Frame, Request};
 use crate::engine::util::generics::boxed;
 
 /// Pause between the loss of a connection and the heartbeat over a new one.
@@ -59,6 +58,7 @@ pub struct Session {
     /// The parts of the client that handle requests from brokers.
     pub listeners: Arc<Listeners>,
     connection_lost: Arc<Notify>,
+    abilities: Arc<KnownAbilities>,
     tasks: Mutex<JoinSet<()>>,
 }
 
@@ -69,6 +69,7 @@ impl Session {
         let router = ClientRouter::default();
         let (listeners, connection_lost) =
             (router.listeners.clone(), router.connection_lost.clone());
+        let abilities = router.abilities.clone();
         let (credentials, tls) = (config.credentials.clone(), config.tls.clone());
         let client = Client::secured(Arc::new(router), credentials, tls);
         let timeout = config.call_timeout;
@@ -81,6 +82,7 @@ impl Session {
             client,
             listeners,
             connection_lost,
+            abilities,
             tasks: Mutex::default(),
         })
     }
@@ -118,49 +120,6 @@ impl Session {
     pub async fn heartbeat_all(&self) {
         let addresses = self.routes.broker_addresses(self.heartbeats.has_consumers());
         self.heartbeats.send_to_all(addresses).await;
-    }
-
-    /// Sends a request to a broker or name server. A response code other than success is an error.
-    pub async fn ask(
-        &self,
-        address: &str,
-        broker: Option<&BrokerName>,
-        request: &Request,
-    ) -> Result<Frame> {
-        self.ask_within(address, broker, request, self.config.call_timeout).await
-    }
-
-    /// Like [`Session::ask`], with the given timeout.
-    pub async fn ask_within(
-        &self,
-        address: &str,
-        broker: Option<&BrokerName>,
-        request: &Request,
-        timeout: Duration,
-    ) -> Result<Frame> {
-        let answer = self.client.call(address, request, timeout).await?;
-        match answer.response_code() {
-            ResponseCode::Success => Ok(answer),
-            _ => Err(ClientError::refused(request.code, &answer, address, broker)),
-        }
-    }
-
-    /// Sends a pull, and returns the answer with any code. A rate limit is no fault, so it is waited for
-    /// without an end: the broker holds the pull for a while, and the pull is then sent again.
-    pub(crate) async fn pull_within_limits(
-        &self,
-        address: &str,
-        request: &Request,
-        timeout: Duration,
-    ) -> Result<Frame, CallError> {
-        loop {
-            let answer = self.client.call(address, request, timeout).await?;
-            let is_limited = answer.response_code() == ResponseCode::SystemBusy
-                && answer.remark.as_ref().is_some_and(|remark| remark.contains(RATE_LIMIT));
-            if !is_limited {
-                return Ok(answer);
-            }
-        }
     }
 
     /// Leaves all groups, unregisters the client at the brokers and closes the connections.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
+use super::abilities::KnownAbilities;
 use super::listeners::Listeners;
 use super::pushed;
 use crate::engine::protocol::request::table::RequestCode;
@@ -19,6 +20,7 @@ pub struct ClientRouter {
     pub listeners: Arc<Listeners>,
     /// Notified when a connection is lost. The broker then removes this client from its groups.
     pub connection_lost: Arc<Notify>,
+    pub(super) abilities: Arc<KnownAbilities>,
 }
 
 macro_rules! serve {
@@ -59,6 +61,7 @@ impl Router for ClientRouter {
     }
 
     fn closed(&self, _: &Arc<Connection>) {
+        self.abilities.forget();
         self.connection_lost.notify_one();
     }
 }

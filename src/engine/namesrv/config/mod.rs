@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 use self::controllers::Controllers;
 use crate::engine::namesrv::{NameServer, StartError};
+use crate::engine::protocol::request::availability::{ABILITIES, REMEMBER_BROKERS, with_abilities};
+use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
@@ -197,8 +199,14 @@ const FIXED_KEYS: &[(&str, &str)] = &[
 ];
 
 /// GET_NAMESRV_CONFIG.
-pub fn get(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Reply {
-    Reply::with_body(server.config.current().to_text() + &server.added.current().to_text())
+pub fn get(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Reply {
+    let is_asking = matches!(request.fields().get(ABILITIES), Ok(Some(_)));
+    let fields = with_abilities(FieldList::default(), is_asking, &[REMEMBER_BROKERS]);
+    Reply::with_body(text_of(&server.config.current(), &server.added.current())).and_fields(fields)
+}
+
+fn text_of(config: &NamesrvConfig, added: &AddedKeys) -> String {
+    config.to_text() + &added.to_text()
 }
 
 /// UPDATE_NAMESRV_CONFIG: applies all known keys, and saves them in `configStorePath`. Refuses
@@ -236,7 +244,7 @@ pub fn update(server: &NameServer, connection: &Arc<Connection>, request: &Frame
     let saved = match change.save(path) {
         // The first change creates the file, with the whole configuration.
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            text_file::replace(path, &(change.next_start.to_text() + &added.next_start.to_text()))
+            text_file::replace(path, &text_of(&change.next_start, &added.next_start))
         }
         saved => saved,
     };
@@ -246,8 +254,8 @@ pub fn update(server: &NameServer, connection: &Arc<Connection>, request: &Frame
     let values = change.entries.iter().map(|(key, value)| format!("{key}={value}"));
     let (keys, values) = (&change.keys, Vec::from_iter(values).join(", "));
     tracing::info!(%keys, values, peer = %connection.peer(), "configuration changed");
-    // Apache sends no remark, so it names only the changes that a client cannot read back.
-    let shown = properties::parse(&(change.current.to_text() + &added.current.to_text()));
+    // The remark lists only the keys that a client cannot read back, so the usual answer has none, like Apache's.
+    let shown = properties::parse(&text_of(&change.current, &added.current));
     let not_shown = |keys: &[String]| -> Vec<String> {
         keys.iter().filter(|key| properties::value(&shown, key).is_none()).cloned().collect()
     };

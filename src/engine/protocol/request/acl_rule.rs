@@ -76,6 +76,14 @@ const OPEN: &[RequestCode] = &[
     RequestCode::SurveyMessage,
     RequestCode::SurveyPolicies,
     RequestCode::SurveySpace,
+    RequestCode::SurveyReader,
+    RequestCode::PreviewPurge,
+    RequestCode::GetEpochs,
+    RequestCode::GetBrokerLiteInfo,
+    RequestCode::GetParentTopicInfo,
+    RequestCode::GetLiteTopicInfo,
+    RequestCode::GetLiteClientInfo,
+    RequestCode::GetLiteGroupInfo,
 ];
 
 impl RequestCode {

@@ -3,6 +3,7 @@
 
 pub(crate) mod absent;
 pub mod acl_rule;
+pub(crate) mod availability;
 pub(crate) mod controller;
 pub mod ext;
 pub mod header_macro;

@@ -1,7 +1,7 @@
 //! `rmq acl white-list set`: replace the addresses that need no account.
 
 use super::addresses;
-use crate::commands::administration::acl::conclude_asked;
+use crate::commands::administration::acl::{UNKNOWN, conclude_asked};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -45,11 +45,20 @@ impl Command for WhiteListSet {
         cli.change(self.dry_run, async |run| {
             let admin = &run.admin;
             let brokers = admin.acl_configs_of(run.select(self.target.view(admin).await?)).await;
-            conclude_asked(&brokers)?;
+            let mut listing = Vec::new();
+            for row in &brokers {
+                if !admin.hides_accounts(row).await {
+                    listing.push(row);
+                }
+            }
+            conclude_asked(listing)?;
             let plan: Vec<ChangeRow> = brokers
                 .iter()
                 .map(|row| {
-                    let before = addresses(row).collect::<Vec<_>>().join(",");
+                    let before = match row.config {
+                        Some(_) => addresses(row).collect::<Vec<_>>().join(","),
+                        None => UNKNOWN.to_owned(),
+                    };
                     let before = Some(before).filter(|before| !before.is_empty());
                     let (name, address) = (&row.broker.name, row.broker.address.as_str());
                     ChangeRow::planned(name, address, before, Some(wanted.clone()))

@@ -138,7 +138,16 @@ fn policy_text(policy: &GroupRetryPolicy) -> String {
 /// `getConsumerConfig`: shows the settings of a consumer group.
 pub fn config(call: &Call<'_>) -> CommandResult {
     let group = GroupName::from(call.required('g')?);
-    let rows = call.with_admin(async |admin| Ok(admin.group_configs(&group).await?))?;
+    let rows = call.with_admin(async |admin| {
+        let mut rows = admin.group_configs(&group).await?;
+        // Apache's tool asks by name without any check.
+        if rows.iter().any(|row| row.error.is_some())
+            && admin.for_side_question().group_connections(&group).await.is_ok()
+        {
+            admin.complete_group_configs(&group, &mut rows).await;
+        }
+        Ok(rows)
+    })?;
     for row in &rows {
         let Some(config) = &row.config else { continue };
         let rule = "=".repeat(29);

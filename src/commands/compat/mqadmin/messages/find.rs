@@ -294,7 +294,10 @@ async fn print_details(
         row("Message Body:", &charset.decode_without_bom_handling(&message.body).0);
     }
     // The broker of the message knows who has consumed it.
-    let tracks = admin.for_side_question().message_tracks(message).await?;
+    let tracks = admin.for_side_question().message_tracks(message).await;
+    let Some(tracks) = admin.if_available("who has consumed the message", tracks)? else {
+        return Ok(());
+    };
     if tracks.is_empty() {
         call.print(format_args!("\n\nWARN: No Consumer"));
         return Ok(());

@@ -21,17 +21,29 @@ use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::CollectSorted;
 use crate::engine::util::properties;
 
-/// Returns the accounts of a broker by name, and its white list.
-pub(crate) async fn accounts_at(
-    admin: &Admin,
-    address: &str,
-) -> Result<(BTreeMap<String, PlainAccessConfig>, Vec<String>)> {
+#[derive(Default)]
+pub(crate) struct Accounts {
+    pub(crate) accounts: BTreeMap<String, PlainAccessConfig>,
+    pub(crate) white_list: Vec<String>,
+}
+
+/// Returns `None`, and warns, if the release of the broker cannot list its accounts.
+pub(crate) async fn accounts_at(admin: &Admin, address: &str) -> Result<Option<Accounts>> {
     let code = RequestCode::GetBrokerClusterAclConfig;
-    let answer = admin.session().ask(address, None, &Request::bare(code)).await?;
+    let answer = match admin.session().ask(address, None, &Request::bare(code)).await {
+        Err(error) if error.is_unsupported() => {
+            admin.warn(format!("existing accounts and the white list are not read: {error}"));
+            return Ok(None);
+        }
+        answer => answer?,
+    };
     let config = AclConfig::decode(answer.body()).map_err(unreadable_body(code, address))?;
     let accounts = config.plain_access_configs.into_iter().flatten();
     let accounts = accounts.filter_map(|account| Some((account.access_key.clone()?, account)));
-    Ok((accounts.collect_sorted(), config.global_white_addrs.unwrap_or_default()))
+    Ok(Some(Accounts {
+        accounts: accounts.collect_sorted(),
+        white_list: config.global_white_addrs.unwrap_or_default(),
+    }))
 }
 
 /// Returns the users of a broker by name, each with the password.
@@ -121,8 +133,9 @@ impl Export {
             let users =
                 users_at(admin, address).await?.into_iter().map(|(name, (user, _))| (name, user));
             add("user", &mut self.file.users, users, &mut self.uneven);
-        } else if is_on("aclEnable") {
-            let (accounts, white_list) = accounts_at(admin, address).await?;
+        } else if is_on("aclEnable")
+            && let Some(Accounts { accounts, white_list }) = accounts_at(admin, address).await?
+        {
             let accounts =
                 accounts.iter().map(|(name, config)| (name.clone(), Account::of(config)));
             add("account", &mut self.file.accounts, accounts, &mut self.uneven);

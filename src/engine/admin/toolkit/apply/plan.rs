@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::export::{accounts_at, keys, short, users_at};
+use super::export::{Accounts, accounts_at, keys, short, users_at};
 use super::files::Wanted;
 use super::limits::Limits;
 use super::rights::Account;
@@ -416,7 +416,9 @@ impl Plan {
         if wanted.file.accounts.is_none() && wanted.file.white_list.is_none() {
             return Ok(());
         }
-        let (there, addresses) = accounts_at(admin, &broker.address).await?;
+        // A broker that cannot list its accounts gets all those of the file.
+        let Accounts { accounts: there, white_list: addresses } =
+            accounts_at(admin, &broker.address).await?.unwrap_or_default();
         let mut comparison = Comparison { plan: self, kind: "account", broker: Some(broker) };
         for (name, account) in wanted.file.accounts.iter().flatten() {
             let old = there.get(name);
@@ -514,7 +516,10 @@ impl Change {
         let requests = match &self.step {
             Step::Topic(spec) => vec![spec.request(TopicFilterType::SingleTag)],
             Step::Group(config) => vec![group_update(config)],
-            Step::DeleteGroup => vec![group_deletion(&name.into(), true)],
+            Step::DeleteGroup => {
+                let with_offsets = admin.abilities(&self.address).await?.deletes_offsets();
+                vec![group_deletion(&name.into(), with_offsets)]
+            }
             Step::Account(config) => vec![account_change(config)],
             Step::DeleteAccount => vec![account_deletion(name)],
             Step::WhiteList(addresses) => vec![white_list_change(addresses, None)],
@@ -536,6 +541,7 @@ impl Change {
             return Ok(vec![admin.change_on(&BrokerAt::at(&self.address), requests).await]);
         }
         for request in &requests {
+            admin.refuse_ignored(&self.address, request).await?;
             admin.session().ask(&self.address, None, request).await?;
         }
         if let Step::Topic(spec) = &self.step {

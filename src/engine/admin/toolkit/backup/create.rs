@@ -105,6 +105,7 @@ impl Snapshot {
             patterns,
             brokers,
             missing_brokers: site.left_out(),
+            is_from_proxy: site.is_behind_proxy,
             catalog,
             spans,
         };

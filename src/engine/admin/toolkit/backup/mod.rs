@@ -28,6 +28,9 @@ pub(crate) struct Header {
     /// The masters that were left out, because they were down. The backup is then partial.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) missing_brokers: Vec<BrokerName>,
+    /// Whether it was made through a proxy. It then lacks groups, attributes of topics and delayed messages.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_from_proxy: bool,
     pub(crate) catalog: Catalog,
     /// Blocks name a queue by its position in this list.
     pub(crate) spans: Vec<Span>,

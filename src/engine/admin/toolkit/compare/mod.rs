@@ -93,7 +93,7 @@ pub(crate) async fn compare(
     catalog.select(&scope.patterns);
     scope.names.complete(&mut catalog)?;
     let mut rows = match &source {
-        Source::Cluster(site) if depth != Depth::Losses => {
+        Source::Cluster(site) if depth != Depth::Losses && !site.is_behind_proxy => {
             in_flight(site, &catalog, &scope.names).await?
         }
         _ => Vec::new(),

@@ -10,7 +10,8 @@ use crate::engine::admin::toolkit::transfer::error::CopyError;
 use crate::engine::admin::toolkit::transfer::light::LightContent;
 use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::admin::toolkit::transfer::tables::queues_of;
-use crate::engine::client::error::Result;
+use crate::engine::admin::topics::change::settings_in_route;
+use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
@@ -59,6 +60,9 @@ pub(crate) struct Unsettled {
 impl Site {
     /// Finds what a copy of the topics in `catalog` would lack now.
     pub(crate) async fn unsettled(&self, catalog: &Catalog) -> Result<Unsettled> {
+        if self.is_behind_proxy {
+            return Ok(Unsettled::default());
+        }
         let (mut all, is_copied) =
             (Unsettled::default(), |t: &str| t.is_empty() || catalog.topics.contains_key(t));
         for broker in self.brokers() {
@@ -86,6 +90,9 @@ impl Site {
 
     /// Reads the catalog from all masters.
     pub(crate) async fn catalog(&self) -> Result<Catalog> {
+        if self.is_behind_proxy {
+            return self.catalog_from_routes().await;
+        }
         let mut catalog = Catalog::default();
         for broker in self.brokers() {
             for (name, topic) in self.topics(&broker).await? {
@@ -101,8 +108,35 @@ impl Site {
         Ok(catalog)
     }
 
+    /// The named topics with their queues. A route forgets a dead broker, so a broker that no route has is waited for.
+    async fn catalog_from_routes(&self) -> Result<Catalog> {
+        self.of_name_server(|| async {
+            let brokers = self.brokers();
+            let mut catalog = Catalog::default();
+            for topic in self.admin.named_topics.iter() {
+                let route = self.admin.for_side_question().route(topic).await?;
+                let parts =
+                    route.queue_datas.iter().filter(|queues| brokers.contains(&queues.broker_name));
+                let parts = parts
+                    .map(|queues| (queues.broker_name.clone(), settings_in_route(topic, queues)));
+                catalog.topics.insert(topic.clone(), parts.collect_sorted());
+            }
+            let is_routed = |broker: &BrokerName| {
+                catalog.topics.values().any(|parts| parts.contains_key(broker))
+            };
+            match brokers.into_iter().find(|broker| !is_routed(broker)) {
+                Some(broker) => Err(ClientError::NoBroker { broker }),
+                None => Ok(catalog),
+            }
+        })
+        .await
+    }
+
     /// Reads the offsets of the groups and topics in `catalog`.
     pub(crate) async fn update_offsets(&self, catalog: &mut Catalog) -> Result<()> {
+        if self.is_behind_proxy {
+            return Ok(());
+        }
         let mut all = Vec::new();
         for broker in self.brokers() {
             for ((topic, group), offsets) in self.committed(&broker).await? {

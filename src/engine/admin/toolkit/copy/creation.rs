@@ -18,7 +18,7 @@ use crate::engine::protocol::bodies::policy::is_set_by_broker;
 use crate::engine::protocol::bodies::topic_config::{
     MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig,
 };
-use crate::engine::protocol::names::{BrokerName, TopicName};
+use crate::engine::protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, TopicName};
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::CollectSorted;
@@ -124,7 +124,12 @@ fn missing(kind: &str, name: &str, broker: &BrokerName) -> CopyError {
 }
 
 fn spec(topic: &TopicConfig) -> TopicSpec {
-    TopicSpec { perm: topic.perm & (PERM_READ | PERM_WRITE), ..TopicSpec::of(topic) }
+    let mut perm = topic.perm & (PERM_READ | PERM_WRITE);
+    // Old brokers create this topic without the permission to read, which no operator has chosen.
+    if topic.topic_name.starts_with(DEAD_LETTER_TOPIC_PREFIX) {
+        perm |= PERM_READ;
+    }
+    TopicSpec { perm, ..TopicSpec::of(topic) }
 }
 
 /// The attributes that are neither defaults nor notes of a broker.

@@ -75,6 +75,8 @@ pub(crate) struct Master {
     pub(crate) mapped: BTreeSet<TopicName>,
     /// Whether the broker is new, and is fetching the settings of the others (`autoJoinCluster`).
     pub(crate) is_joining: bool,
+    /// Whether the master has the requests with which a retirement moves messages.
+    pub(crate) can_release_messages: bool,
 }
 
 impl Master {

@@ -11,7 +11,7 @@ use super::{Detail, Master, Masters};
 use crate::engine::admin::Admin;
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
 use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::toolkit::apply::export::accounts_at;
+use crate::engine::admin::toolkit::apply::export::{Accounts, accounts_at};
 use crate::engine::admin::toolkit::apply::limits::Limits;
 use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::admin::topics::kind::TopicKind;
@@ -113,6 +113,7 @@ impl Master {
             locked: BTreeSet::new(),
             mapped: BTreeSet::new(),
             is_joining: false,
+            can_release_messages: false,
         }
     }
 
@@ -126,6 +127,8 @@ impl Master {
         for setting in admin.settings_at(&master.at.address).await? {
             master.config.insert(setting.key, setting.value);
         }
+        master.can_release_messages =
+            admin.abilities(&master.at.address).await?.can_release_messages;
         master.read_catalog(admin).await?;
         master.read_limits(admin).await?;
         if detail == Detail::WithRights {
@@ -177,8 +180,10 @@ impl Master {
     }
 
     async fn read_rights(&mut self, admin: &Admin) -> Result<()> {
-        if self.is_set("aclEnable", "true") {
-            let (accounts, white_list) = accounts_at(admin, &self.at.address).await?;
+        if self.is_set("aclEnable", "true")
+            && let Some(Accounts { accounts, white_list }) =
+                accounts_at(admin, &self.at.address).await?
+        {
             self.kinds.extend([Kind::Account, Kind::WhiteList]);
             self.objects.insert(Subject::white_list(), Object::WhiteList(white_list));
             for (name, account) in accounts {

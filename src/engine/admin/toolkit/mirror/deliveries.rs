@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::engine::admin::servers::abilities::BrokerKind;
 use crate::engine::admin::toolkit::copy::catalog::{Catalog, GroupOffset};
 use crate::engine::admin::toolkit::transfer::deliveries::OpenDeliveries;
 use crate::engine::admin::toolkit::transfer::site::Site;
@@ -35,8 +34,7 @@ impl UnsettledGroups {
     ) -> Result<BTreeSet<GroupName>> {
         let mut brokers = Vec::new();
         for broker in source.brokers() {
-            let abilities = |address: String| async move { source.admin.abilities(&address).await };
-            if source.patiently(&broker, abilities).await?.kind == BrokerKind::Apache5 {
+            if source.abilities(&broker).await?.commits_at_delivery() {
                 brokers.push(broker);
             }
         }

@@ -19,7 +19,6 @@ use super::masters::{Detail, Master, Masters, prefer};
 use super::transfer::error::Result;
 use super::transfer::holdings::{Holding, Reason};
 use super::transfer::site::Site;
-use crate::engine::admin::servers::abilities::Abilities;
 use crate::engine::client::error::Result as ClientResult;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::growing::{Reader, Release};
@@ -80,7 +79,7 @@ impl Retirement {
         let heirs = heirs(&self.masters, &self.name);
         Ok(match holding {
             Holding { reason: Reason::Transaction, .. } => Some(Obstacle::Transaction),
-            _ if !can_move(leaving) || heirs.is_empty() => Some(Obstacle::OtherBroker),
+            _ if !leaving.can_release_messages || heirs.is_empty() => Some(Obstacle::OtherBroker),
             Holding { reason: Reason::Unacknowledged, .. } => Some(Obstacle::OtherBroker),
             Holding { reason: Reason::Delay, .. } => {
                 heirs.iter().all(|heir| !has_timers(heir)).then_some(Obstacle::NoTimers)
@@ -119,7 +118,7 @@ impl Retirement {
         let leaving = self.masters.named(&self.name)?;
         let heirs = heirs(&self.masters, &self.name);
         let mut seen = BTreeSet::new();
-        for (topic, group) in leaving.committed.keys().filter(|_| can_move(leaving)) {
+        for (topic, group) in leaving.committed.keys().filter(|_| leaving.can_release_messages) {
             let retries = (retry_topic(group), group.clone());
             let is_known = heirs.iter().any(|heir| heir.committed.contains_key(&retries));
             let heir = heir_for_retry(&heirs, group, topic, QueueId(0));
@@ -136,7 +135,7 @@ impl Retirement {
     fn is_only_on_others(&self, topic: &str) -> bool {
         let mut with_topic = self.masters.heirs_of(&self.name);
         with_topic.retain(|heir| heir.topic(topic).is_some());
-        !with_topic.is_empty() && !with_topic.into_iter().any(can_move)
+        !with_topic.is_empty() && !with_topic.into_iter().any(|heir| heir.can_release_messages)
     }
 
     async fn reading(
@@ -195,18 +194,13 @@ impl Retirement {
     }
 }
 
-/// Whether `master` has the requests for a move.
-fn can_move(master: &Master) -> bool {
-    Abilities::of(&master.config).can_release_messages
-}
-
 fn has_timers(master: &Master) -> bool {
     master.is_set("timerWheelEnable", "true")
 }
 
 /// The masters that can get messages.
 fn heirs<'m>(masters: &'m Masters, leaving: &BrokerName) -> Vec<&'m Master> {
-    masters.heirs_of(leaving).into_iter().filter(|heir| can_move(heir)).collect()
+    masters.heirs_of(leaving).into_iter().filter(|heir| heir.can_release_messages).collect()
 }
 
 /// Spreads the queues of the old master over `heirs`. A repeated run makes the same choice.

@@ -71,7 +71,7 @@ impl Site {
     /// if the broker does not report them to this account.
     async fn dispatch_state(&self, broker: &BrokerName) -> Result<Option<(i64, i64)>> {
         let figures = match self.figures(broker).await {
-            Err(error) if error.is_refused() => return Ok(None),
+            Err(error) if error.is_beyond_account_or_version() => return Ok(None),
             figures => figures?,
         };
         let number = |key: &str| figures.get(key)?.parse::<i64>().ok();

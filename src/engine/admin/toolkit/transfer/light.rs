@@ -30,14 +30,14 @@ impl Site {
         let value = |key| properties::value(&settings, key);
         let is_enabled =
             value("enableLmq") == Some("true") && value("enableMultiDispatch") == Some("true");
-        let is_rmq = value("maxLightQueues").is_some();
-        let info = match is_rmq {
-            false if is_enabled => return Ok(LightContent::Unknown),
-            true if is_enabled || needs_lite => {
-                self.body(broker, &Request::bare(RequestCode::GetBrokerLiteInfo)).await?
-            }
-            _ => LiteBroker::default(),
-        };
+        let reports = self.abilities(broker).await?.reports_light_queues;
+        if is_enabled && !reports {
+            return Ok(LightContent::Unknown);
+        }
+        let mut info = LiteBroker::default();
+        if reports && (is_enabled || needs_lite) {
+            info = self.body(broker, &Request::bare(RequestCode::GetBrokerLiteInfo)).await?;
+        }
         let plain = info.plain_queues.unwrap_or_default();
         Ok(LightContent::Known { plain, unfinished_names: info.offset_table_size })
     }

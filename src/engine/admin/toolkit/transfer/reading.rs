@@ -8,13 +8,10 @@ use bytes::Bytes;
 use super::site::Site;
 use crate::engine::admin::messages::cursor::ended_early;
 use crate::engine::client::error::{ClientError, Result, unreadable};
-use crate::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
+use crate::engine::client::session::entries::{EntryRecords, is_unreadable_topic};
+use crate::engine::client::session::requests::for_broker;
 use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
-use crate::engine::protocol::bodies::policy::PURGED;
 use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use crate::engine::protocol::headers::messages::query::{
-    QueryConsumeQueueHeader, ViewMessageHeader,
-};
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::{Record, RecordError};
 use crate::engine::protocol::message::sys_flag;
@@ -31,8 +28,6 @@ const PULL_COUNT: i64 = 1024;
 const PULLS_AHEAD: usize = 31;
 /// Size in bytes that the answers to these pulls should not exceed.
 const AHEAD_LEN: usize = 1 << 20;
-/// Entries of a queue that are read at a time if it cannot be pulled.
-const UNIT_COUNT: i64 = 256;
 
 /// Consecutive records of a queue.
 #[derive(Clone, Debug)]
@@ -166,7 +161,8 @@ impl Site {
         };
         let (code, broker, session) =
             (RequestCode::PullMessage, &queue.broker_name, self.admin.session());
-        let (request, timeout) = (&Request::new(code, &header), wait + session.config.call_timeout);
+        let request = &for_broker(Request::new(code, &header), broker);
+        let timeout = wait + session.config.call_timeout;
         let pull = |address: String| async move {
             let answer = session.pull_within_limits(&address, request, timeout).await?;
             if !matches!(
@@ -198,54 +194,27 @@ impl Site {
             let chunk = Chunk { records: Bytes::new(), next: from.clamp(min, max), max };
             return Ok(ReadByUnits { chunk, purged: 0 });
         }
-        let header = QueryConsumeQueueHeader {
-            topic: queue.topic.clone(),
-            queue_id: queue.queue_id,
-            index: from,
-            count: end.since(from).clamp(1, UNIT_COUNT) as i32,
-            consumer_group: None,
+        let broker = &queue.broker_name;
+        let read = |address: String| async move {
+            self.admin.session().read_by_entries(&address, queue, from..end, is_wanted).await
         };
-        let (broker, code) = (&queue.broker_name, RequestCode::ViewMessageById);
-        let request = Request::new(RequestCode::QueryConsumeQueue, &header);
-        let units = self.body::<ConsumeQueueBody>(broker, &request).await?.queue_data;
-        let (mut next, mut len, mut requests) = (from, 0, Vec::new());
-        for unit in units.iter().flatten().take(UNIT_COUNT as usize) {
-            next = next.plus(1);
-            if is_wanted(unit.tags_code) {
-                requests
-                    .push(Request::new(code, &ViewMessageHeader { offset: unit.physical_offset }));
-                len += unit.physical_size.unsigned_abs() as usize;
-            }
-            if len >= AHEAD_LEN {
-                break;
-            }
-        }
-        let mut records = Vec::new();
-        let mut purged = 0;
-        let answers: Vec<_> = requests.iter().map(|request| self.ask(broker, request)).collect();
-        for answer in join_all(answers).await {
-            match answer {
-                Err(ClientError::Broker { remark, .. }) if remark.ends_with(PURGED) => purged += 1,
-                answer => records.extend_from_slice(answer?.body()),
-            }
-        }
-        check_records(&records).map_err(|error| ClientError::bad_answer(code, broker, error))?;
-        Ok(ReadByUnits { chunk: Chunk { records: records.into(), next, max }, purged })
+        let EntryRecords { records, next, purged } = self.patiently(broker, read).await?;
+        check_records(&records).map_err(|error| {
+            ClientError::bad_answer(RequestCode::ViewMessageById, broker, error)
+        })?;
+        Ok(ReadByUnits { chunk: Chunk { records, next, max }, purged })
     }
 }
 
 /// Whether the topic is an internal one without settings, or lacks the permission to read.
 fn is_closed_to_pulls(queue: &MessageQueue, error: &ClientError) -> bool {
     match error {
-        ClientError::Broker { code: ResponseCode::NoPermission, remark, .. } => {
-            remark.contains("pulling message is forbidden")
-        }
         // The queue is not among the read queues of its topic.
         ClientError::Broker { code: ResponseCode::SystemError, remark, .. } => {
             remark.contains("is illegal")
         }
         ClientError::Broker { code: ResponseCode::TopicNotExist, .. } => holds_state(&queue.topic),
-        _ => false,
+        _ => is_unreadable_topic(error),
     }
 }
 

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::client::error::{ClientError, Result, unreadable, unreadable_body};
+use crate::engine::client::session::abilities::Abilities;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
@@ -34,6 +35,8 @@ pub(crate) struct Site {
     cluster: Option<ClusterName>,
     /// Longest wait for a broker.
     pub(crate) patience: Duration,
+    /// Whether the site shows only the queues of the topics in [`Admin::about_topics`].
+    pub(crate) is_behind_proxy: bool,
     masters: Arc<Mutex<Masters>>,
 }
 
@@ -61,7 +64,8 @@ impl Site {
         cluster: Option<ClusterName>,
         patience: Duration,
     ) -> Result<Self> {
-        let site = Self { admin, cluster, patience, masters: Arc::default() };
+        let site =
+            Self { admin, cluster, patience, is_behind_proxy: false, masters: Arc::default() };
         let known = site.refresh().await?;
         if site.brokers().is_empty() {
             let cluster = site.cluster.as_deref().unwrap_or("DefaultCluster").to_owned();
@@ -72,7 +76,13 @@ impl Site {
 
     /// A site of one broker, which is not waited for.
     pub(crate) fn of_broker(admin: Admin, broker: &BrokerAt) -> Self {
-        let site = Self { admin, cluster: None, patience: Duration::ZERO, masters: Arc::default() };
+        let site = Self {
+            admin,
+            cluster: None,
+            patience: Duration::ZERO,
+            is_behind_proxy: false,
+            masters: Arc::default(),
+        };
         site.masters.lock().addresses.insert(broker.name.clone(), Some(broker.address.clone()));
         site
     }
@@ -203,6 +213,10 @@ impl Site {
         let session = self.admin.session();
         self.patiently(broker, |at| async move { session.ask(&at, Some(broker), request).await })
             .await
+    }
+
+    pub(crate) async fn abilities(&self, broker: &BrokerName) -> Result<Abilities> {
+        self.patiently(broker, |address| async move { self.admin.abilities(&address).await }).await
     }
 
     /// Like [`Site::ask`], and decodes the body of the answer.

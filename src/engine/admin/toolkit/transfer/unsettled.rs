@@ -117,7 +117,7 @@ impl Site {
         broker: &BrokerName,
     ) -> Result<BTreeMap<(TopicName, GroupName), i64>> {
         let (mut ledger, mut counts) = (Ledger::default(), BTreeMap::new());
-        if !self.patiently(broker, |at| async move { self.admin.is_apache_5(&at).await }).await? {
+        if !self.abilities(broker).await?.commits_at_delivery() {
             return Ok(counts);
         }
         // Notes move from the timer topic to the revive topic, so they are read in this order.

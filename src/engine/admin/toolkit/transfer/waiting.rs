@@ -122,6 +122,9 @@ impl Site {
 
     /// Returns the internal queues of `broker` that have messages, delivered or not.
     pub(crate) async fn delay_queues(&self, broker: &BrokerName) -> Result<Vec<Part>> {
+        if self.is_behind_proxy {
+            return Ok(Vec::new());
+        }
         let levels = self.delaying(broker).await?.levels;
         let levels = levels.iter().take(MAX_LEVELS);
         let levels = levels.map(|(level, delay)| (SCHEDULE_TOPIC, level - 1, Some(delay)));
@@ -138,6 +141,16 @@ impl Site {
 
     /// Notes which messages wait on `broker` now.
     pub(crate) async fn backlog(&self, broker: &BrokerName) -> Result<Backlog> {
+        let empty = Backlog {
+            site: self.clone(),
+            parts: VecDeque::new(),
+            delivered: Delivered::default(),
+            outdated: None,
+            of_pop_notes: false,
+        };
+        if self.is_behind_proxy {
+            return Ok(empty);
+        }
         self.until_rescued(broker).await?;
         let request = Request::bare(RequestCode::GetAllDelayOffset);
         let progress: DelayOffsetTable = self.body(broker, &request).await?;
@@ -151,13 +164,7 @@ impl Site {
             let next = levels.get(&(part.queue.queue_id.0 + 1)).copied();
             part.ends.0 = part.ends.0.max(next.unwrap_or_default());
         }
-        Ok(Backlog {
-            site: self.clone(),
-            parts: parts.into(),
-            delivered,
-            outdated: None,
-            of_pop_notes: false,
-        })
+        Ok(Backlog { parts: parts.into(), delivered, ..empty })
     }
 
     /// Takes back a timer message.

@@ -47,6 +47,7 @@ enum Named {
 }
 
 const TOPIC: Named = Named::Field(Kind::Topic, "topic");
+const PARENT: Named = Named::Field(Kind::Topic, "parentTopic");
 const GROUP: Named = Named::Field(Kind::Group, "group");
 const CONSUMER: Named = Named::Field(Kind::Group, "consumerGroup");
 
@@ -128,6 +129,8 @@ pub(in crate::engine::broker::acl) fn is_about_others(code: RequestCode) -> bool
             | RequestCode::SurveyTopics
             | RequestCode::SurveyPolicies
             | RequestCode::SurveySpace
+            | RequestCode::GetEpochs
+            | RequestCode::GetBrokerLiteInfo
     ) || matches!(
         if_strict(code).or_else(|| of_apache(code)),
         Some((_, [Named::All(_) | Named::Cluster, ..]))
@@ -139,12 +142,17 @@ fn stricter(code: RequestCode) -> (Actions, &'static [Named]) {
     use RequestCode as R;
     match code {
         R::LitePullMessage => (SUB, &[TOPIC, CONSUMER]),
-        R::PurgeTopic | R::PreviewPurge => (DELETE, &[TOPIC]),
+        R::PurgeTopic => (DELETE, &[TOPIC]),
+        R::PreviewPurge => (GET.or(DELETE), &[TOPIC]),
+        R::GetEpochs | R::GetBrokerLiteInfo => (GET.or(UPDATE), &[Named::Cluster]),
+        R::GetParentTopicInfo => (GET, &[TOPIC]),
+        R::GetLiteTopicInfo => (GET, &[PARENT]),
+        R::GetLiteClientInfo | R::GetLiteGroupInfo => (GET, &[GROUP, PARENT]),
         R::SurveyGroups | R::SurveyTopics | R::SurveyPolicies | R::SurveySpace => {
             (GET, &[Named::Cluster])
         }
         R::SurveyGroup => (GET, &[CONSUMER]),
-        R::SurveyMessage => (GET, &[GROUP, TOPIC]),
+        R::SurveyMessage | R::SurveyReader => (GET, &[GROUP, TOPIC]),
         R::AcknowledgeLosses => (UPDATE, &[GROUP]),
         R::UnblockQueue => (UPDATE, &[GROUP, TOPIC]),
         R::BatchAckMessage => (SUB, &[Named::Body]),
@@ -159,6 +167,19 @@ fn stricter(code: RequestCode) -> (Actions, &'static [Named]) {
     }
 }
 
+/// Whether the right to update the cluster replaces the right to read the topics and groups of a request.
+fn is_open_to_operators(code: RequestCode) -> bool {
+    use RequestCode as R;
+    matches!(
+        code,
+        R::SurveyReader
+            | R::GetParentTopicInfo
+            | R::GetLiteTopicInfo
+            | R::GetLiteClientInfo
+            | R::GetLiteGroupInfo
+    )
+}
+
 /// Calls `check` with everything that `request` needs on a broker of `cluster`. Also fails if the header
 /// or the body cannot be decoded.
 pub(in crate::engine::broker::acl) fn for_each_need(
@@ -170,6 +191,9 @@ pub(in crate::engine::broker::acl) fn for_each_need(
     let code = request.request_code();
     let rule = of_apache(code).or_else(|| if_strict(code).filter(|_| is_strict));
     let (actions, places) = rule.unwrap_or_else(|| stricter(code));
+    if is_open_to_operators(code) && check(Need::new(Kind::Cluster, cluster, UPDATE)).is_ok() {
+        return Ok(());
+    }
     // Consumers ask for these offsets to find their start.
     let is_for_start =
         matches!(code, RequestCode::SearchOffsetByTimestamp | RequestCode::GetMaxOffset);

@@ -8,6 +8,9 @@ use crate::engine::broker::config::live::ChangeError;
 use crate::engine::broker::config::{BrokerConfig, startable};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::headers::admin::GetBrokerConfigReply;
+use crate::engine::protocol::request::availability::{
+    ABILITIES, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, with_abilities,
+};
 use crate::engine::protocol::request::ext::Header;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
@@ -15,10 +18,15 @@ use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::properties;
 
 /// GET_BROKER_CONFIG (26).
-pub fn get(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
     let version = String::from_utf8_lossy(&broker.live_config.version().encode()).into_owned();
-    let fields = GetBrokerConfigReply { version };
-    Reply::with_body(broker.live_config.to_text()).and_fields(fields.to_list())
+    let is_asking = matches!(request.fields().get(ABILITIES), Ok(Some(_)));
+    let fields = with_abilities(
+        GetBrokerConfigReply { version }.to_list(),
+        is_asking,
+        &[RELEASE_MESSAGES, REPORT_LIGHT_QUEUES],
+    );
+    Reply::with_body(broker.live_config.to_text()).and_fields(fields)
 }
 
 /// UPDATE_BROKER_CONFIG (25). After a success, the remark lists the result for each key.

@@ -99,7 +99,11 @@ impl OffsetStore {
         match self.start_at {
             StartAt::Last if is_retry => Ok(QueueOffset(0)),
             StartAt::Last => self.session.max_offset(queue).await,
-            StartAt::First => self.session.min_offset(queue).await,
+            StartAt::First => match self.session.min_offset(queue).await {
+                // The answer to the first pull corrects an offset that is too low.
+                Err(error) if error.is_refused() => Ok(QueueOffset(0)),
+                offset => offset,
+            },
             StartAt::Time(_) if is_retry => self.session.max_offset(queue).await,
             StartAt::Time(time) => {
                 first_offset_since(&self.session, &self.group, queue, time).await

@@ -1,0 +1,142 @@
+//! Collects the figures of all groups and topics for the background work of the console.
+//!
+//! On Apache, that takes requests for each of them. The collection therefore runs on its own thread within a budget of
+//! requests. On a large cluster it takes minutes, during which alerts and charts use the previous result.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
+
+use crate::commands::cli::common_args::GlobalArgs;
+use crate::commands::cli::invocation::Cli;
+use crate::commands::console::access::User;
+use crate::commands::console::data::command::cli_of;
+use crate::commands::messages::dlq;
+use crate::commands::output::Format;
+use crate::commands::output::html::Asked;
+use crate::engine::admin::Gap;
+use crate::engine::admin::groups::survey::Survey;
+use crate::engine::admin::groups::trouble::standstills::Standstills;
+use crate::engine::admin::topics::tables::is_user_group;
+use crate::engine::client::RequestBudget;
+use crate::engine::protocol::names::TopicName;
+
+/// How long a caller waits for a new result before it takes the previous one. A frozen broker costs a call timeout more.
+const WAIT: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+pub struct Census {
+    budget: Arc<RequestBudget>,
+    pub standstills: Arc<Standstills>,
+    groups: Arc<Latest<Survey>>,
+    topics: Arc<Latest<TopicFigures>>,
+}
+
+/// What is missing could not be read.
+#[derive(Default)]
+pub struct TopicFigures {
+    /// Messages stored per second, for the topics of users that have messages.
+    pub rates: BTreeMap<TopicName, f64>,
+    pub dead_letters: Option<i64>,
+}
+
+impl Census {
+    /// The state of the groups. Blocks.
+    pub fn groups(&self, global: &GlobalArgs) -> Arc<Survey> {
+        let unknown =
+            |cause: &str| Survey { gaps: vec![Gap::because(&cause)], ..Survey::default() };
+        let standstills = self.standstills.clone();
+        let budget = self.budget.clone();
+        let survey = self.groups.refresh(global, move |cli| {
+            let survey = cli.inquire(async |admin| {
+                admin.session().client.limit_to(budget);
+                let mut survey = admin.survey(None).await?;
+                survey.gaps.extend(admin.take_gaps().gaps);
+                survey.groups.retain(|name, _| is_user_group(name));
+                standstills.measure(&mut survey.groups, Instant::now().into());
+                Ok(survey)
+            });
+            survey.unwrap_or_else(|error| unknown(&error.headline))
+        });
+        survey.unwrap_or_else(|| Arc::new(unknown("the consumer groups are still being read")))
+    }
+
+    /// Blocks.
+    pub fn topics(&self, global: &GlobalArgs) -> Arc<TopicFigures> {
+        let budget = self.budget.clone();
+        let figures = self.topics.refresh(global, move |cli| {
+            let figures = cli.inquire(async |admin| {
+                admin.session().client.limit_to(budget);
+                let rates = admin.topic_rates().await?;
+                let letters = dlq::list::rows(&admin, false).await?;
+                let dead_letters =
+                    letters.iter().map(|row| row.messages).reduce(i64::saturating_add);
+                Ok(TopicFigures { rates, dead_letters })
+            });
+            figures.unwrap_or_default()
+        });
+        figures.unwrap_or_default()
+    }
+
+    /// The age of the oldest figure that is in use.
+    pub fn age(&self) -> Option<Duration> {
+        self.groups.age().max(self.topics.age())
+    }
+}
+
+/// The newest result of a collection, which runs only once at a time.
+#[derive(Default)]
+struct Latest<T> {
+    state: Mutex<LatestState<T>>,
+    ended: Condvar,
+}
+
+#[derive(Default)]
+struct LatestState<T> {
+    result: Option<Arc<T>>,
+    /// When the collection of `result` began.
+    began: Option<Instant>,
+    running_since: Option<Instant>,
+}
+
+impl<T: Send + Sync + 'static> Latest<T> {
+    /// Starts `collect` unless it is running, and waits for it while it is young.
+    fn refresh(
+        self: &Arc<Self>,
+        global: &GlobalArgs,
+        collect: impl FnOnce(&Cli) -> T + Send + 'static,
+    ) -> Option<Arc<T>> {
+        let mut state = self.state.lock();
+        let began = *state.running_since.get_or_insert_with(|| {
+            let latest = self.clone();
+            let cli =
+                cli_of(&User::anonymous(global.clone(), false), Format::Json, Asked::default());
+            // The end of the console does not wait for this thread.
+            std::thread::spawn(move || latest.run(|| collect(&cli)));
+            Instant::now()
+        });
+        self.ended.wait_for(
+            &mut state,
+            WAIT.saturating_add(global.timeout).saturating_sub(began.elapsed()),
+        );
+        state.result.clone()
+    }
+
+    fn run(&self, collect: impl FnOnce() -> T) {
+        // A panic is reported, and the age of the previous result shows it.
+        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(collect));
+        let mut state = self.state.lock();
+        let began = state.running_since.take();
+        if let Ok(result) = result {
+            state.result = Some(Arc::new(result));
+            state.began = began;
+        }
+        self.ended.notify_all();
+    }
+
+    fn age(&self) -> Option<Duration> {
+        self.state.lock().began.map(|began| began.elapsed())
+    }
+}

@@ -1,0 +1,79 @@
+//! Refuses a change with a setting that the release of the broker would ignore, or reject with an exception.
+
+use crate::engine::admin::Admin;
+use crate::engine::admin::toolkit::apply::catalog::DEFAULT_ATTRIBUTES;
+use crate::engine::admin::topics::change::attribute_changes;
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::client::session::abilities::Abilities;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+/// A part of a request that some releases ignore.
+struct NewerSetting {
+    name: String,
+    is_kept_by: fn(Abilities) -> bool,
+}
+
+impl NewerSetting {
+    /// The first attribute that `changes` give another value than its default.
+    fn of_attributes<'c>(changes: impl Iterator<Item = (&'c str, &'c str)>) -> Option<Self> {
+        let mut added =
+            changes.filter_map(|(change, value)| Some((change.strip_prefix('+')?, value)));
+        let (name, value) = added.find(|attribute| !DEFAULT_ATTRIBUTES.contains(attribute))?;
+        let is_kept_by = match value {
+            _ if name.starts_with("lite.") => Abilities::has_lite_topics,
+            "LITE" => Abilities::has_lite_topics,
+            "PRIORITY" => Abilities::has_priority_topics,
+            _ => Abilities::has_settings_of_5,
+        };
+        Some(Self { name: format!("the attribute {name}={value}"), is_kept_by })
+    }
+
+    fn of(request: &Request) -> Option<Self> {
+        let setting = |name: &str, is_kept_by| Some(Self { name: name.to_owned(), is_kept_by });
+        match request.code {
+            RequestCode::UpdateAndCreateTopic => {
+                Self::of_attributes(attribute_changes(request.fields.get("attributes")?))
+            }
+            RequestCode::UpdateAndCreateSubscriptionGroup => {
+                let group = SubscriptionGroupConfig::decode(&request.body).ok()?;
+                let attributes =
+                    group.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+                match Self::of_attributes(attributes) {
+                    None if group.consume_message_orderly => {
+                        setting("the order of a consumer group", Abilities::has_settings_of_5)
+                    }
+                    found => found,
+                }
+            }
+            RequestCode::DeleteSubscriptionGroup
+                if request.fields.get("removeOffset") == Some("true") =>
+            {
+                setting("the deletion of offsets", Abilities::deletes_offsets)
+            }
+            RequestCode::UpdateGlobalWhiteAddrsConfig
+                if request.fields.get("aclFileFullPath").is_some() =>
+            {
+                setting("the choice of an account file", Abilities::selects_account_files)
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Admin {
+    /// Fails if the broker at `address` would ignore a part of `request`.
+    pub(crate) async fn refuse_ignored(&self, address: &str, request: &Request) -> Result<()> {
+        let Some(NewerSetting { name, is_kept_by }) = NewerSetting::of(request) else {
+            return Ok(());
+        };
+        let server = self.abilities(address).await?;
+        if is_kept_by(server) {
+            return Ok(());
+        }
+        let reason = format!("{server} does not support {name}; leave that setting out");
+        Err(ClientError::unsupported(request.code, address, reason))
+    }
+}

@@ -1,0 +1,253 @@
+//! Assembles the state of consumer groups from several requests, for a broker that has no surveys.
+//!
+//! The offsets are needed. Ages and rates are side questions, which an account or a proxy may not allow.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+use super::counting::Counting;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::traffic::TOPIC_PUT_NUMS;
+use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::error::{ClientError, Result, none_on};
+use crate::engine::protocol::bodies::five::reports::GroupStats;
+use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
+use crate::engine::protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
+use crate::engine::protocol::bodies::survey::{
+    ConsumedQueue, ConsumedTopic, GroupOnBroker, Loss, LossCause,
+};
+use crate::engine::protocol::headers::groups::QueryConsumeTimeSpanHeader;
+use crate::engine::protocol::light::is_light_queue;
+use crate::engine::protocol::names::{
+    GroupName, MessageQueue, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::CollectSorted;
+
+/// Asks one broker. Clones share what they have learned about topics.
+#[derive(Clone)]
+pub(super) struct Assembly {
+    admin: Admin,
+    broker: BrokerAt,
+    topics: Arc<Mutex<HashMap<TopicName, Arc<OnceCell<TopicFigures>>>>>,
+}
+
+/// What is the same for all groups of a topic.
+#[derive(Clone, Default)]
+struct TopicFigures {
+    first_offsets: BTreeMap<QueueId, QueueOffset>,
+    in_tps: f64,
+}
+
+impl Assembly {
+    pub(super) fn new(admin: &Admin, broker: &BrokerAt) -> Self {
+        Self { admin: admin.clone(), broker: broker.clone(), topics: Arc::default() }
+    }
+
+    /// The state of all groups, or `only` of one.
+    pub(super) async fn groups(
+        &self,
+        only: Option<GroupName>,
+        counting: &Counting,
+    ) -> Result<Vec<GroupOnBroker>> {
+        let progress = match only {
+            Some(group) => vec![(group.clone(), vec![self.progress_of(&group).await?])],
+            None => self.progress_of_all().await?,
+        };
+        let groups = for_all(progress, |(group, stats)| {
+            let assembly = self.clone();
+            let counting = counting.clone();
+            async move {
+                let Self { admin, broker, .. } = &assembly;
+                let online = admin.group_connections_at(&group, &broker.address).await?;
+                let is_counted = stats.iter().all(GroupStats::is_counted);
+                let part = assembly.complete(group, stats).await?;
+                let mut part = without_left_topics(GroupOnBroker { online, ..part });
+                if !is_counted && let Counting::Corrected(corrections) = counting {
+                    corrections.correct_survey(broker, &mut part).await;
+                }
+                Ok(part)
+            }
+        });
+        groups.await.into_iter().collect()
+    }
+
+    async fn progress_of(&self, group: &GroupName) -> Result<GroupStats> {
+        self.admin.group_stats_of(&self.broker.address, &self.broker.name, group, None).await
+    }
+
+    async fn progress_of_all(&self) -> Result<Vec<(GroupName, Vec<GroupStats>)>> {
+        let address = &self.broker.address;
+        let groups = match self.admin.all_group_stats_at(address, false).await {
+            Ok(groups) => return Ok(groups),
+            Err(error) if error.is_refused() => self.admin.group_names().await?,
+            // The answer can be too long for a frame.
+            Err(ClientError::Broker { .. }) => self
+                .admin
+                .user_groups(address)
+                .await?
+                .subscription_group_table
+                .into_keys()
+                .collect(),
+            Err(error) => return Err(error),
+        };
+        let mut progress = Vec::new();
+        for group in groups {
+            let stats = self.progress_of(&group).await?;
+            progress.push((group, vec![stats]));
+        }
+        Ok(progress)
+    }
+
+    /// Adds to `stats` what further requests tell about the topics with a lag.
+    pub(super) async fn complete(
+        &self,
+        group: GroupName,
+        stats: Vec<GroupStats>,
+    ) -> Result<GroupOnBroker> {
+        let mut part = GroupOnBroker { group, ..GroupOnBroker::default() };
+        for GroupStats { consume_tps, offset_table } in stats {
+            let mut topics = BTreeMap::<TopicName, Vec<ConsumedQueue>>::new();
+            for (queue, progress) in offset_table {
+                topics.entry(queue.topic).or_default().push(ConsumedQueue {
+                    id: queue.queue_id,
+                    next: progress.consumer_offset,
+                    end: progress.broker_offset,
+                    finished: progress.finished,
+                    ..ConsumedQueue::default()
+                });
+            }
+            let rate = consume_tps / topics.len() as f64;
+            for (topic, queues) in topics {
+                let mut topic = ConsumedTopic {
+                    topic,
+                    in_tps: rate,
+                    finished_tps: rate,
+                    queues,
+                    ..ConsumedTopic::default()
+                };
+                if topic.queues.iter().any(|queue| queue.lag() > 0) {
+                    Box::pin(self.look_closer(&mut part, &mut topic)).await?;
+                }
+                part.topics.push(topic);
+            }
+        }
+        Ok(part)
+    }
+
+    async fn look_closer(
+        &self,
+        part: &mut GroupOnBroker,
+        consumed: &mut ConsumedTopic,
+    ) -> Result<()> {
+        let Self { admin, broker, .. } = self;
+        let header =
+            QueryConsumeTimeSpanHeader { topic: consumed.topic.clone(), group: part.group.clone() };
+        let request = Request::new(RequestCode::QueryConsumeTimeSpan, &header);
+        let spans = match admin
+            .body_of::<ConsumeTimeSpanBody>(&broker.address, None, &request, admin.timeout())
+            .await
+        {
+            Err(error) if error.is_from_proxy() => {
+                self.add_ages_by_pulling(consumed).await;
+                return Ok(());
+            }
+            spans => none_on(ResponseCode::TopicNotExist, spans),
+        };
+        let spans = admin
+            .if_available("the age of the lag", spans)?
+            .flatten()
+            .unwrap_or_default()
+            .consume_time_span_set;
+        let figures = self.figures_of(&consumed.topic).await?;
+        let now = TimestampMs::now();
+        consumed.in_tps = figures.in_tps;
+        for queue in &mut consumed.queues {
+            let min = figures.first_offsets.get(&queue.id).copied().unwrap_or_default();
+            // Apache also reports 0 for a queue without an offset.
+            if (1..min.0).contains(&queue.next.0) {
+                let loss = Loss {
+                    cause: LossCause::Expired,
+                    offsets: queue.next..min,
+                    messages: min.since(queue.next),
+                    time: now,
+                    acknowledged: false,
+                };
+                part.losses.push((consumed.topic.clone(), queue.id, loss));
+            }
+            queue.next = queue.next.max(min);
+            if queue.lag() == 0 {
+                continue;
+            }
+            let span = spans.iter().find(|span| span.message_queue.queue_id == queue.id);
+            let age = span.map(|span| {
+                if queue.next == min { now.since(span.min_time_stamp) } else { span.delay_time }
+            });
+            // An unknown store time is -1, which gives the age of the epoch.
+            queue.behind_ms = age.filter(|age| *age < now.0 / 2).map(|age| age.max(0));
+        }
+        Ok(())
+    }
+
+    async fn add_ages_by_pulling(&self, consumed: &mut ConsumedTopic) {
+        for progress in consumed.queues.iter_mut().filter(|queue| queue.lag() > 0) {
+            let queue = MessageQueue {
+                topic: consumed.topic.clone(),
+                broker_name: self.broker.name.clone(),
+                queue_id: progress.id,
+            };
+            let oldest = progress.end.plus(-progress.lag());
+            progress.behind_ms = self.admin.age_ms(&self.broker, &queue, oldest).await;
+        }
+    }
+
+    async fn figures_of(&self, topic: &TopicName) -> Result<TopicFigures> {
+        let cell = self.topics.lock().entry(topic.clone()).or_default().clone();
+        cell.get_or_try_init(|| self.read_figures(topic)).await.cloned()
+    }
+
+    async fn read_figures(&self, topic: &TopicName) -> Result<TopicFigures> {
+        let Self { admin, broker, .. } = self;
+        let (ends, puts) = tokio::join!(
+            admin.topic_ends_at(&broker.address, topic),
+            admin.statistic(&broker.address, TOPIC_PUT_NUMS, topic)
+        );
+        let ends = admin
+            .if_available("which messages of the lag are deleted", ends)?
+            .flatten()
+            .unwrap_or_default();
+        let puts = admin
+            .or_gap(admin.if_available("the rates of topics", puts).map(Option::flatten))
+            .flatten();
+        Ok(TopicFigures {
+            first_offsets: ends
+                .offset_table
+                .iter()
+                .map(|(queue, ends)| (queue.queue_id, ends.min_offset))
+                .collect_sorted(),
+            in_tps: puts.map_or(0.0, |puts| puts.stats_minute.tps),
+        })
+    }
+}
+
+/// Removes the topics whose offsets no online member moves: it broadcasts, or subscribes to others.
+fn without_left_topics(mut part: GroupOnBroker) -> GroupOnBroker {
+    let Some(online) = &part.online else { return part };
+    let subscribed = &online.subscription_table;
+    let is_consumed = |topic: &TopicName| {
+        online.message_model == MessageModel::Clustering
+            && (subscribed.is_empty()
+                || subscribed.contains_key(topic)
+                || is_light_queue(topic)
+                || topic.starts_with(RETRY_TOPIC_PREFIX))
+    };
+    part.topics.retain(|own| is_consumed(&own.topic));
+    part.losses.retain(|(topic, ..)| is_consumed(topic));
+    part
+}

@@ -1,0 +1,127 @@
+//! Answers questions about named topics and groups with the requests of a client. A proxy serves no others.
+//!
+//! In the routes of a proxy, all brokers have its address, so each request must name its broker.
+
+use futures_util::future::try_join_all;
+
+use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::client::session::abilities::Abilities;
+use crate::engine::protocol::bodies::five::reports::{GroupStats, QueueProgress, TopicStats};
+use crate::engine::protocol::bodies::stats::TopicOffset;
+use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, TopicName, retry_topic};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+
+impl Admin {
+    /// The same client for a command about `topics`.
+    pub(crate) fn about_topics(&self, topics: &[TopicName]) -> Self {
+        Self { named_topics: topics.into(), ..self.clone() }
+    }
+
+    /// The topics of `group` as far as the proxy at `address` shows them: the named ones, those of the
+    /// members that use this proxy, and the retry topic.
+    pub(super) async fn topics_through_proxy(
+        &self,
+        address: &str,
+        group: &GroupName,
+    ) -> Result<Vec<TopicName>> {
+        let mut topics = self.named_topics.to_vec();
+        if topics.is_empty() {
+            let Some(online) = self.group_connections_at(group, address).await? else {
+                let reason = format!(
+                    "a proxy cannot list the topics of consumer group {group}; name them with --topic"
+                );
+                return Err(ClientError::unsupported(
+                    RequestCode::GetConsumeStats,
+                    address,
+                    reason,
+                ));
+            };
+            topics.extend(online.subscription_table.into_keys());
+        }
+        topics.push(retry_topic(group));
+        Ok(topics)
+    }
+
+    /// Why a group can have members that the server at `address` does not list.
+    pub(crate) async fn hidden_members(&self, address: &str) -> Option<Failure> {
+        if !self.abilities(address).await.is_ok_and(Abilities::is_proxy_of_apache) {
+            return None;
+        }
+        let code = Some(ResponseCode::RequestCodeNotSupported.code());
+        Some(Failure {
+            code,
+            ..Failure::because("a proxy does not see the members that connect to brokers directly")
+        })
+    }
+
+    /// The readable queues of `topic` on `broker`; none if the topic has no route.
+    async fn queues_on(&self, broker: &BrokerName, topic: &TopicName) -> Result<Vec<MessageQueue>> {
+        let route = match self.session.routes.get(&self.session.namesrv, topic).await {
+            Err(ClientError::NoRoute { .. }) => return Ok(Vec::new()),
+            route => route?,
+        };
+        Ok(route.readable.iter().filter(|queue| queue.broker_name == *broker).cloned().collect())
+    }
+
+    /// The ends of the queues of `topic` on `broker`, without times.
+    pub(in crate::engine::admin) async fn ends_through_proxy(
+        &self,
+        broker: &BrokerName,
+        topic: &TopicName,
+    ) -> Result<TopicStats> {
+        let ends = for_all(self.queues_on(broker, topic).await?, |queue| {
+            let session = self.session.clone();
+            async move {
+                let min_offset = session.min_offset(&queue).await?;
+                let max_offset = session.max_offset(&queue).await?;
+                Ok((queue, TopicOffset { min_offset, max_offset, ..TopicOffset::default() }))
+            }
+        });
+        let mut stats = TopicStats::default();
+        stats.offset_table.extend(ends.await.into_iter().collect::<Result<Vec<_>>>()?);
+        Ok(stats)
+    }
+
+    /// The progress of `group` on `broker` in `only`, or in those of its topics in which it has an offset.
+    pub(in crate::engine::admin) async fn progress_through_proxy(
+        &self,
+        address: &str,
+        broker: &BrokerName,
+        group: &GroupName,
+        only: Option<&TopicName>,
+    ) -> Result<GroupStats> {
+        self.warn(
+            "a proxy shows no rates, and no unacknowledged messages of gRPC consumers".to_owned(),
+        );
+        let topics = match only {
+            Some(topic) => vec![topic.clone()],
+            None => self.topics_through_proxy(address, group).await?,
+        };
+        let mut stats = GroupStats::default();
+        for topic in &topics {
+            let queues = self.ends_through_proxy(broker, topic).await?.offset_table;
+            let offsets = Vec::from_iter(
+                queues.keys().map(|queue| self.stored_offset_at(address, group, queue)),
+            );
+            let offsets = try_join_all(offsets).await?;
+            if only.is_none() && offsets.iter().all(Option::is_none) {
+                continue;
+            }
+            for ((queue, ends), offset) in queues.into_iter().zip(offsets) {
+                let consumer_offset = offset.unwrap_or_default();
+                let deleted = ends.min_offset.since(consumer_offset).max(0);
+                let progress = QueueProgress {
+                    broker_offset: ends.max_offset,
+                    consumer_offset,
+                    finished: Some(deleted),
+                    ..QueueProgress::default()
+                };
+                stats.offset_table.insert(queue, progress);
+            }
+        }
+        Ok(stats)
+    }
+}

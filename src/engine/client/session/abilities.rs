@@ -1,0 +1,257 @@
+//! Finds out what kind of server is at an address, and what it can do. No other module compares versions of servers.
+//!
+//! Old releases of Apache never answer a request that they do not know, so nothing is found out by trying. A session
+//! asks each server once for its settings, and again after it has lost a connection. The header of the answer has
+//! the release. Servers of rmq state their abilities in it; those before 0.1.3 are recognized by their settings.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+use crate::engine::protocol::request::availability::{
+    ABILITIES, Availability, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, Release, USE_NAME_SERVER,
+};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::version::CURRENT_VERSION;
+use crate::engine::remoting::frame::Frame;
+use crate::engine::util::generics::CollectSorted;
+use crate::engine::util::properties;
+
+/// The name servers of rmq before 0.1.3 list these settings in a row. Those of Apache use the order of a hash table.
+const ORDER_OF_RMQ: [&str; 4] =
+    ["clusterTest", "orderMessageEnable", "listenPort", "serverWorkerThreads"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ServerKind {
+    Rmq,
+    Apache4,
+    /// Also every newer release.
+    Apache5,
+    /// A proxy of Apache or of rmq. It has no settings.
+    Proxy,
+    /// rmq or Apache 4.9.7, whose settings the account may not read.
+    Undisclosed,
+}
+
+/// What a broker or a name server can do.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Abilities {
+    pub(crate) kind: ServerKind,
+    release: Release,
+    /// Whether a reset can name a queue and an offset. Other brokers ignore both, and reset all queues.
+    pub(crate) resets_single_queues: bool,
+    /// Whether the broker has the requests with which a retirement moves messages.
+    pub(crate) can_release_messages: bool,
+    pub(crate) reports_light_queues: bool,
+    /// Whether the settings show that the accounts of ACL 1.0 are off.
+    lacks_accounts: bool,
+    /// Whether the settings show that the broker has no store for the users of ACL 2.0.
+    lacks_users: bool,
+}
+
+impl Abilities {
+    /// The abilities of the server that has sent `answer` to the request for its settings, also a refusal.
+    pub(super) fn of(answer: &Frame) -> Self {
+        let list = properties::parse(&String::from_utf8_lossy(answer.body()));
+        let keys = Vec::from_iter(list.iter().map(|setting| setting.key.as_str()));
+        let settings: BTreeMap<&str, &str> = list
+            .iter()
+            .map(|setting| (setting.key.as_str(), setting.value.as_str()))
+            .collect_sorted();
+        let stated = answer.fields().get(ABILITIES).ok().flatten();
+        let is_shown = answer.response_code() == ResponseCode::Success;
+        let release = Release(answer.version);
+
+        let kind = if stated.is_some() {
+            ServerKind::Rmq
+        } else if answer.response_code() == ResponseCode::RequestCodeNotSupported {
+            ServerKind::Proxy
+        } else if release >= Release::new(5, 0, 0) || keys.contains(&"syncBrokerMetadataPeriod") {
+            ServerKind::Apache5
+        } else if answer.version != CURRENT_VERSION {
+            ServerKind::Apache4
+        } else if keys.contains(&"bindAddress")
+            || keys.windows(ORDER_OF_RMQ.len()).any(|row| row == ORDER_OF_RMQ)
+        {
+            ServerKind::Rmq
+        } else if is_shown {
+            ServerKind::Apache4
+        } else {
+            ServerKind::Undisclosed
+        };
+        let has = |ability: &str, old_sign: &str| match &stated {
+            Some(stated) => stated.split(',').any(|name| name == ability),
+            None => kind == ServerKind::Rmq && keys.contains(&old_sign),
+        };
+        let resets_itself = match settings.get("useServerSideResetOffset") {
+            Some(value) => *value == "true",
+            None => release >= Release::new(5, 1, 0),
+        };
+        Self {
+            kind,
+            release,
+            resets_single_queues: kind == ServerKind::Rmq || resets_itself,
+            can_release_messages: has(RELEASE_MESSAGES, "autoJoinCluster"),
+            reports_light_queues: has(REPORT_LIGHT_QUEUES, "maxLightQueues"),
+            lacks_accounts: settings.get("aclEnable") == Some(&"false"),
+            lacks_users: is_shown
+                && release >= Release::new(5, 3, 0)
+                && settings
+                    .get("authenticationMetadataProvider")
+                    .is_none_or(|class| class.is_empty()),
+        }
+    }
+
+    pub(super) fn is_apache(self) -> bool {
+        matches!(self.kind, ServerKind::Apache4 | ServerKind::Apache5)
+    }
+
+    fn is_apache_in(self, releases: impl std::ops::RangeBounds<Release>) -> bool {
+        self.is_apache() && releases.contains(&self.release)
+    }
+
+    /// Why the server must not get the request `code`: it would not answer, or log an exception. Any other request is
+    /// sent, so a newer release or a fork decides for itself.
+    pub(super) fn objection(self, code: RequestCode) -> Option<String> {
+        if !self.is_apache() {
+            return None;
+        }
+        let answers_unknown = !code.is_for_name_servers() && self.release >= Release::new(4, 9, 1);
+        match code.availability() {
+            Availability::OnlyRmq => return Some(self.explain_lack(code)),
+            Availability::Since(first) if self.release < first && !answers_unknown => {
+                return Some(self.explain_lack(code));
+            }
+            Availability::Since(_) | Availability::Everywhere => {}
+        }
+        let needs_accounts =
+            code.is_about_accounts() || code == RequestCode::GetBrokerClusterAclInfo;
+        // With ACL 2.0, an unknown request is denied like a forbidden one.
+        if needs_accounts && self.release >= Release::new(5, 3, 3) {
+            return Some(self.explain_lack(code));
+        }
+        if needs_accounts && self.lacks_accounts {
+            return Some("the broker has no accounts; start it with aclEnable=true".to_owned());
+        }
+        if self.lacks_users && code.is_about_users() {
+            return Some(
+                "the broker has no users of ACL 2.0; start it with authenticationEnabled=true and \
+                 an authenticationMetadataProvider"
+                    .to_owned(),
+            );
+        }
+        None
+    }
+
+    /// Says that the server does not have the request `code`, and what to do instead.
+    pub(super) fn explain_lack(self, code: RequestCode) -> String {
+        match self.kind {
+            ServerKind::Proxy => USE_NAME_SERVER.to_owned(),
+            _ => format!("{self} does not have this request; {}", code.advice()),
+        }
+    }
+
+    /// Whether topics and groups can have the settings of RocketMQ 5, such as attributes.
+    pub(crate) fn has_settings_of_5(self) -> bool {
+        self.kind != ServerKind::Apache4
+    }
+
+    /// Whether the broker knows the attributes of lite topics and their groups.
+    pub(crate) fn has_lite_topics(self) -> bool {
+        !self.is_apache_in(..Release::new(5, 5, 0))
+    }
+
+    pub(crate) fn has_priority_topics(self) -> bool {
+        !self.is_apache_in(..Release::new(5, 4, 0))
+    }
+
+    /// Whether the broker logs an exception if a signed request for all topics or groups names no page.
+    pub(crate) fn lists_in_pages(self) -> bool {
+        self.is_apache_in(Release::new(5, 3, 4)..)
+    }
+
+    /// Such a proxy knows only the clients that use a proxy. It ends a transaction only after a broker has asked about it.
+    pub(crate) fn is_proxy_of_apache(self) -> bool {
+        self.kind == ServerKind::Proxy && self.release != Release(CURRENT_VERSION)
+    }
+
+    /// Whether the settings of one topic can be requested. Apache 5.0 reports a missing topic as an internal error.
+    pub(crate) fn shows_single_topics(self) -> bool {
+        self.has_settings_of_5() && !self.is_apache_in(Release::new(5, 0, 0)..Release::new(5, 1, 0))
+    }
+
+    /// Whether the broker keeps a reset until the next pull. It then ignores commits until that pull, and it
+    /// also moves forwards when the request forbids that.
+    pub(crate) fn holds_resets(self) -> bool {
+        self.kind == ServerKind::Apache5 && self.resets_single_queues
+    }
+
+    /// Whether the broker moves the offset of a POP group when it delivers a message, and keeps a note about the delivery.
+    pub(crate) fn commits_at_delivery(self) -> bool {
+        self.kind == ServerKind::Apache5
+    }
+
+    /// Whether the broker leaves the field `_UNIQUE_KEY_QUERY` out when it checks a signature.
+    pub(super) fn skips_unique_flag_in_signature(self) -> bool {
+        self.is_apache_in(Release::new(4, 7, 0)..Release::new(5, 1, 0))
+    }
+
+    /// Whether the broker answers the change of a topic before it makes the change.
+    pub(crate) fn changes_topics_late(self) -> bool {
+        self.is_apache_in(..Release::new(4, 7, 1))
+    }
+
+    /// Whether the deletion of a group can include its offsets.
+    pub(crate) fn deletes_offsets(self) -> bool {
+        !self.is_apache_in(..Release::new(4, 9, 0))
+    }
+
+    /// Whether a change of the white list can name an account file.
+    pub(crate) fn selects_account_files(self) -> bool {
+        !self.is_apache_in(..Release::new(4, 9, 4))
+    }
+
+    /// Whether the broker has accounts that can be changed, but not listed.
+    pub(crate) fn hides_accounts(self) -> bool {
+        let releases = [
+            Release::new(4, 5, 2)..Release::new(4, 6, 0),
+            Release::new(4, 9, 8)..Release::new(5, 0, 0),
+            Release::new(5, 2, 0)..Release::new(5, 3, 3),
+        ];
+        !self.lacks_accounts && releases.into_iter().any(|range| self.is_apache_in(range))
+    }
+}
+
+impl fmt::Display for Abilities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            ServerKind::Rmq => f.write_str("this version of rmq"),
+            ServerKind::Apache4 | ServerKind::Apache5 => {
+                write!(f, "Apache RocketMQ {}", self.release)
+            }
+            ServerKind::Proxy | ServerKind::Undisclosed => f.write_str("this server"),
+        }
+    }
+}
+
+/// The abilities by the address of a server and the request for its settings.
+#[derive(Default)]
+pub(super) struct KnownAbilities(Mutex<HashMap<(String, RequestCode), Entry>>);
+
+/// Callers that need the abilities of one server at the same time share a request.
+type Entry = Arc<OnceCell<Abilities>>;
+
+impl KnownAbilities {
+    pub(super) fn entry(&self, address: &str, request: RequestCode) -> Entry {
+        self.0.lock().entry((address.to_owned(), request)).or_default().clone()
+    }
+
+    /// Called when a connection ends, because its server can return as another release.
+    pub(super) fn forget(&self) {
+        self.0.lock().clear();
+    }
+}

@@ -1,0 +1,120 @@
+//! Reads a queue that cannot be pulled: first its entries, then each record by its position in the commit log.
+//!
+//! That applies to internal topics, and to the dead-letter topics that Apache before 4.9.2 creates without the
+//! permission to read. Before 4.7.0, Apache shows no entries either.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::Session;
+use crate::engine::client::error::{ClientError, Result, unreadable_body};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
+use crate::engine::protocol::bodies::policy::PURGED;
+use crate::engine::protocol::headers::messages::query::{
+    QueryConsumeQueueHeader, ViewMessageHeader,
+};
+use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
+use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::frame::Request;
+
+/// Most entries that are read at a time.
+const MOST_ENTRIES: i64 = 256;
+/// Size in bytes after which no further record is requested.
+const MOST_BYTES: usize = 1 << 20;
+
+/// The records of consecutive entries.
+#[derive(Default)]
+pub(crate) struct EntryRecords {
+    pub(crate) records: Bytes,
+    /// The offset after the last entry.
+    pub(crate) next: QueueOffset,
+    /// Number of the entries whose messages are purged.
+    pub(crate) purged: u64,
+}
+
+/// Whether a broker has rejected a pull because the topic lacks the permission to read.
+pub(crate) fn is_unreadable_topic(error: &ClientError) -> bool {
+    matches!(error, ClientError::Broker { code: ResponseCode::NoPermission, remark, .. }
+        if remark.contains("pulling message is forbidden"))
+}
+
+impl Session {
+    /// Reads the first of `offsets`, which must exist. Leaves out the records for whose tag code `is_wanted` is false.
+    pub(crate) async fn read_by_entries(
+        &self,
+        address: &str,
+        queue: &MessageQueue,
+        offsets: Range<QueueOffset>,
+        is_wanted: &(dyn Fn(i64) -> bool + Sync),
+    ) -> Result<EntryRecords> {
+        let broker = Some(&queue.broker_name);
+        let header = QueryConsumeQueueHeader {
+            topic: queue.topic.clone(),
+            queue_id: queue.queue_id,
+            index: offsets.start,
+            count: offsets.end.since(offsets.start).clamp(1, MOST_ENTRIES) as i32,
+            consumer_group: None,
+        };
+        let request = Request::new(RequestCode::QueryConsumeQueue, &header);
+        let answer = match self.ask(address, broker, &request).await {
+            Err(error) if error.is_unsupported() => {
+                let server = self.abilities(address).await?;
+                let reason = format!(
+                    "{server} shows these messages only after `{}`",
+                    opening_command(queue)
+                );
+                return Err(ClientError::unsupported(
+                    RequestCode::QueryConsumeQueue,
+                    address,
+                    reason,
+                ));
+            }
+            answer => answer?,
+        };
+        let body = ConsumeQueueBody::decode(answer.body())
+            .map_err(unreadable_body(request.code, address))?;
+
+        let mut next = offsets.start;
+        let mut len = 0;
+        let mut requests = Vec::new();
+        for entry in body.queue_data.iter().flatten().take(MOST_ENTRIES as usize) {
+            next = next.plus(1);
+            if is_wanted(entry.tags_code) {
+                let header = ViewMessageHeader { offset: entry.physical_offset };
+                requests.push(Request::new(RequestCode::ViewMessageById, &header));
+                len += entry.physical_size.unsigned_abs() as usize;
+            }
+            if len >= MOST_BYTES {
+                break;
+            }
+        }
+
+        let mut records = Vec::new();
+        let mut purged = 0;
+        let answers =
+            Vec::from_iter(requests.iter().map(|request| self.ask(address, broker, request)));
+        for answer in join_all(answers).await {
+            match answer {
+                Err(ClientError::Broker { remark, .. }) if remark.ends_with(PURGED) => purged += 1,
+                answer => records.extend_from_slice(answer?.body()),
+            }
+        }
+        Ok(EntryRecords { records: records.into(), next, purged })
+    }
+}
+
+/// The command after which `queue` can be pulled.
+fn opening_command(queue: &MessageQueue) -> String {
+    const USUAL_DELAY_LEVELS: i32 = 18;
+    let MessageQueue { topic, broker_name, queue_id } = queue;
+    if **topic != *SCHEDULE_TOPIC {
+        return format!("rmq topic perm {topic} rw");
+    }
+    let queues = USUAL_DELAY_LEVELS.max(queue_id.0.saturating_add(1));
+    format!("rmq topic create {topic} --queues {queues} --perm r --broker {broker_name} --update")
+}

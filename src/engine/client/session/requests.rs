@@ -1,0 +1,151 @@
+//! Sends each request in the form that its server needs, and holds back those that the server cannot handle.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use super::Session;
+use super::abilities::{Abilities, ServerKind};
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::bodies::policy::RATE_LIMIT;
+use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::request::availability::{ABILITIES, Availability};
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::remoting::connection::CallError;
+use crate::engine::remoting::frame::{Frame, Request};
+
+/// Adds the name of `broker`, by which a proxy forwards the request. Brokers ignore it.
+pub(crate) fn for_broker(mut request: Request, broker: &BrokerName) -> Request {
+    request.fields.set("bname", broker.as_str());
+    request
+}
+
+impl Session {
+    /// Sends a request to a broker or name server. A response code other than success is an error.
+    pub async fn ask(
+        &self,
+        address: &str,
+        broker: Option<&BrokerName>,
+        request: &Request,
+    ) -> Result<Frame> {
+        self.ask_within(address, broker, request, self.config.call_timeout).await
+    }
+
+    /// Like [`Session::ask`], with the given timeout.
+    pub async fn ask_within(
+        &self,
+        address: &str,
+        broker: Option<&BrokerName>,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Frame> {
+        // Most commands call this in many places, which would each contain the whole future.
+        Box::pin(self.adapt_and_ask(address, broker, request, timeout)).await
+    }
+
+    async fn adapt_and_ask(
+        &self,
+        address: &str,
+        broker: Option<&BrokerName>,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Frame> {
+        let code = request.code;
+        let abilities = self.check_support(address, code).await?;
+        let mut request = match broker {
+            Some(broker) if code.is_forwarded_by_name() => {
+                Cow::Owned(for_broker(request.clone(), broker))
+            }
+            _ => Cow::Borrowed(request),
+        };
+        if code == RequestCode::QueryMessage
+            && self.config.credentials.is_some()
+            && self.abilities(address).await?.skips_unique_flag_in_signature()
+        {
+            // On these brokers, the flag only changes the limit for the number of results.
+            request.to_mut().fields.0.retain(|(name, _)| name != "_UNIQUE_KEY_QUERY");
+        }
+        if code == RequestCode::UpdateGlobalWhiteAddrsConfig
+            && abilities.is_some_and(Abilities::is_apache)
+            && request.fields.get("aclFileFullPath").is_none()
+        {
+            // Apache logs an exception without the field, and takes an empty one as its default file.
+            request.to_mut().fields.set("aclFileFullPath", "");
+        }
+        let answer = self.client.call(address, &request, timeout).await?;
+        match (answer.response_code(), abilities) {
+            (ResponseCode::Success, _) => Ok(answer),
+            // A server of rmq gives its own reason.
+            (ResponseCode::RequestCodeNotSupported, Some(abilities))
+                if !matches!(abilities.kind, ServerKind::Rmq | ServerKind::Undisclosed) =>
+            {
+                Err(ClientError::unsupported(code, address, abilities.explain_lack(code)))
+            }
+            _ => Err(ClientError::refused(code, &answer, address, broker)),
+        }
+    }
+
+    /// Fails if the server at `address` must not get the request `code`. Returns its abilities if they were needed.
+    pub(crate) async fn check_support(
+        &self,
+        address: &str,
+        code: RequestCode,
+    ) -> Result<Option<Abilities>> {
+        if code.availability() == Availability::Everywhere {
+            return Ok(None);
+        }
+        let settings = if code.is_for_name_servers() {
+            RequestCode::GetNamesrvConfig
+        } else {
+            RequestCode::GetBrokerConfig
+        };
+        let abilities = self.abilities_by(address, settings).await?;
+        match abilities.objection(code) {
+            Some(reason) => Err(ClientError::unsupported(code, address, reason)),
+            None => Ok(Some(abilities)),
+        }
+    }
+
+    /// What the broker at `address` can do.
+    pub(crate) async fn abilities(&self, address: &str) -> Result<Abilities> {
+        self.abilities_by(address, RequestCode::GetBrokerConfig).await
+    }
+
+    async fn abilities_by(&self, address: &str, settings: RequestCode) -> Result<Abilities> {
+        let entry = self.abilities.entry(address, settings);
+        entry.get_or_try_init(|| Box::pin(self.read_abilities(address, settings))).await.copied()
+    }
+
+    async fn read_abilities(&self, address: &str, settings: RequestCode) -> Result<Abilities> {
+        let mut request = Request::bare(settings);
+        request.fields.set(ABILITIES, true.to_string());
+        let answer = self.client.call(address, &request, self.config.call_timeout).await?;
+        if answer.response_code() != ResponseCode::Success {
+            // A proxy has no settings, and an account can lack the right to read them. Any other refusal says
+            // nothing about the server.
+            let error = ClientError::refused(settings, &answer, address, None);
+            if !error.is_beyond_account_or_version() {
+                return Err(error);
+            }
+        }
+        Ok(Abilities::of(&answer))
+    }
+
+    /// Sends a pull, and returns the answer with any code. A rate limit is no fault, so it is waited for
+    /// without an end: the broker holds the pull for a while, and the pull is then sent again.
+    pub(crate) async fn pull_within_limits(
+        &self,
+        address: &str,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Frame, CallError> {
+        loop {
+            let answer = self.client.call(address, request, timeout).await?;
+            let is_limited = answer.response_code() == ResponseCode::SystemBusy
+                && answer.remark.as_ref().is_some_and(|remark| remark.contains(RATE_LIMIT));
+            if !is_limited {
+                return Ok(answer);
+            }
+        }
+    }
+}
