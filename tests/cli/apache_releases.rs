@@ -180,6 +180,12 @@ fn a_team_needs_only_the_rights_for_its_own_topic_and_group() {
         assert!(![201, 206, 317].contains(&request.code), "{}", request.code);
         assert_ne!(text(&request, "consumerGroup"), "audit");
     }
+    world.ok("topic sizes Orders --access-key developer --secret-key team-secret");
+    assert_ends(
+        &world.run("topic sizes --access-key developer --secret-key team-secret"),
+        6,
+        "developer",
+    );
     world.ok("topic purge Orders --dry-run --access-key developer --secret-key team-secret");
     assert_ends(
         &world.run("topic purge Orders --yes --access-key developer --secret-key team-secret"),

@@ -40,8 +40,8 @@ fn exchange(line: &str, answers: &[Answer]) -> Exchange {
     let (requests, is_done) = (Mutex::new(Vec::new()), AtomicBool::new(false));
     let serve = |mut stream: TcpStream| {
         while let Ok(request) = read_frame(&mut stream) {
-            // The settings of a name server tell whether it remembers brokers.
-            if request.code != 319 {
+            // The settings of a server tell what it can do.
+            if request.code != 319 && request.fields().get("rmqAbilities").unwrap().is_none() {
                 requests.lock().unwrap().push(described(&request));
             }
             let mut bytes = Vec::new();

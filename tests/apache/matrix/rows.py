@@ -94,7 +94,8 @@ SEND = [
     changes("produce $empty a --message-group m", check.stores("a"), topic_type="FIFO", proxy=True),
     changes("produce $empty a --delay-level 1", check.delivers_after(1), topic_type="DELAY", settles=4, proxy=True),
     changes("produce $empty a --delay 5s", check.delivers_after(5), topic_type="DELAY", settles=8, proxy=True),
-    changes("produce $empty a --transaction commit", check.stores("a"), since("4.3"), topic_type="TRANSACTION", only=without_proxy),
+    # Before 4.7, the transaction counts as open until the next check of the broker, which would delay the mirrors of other rows.
+    disrupts("produce $empty a --transaction commit", check.stores("a"), since("4.3"), topic_type="TRANSACTION", only=without_proxy),
     # The proxy passes a commit on only after the broker has asked about the transaction, which it does every 30 seconds.
     changes("produce $empty b --transaction commit", check.stores("b"), topic_type="TRANSACTION", waits=70, proxy=True, only=with_proxy),
     changes("message resend $first_id --topic $topic", check.stores_orders("$topic", [0, *OWN_ORDERS])),
@@ -265,6 +266,8 @@ COPY = [
           CLOSED_QUEUES, TOOLS_GROUP),
     reads("backup create orders.rmq --topic Orders --allow-partial -o json", total("messages", len(ORDERS)), prints('"fromProxy": true'),
           proxy=True, only=with_proxy),
+    disrupts("backup create after.rmq --topic $topic -o json", total("messages", len(OWN_ORDERS)), TOOLS_GROUP,
+             after="produce $topic a --transaction rollback", only=without_proxy),
     changes("backup restore own.rmq --rename $topic=$new --rename-group $group=$new", check.stores_orders("$new", OWN_ORDERS),
             offsets(OWN_OFFSET, OWN_OFFSET, group="$new", topic="$new"), ADMIN, after=BACKUP, has_backlog=True),
     changes("compare own.rmq --topic $topic --full --all -o json", total("target", len(OWN_ORDERS), part="queue"), TOOLS_GROUP, after=BACKUP),

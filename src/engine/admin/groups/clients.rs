@@ -18,7 +18,13 @@ impl Admin {
             async move { admin.producers_of(&broker.address).await }
         });
         for table in tables.await {
-            let Some(table) = self.if_available("the producers", table)? else { continue };
+            let table = match table {
+                Err(error) if error.is_unsupported() => {
+                    self.warn(format!("cannot read the producers: {error}"));
+                    continue;
+                }
+                table => table?,
+            };
             for (group, producers) in table.data {
                 // Each consumer has such a producer, for messages that it could not consume.
                 if group.as_str() == "CLIENT_INNER_PRODUCER" {
@@ -43,11 +49,7 @@ impl Admin {
             if matches!(online, Err(ClientError::NoRoute { .. })) {
                 continue;
             }
-            let members = self
-                .if_available("the members of some consumer groups", online)?
-                .into_iter()
-                .flatten()
-                .flat_map(|online| online.connection_set);
+            let members = online?.into_iter().flat_map(|online| online.connection_set);
             rows.extend(members.map(|member| ClientRow {
                 kind: "consumer",
                 group: group.clone(),

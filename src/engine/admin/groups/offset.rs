@@ -1,6 +1,6 @@
 //! Shows, computes and changes the offsets of consumer groups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::engine::admin::groups::moving::OffsetChange;
 use crate::engine::admin::servers::BrokerAt;

@@ -54,8 +54,8 @@ pub(crate) struct Abilities {
 }
 
 impl Abilities {
-    /// The abilities of the server that has sent `answer` to the request for its settings, also a refusal.
-    pub(super) fn of(answer: &Frame) -> Self {
+    /// The abilities of the server that has sent `answer` to the `request` for its settings, also a refusal.
+    pub(super) fn of(request: RequestCode, answer: &Frame) -> Self {
         let list = properties::parse(&String::from_utf8_lossy(answer.body()));
         let keys = Vec::from_iter(list.iter().map(|setting| setting.key.as_str()));
         let settings: BTreeMap<&str, &str> = list
@@ -65,6 +65,11 @@ impl Abilities {
         let stated = answer.fields().get(ABILITIES).ok().flatten();
         let is_shown = answer.response_code() == ResponseCode::Success;
         let release = Release(answer.version);
+        let has_sign_of_rmq = if request.is_for_name_servers() {
+            keys.windows(ORDER_OF_RMQ.len()).any(|row| row == ORDER_OF_RMQ)
+        } else {
+            keys.contains(&"bindAddress")
+        };
 
         let kind = if stated.is_some() {
             ServerKind::Rmq
@@ -74,9 +79,7 @@ impl Abilities {
             ServerKind::Apache5
         } else if answer.version != CURRENT_VERSION {
             ServerKind::Apache4
-        } else if keys.contains(&"bindAddress")
-            || keys.windows(ORDER_OF_RMQ.len()).any(|row| row == ORDER_OF_RMQ)
-        {
+        } else if has_sign_of_rmq {
             ServerKind::Rmq
         } else if is_shown {
             ServerKind::Apache4
@@ -117,6 +120,9 @@ impl Abilities {
     /// Why the server must not get the request `code`: it would not answer, or log an exception. Any other request is
     /// sent, so a newer release or a fork decides for itself.
     pub(super) fn objection(self, code: RequestCode) -> Option<String> {
+        if self.kind == ServerKind::Proxy && code.is_for_name_servers() {
+            return Some(self.explain_lack(code));
+        }
         if !self.is_apache() {
             return None;
         }

@@ -128,7 +128,7 @@ impl Session {
                 return Err(error);
             }
         }
-        Ok(Abilities::of(&answer))
+        Ok(Abilities::of(settings, &answer))
     }
 
     /// Sends a pull, and returns the answer with any code. A rate limit is no fault, so it is waited for

@@ -37,8 +37,8 @@ pub(crate) struct Open {
 type Part = (MessageQueue, (QueueOffset, QueueOffset));
 
 impl Site {
-    /// Returns the undecided transactions on `broker`, by the topic of their producer. If this account
-    /// may not read them, all half messages that are not checked yet count, under the empty name.
+    /// Returns the undecided transactions on `broker`, by the topic of their producer. If this account or
+    /// release cannot read them, all half messages that are not checked yet count, under the empty name.
     pub(crate) async fn open_transactions(
         &self,
         broker: &BrokerName,
@@ -60,7 +60,7 @@ impl Site {
             return Ok(BTreeMap::new());
         }
         match async { self.undecided(halves, &unchecked(OP_HALF_TOPIC).await?).await }.await {
-            Err(error) if error.is_refused() => {
+            Err(error) if error.is_beyond_account_or_version() => {
                 Ok([("".into(), Open { count: end.since(*from), oldest: None })].into())
             }
             open => open,

@@ -203,6 +203,12 @@ pub(in crate::engine::broker::acl) fn for_each_need(
     };
     let field =
         |name: &str| fields.get(name).map(|value| &**value).filter(|value| !value.is_empty());
+    // With a topic, this survey is about that topic alone.
+    if code == RequestCode::SurveySpace
+        && field("topic").is_some_and(|topic| check_name(Kind::Topic, topic).is_ok())
+    {
+        return Ok(());
+    }
     places.iter().try_for_each(|place| match *place {
         Named::Field(Kind::Topic, name) => {
             let topic = topic_behind(request, field(name), field("consumerGroup"));
