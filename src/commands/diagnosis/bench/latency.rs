@@ -88,11 +88,7 @@ impl Command for BenchLatency {
             let stamps = Arc::new(Stamps::new(size));
             let consumer = Arc::new(PullConsumer::start(client, TOOLS_GROUP));
             let reading = Reading::all(self.topic.as_str().into(), Start::Last);
-            // An account that may not pull would otherwise fail only after the measurement.
-            if let Some(queue) = consumer.queues(&reading.topics[0]).await?.first() {
-                let end = consumer.max_offset(queue).await?;
-                consumer.pull(queue, end, 1, &reading.filter, None).await?;
-            }
+            check_right_to_pull(&consumer, &reading).await?;
             let mut reader = Reader::start(consumer, &reading).await?;
             reader.until_positioned().await;
             let arrivals = Arc::new(Mutex::new(Latencies::default()));
@@ -178,6 +174,15 @@ impl Stamps {
         let due = self.began.checked_add(Duration::from_nanos(due))?;
         Some(now.saturating_duration_since(due))
     }
+}
+
+/// An account that may not pull would otherwise fail only after the measurement.
+async fn check_right_to_pull(consumer: &PullConsumer, reading: &Reading) -> CommandResult {
+    if let Some(queue) = consumer.queues(&reading.topics[0]).await?.first() {
+        let end = consumer.max_offset(queue).await?;
+        consumer.pull(queue, end, 1, &reading.filter, None).await?;
+    }
+    Ok(())
 }
 
 async fn receive(mut reader: Reader, stamps: Arc<Stamps>, arrivals: Arc<Mutex<Latencies>>) {

@@ -202,7 +202,8 @@ const FIXED_KEYS: &[(&str, &str)] = &[
 pub fn get(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Reply {
     let is_asking = matches!(request.fields().get(ABILITIES), Ok(Some(_)));
     let fields = with_abilities(FieldList::default(), is_asking, &[REMEMBER_BROKERS]);
-    Reply::with_body(text_of(&server.config.current(), &server.added.current())).and_fields(fields)
+    let reply = Reply::with_body(text_of(&server.config.current(), &server.added.current()));
+    if is_asking { reply.and_fields(fields) } else { reply }
 }
 
 fn text_of(config: &NamesrvConfig, added: &AddedKeys) -> String {
