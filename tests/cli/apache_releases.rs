@@ -228,6 +228,17 @@ fn a_table_that_changes_between_its_pages_is_read_again() {
     );
 }
 
+#[test]
+fn the_first_offset_of_a_new_group_is_stored_before_the_others() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders --queues 4");
+    let apache = Disguise::start(&world, "4.9.7", |_| None);
+    world.ok(&apache.line("offset reset billing Orders --to first --new --yes"));
+    let codes = apache.take_codes();
+    let first_commit = codes.iter().position(|code| *code == 15).unwrap();
+    assert_eq!(codes[first_commit..][..3], [15, 14, 15]);
+}
+
 fn like_a_proxy(request: &Frame) -> Option<Reply> {
     match request.code {
         11 | 14 | 15 | 29..=31 if text(request, "bname").is_empty() => {
@@ -257,6 +268,7 @@ fn a_proxy_shows_the_messages_and_the_lag_of_all_brokers() {
     }
     assert_eq!(lag(&world, &proxy.line("group lag billing --topic Orders --max-age 1h")), 7);
     assert_ends(&world.run(&proxy.line("group lag billing")), 1, "--topic");
+    assert_ends(&world.run("group lag billing --topic Ordres --max-lag 0"), 3, "Ordres");
     world.ok("topic create %RETRY%billing --queues 1 --update");
     assert_ends(&world.run(&proxy.line("group clients billing")), 4, "connect to brokers directly");
     assert_ends(&world.run(&proxy.line("topic list")), 1, "address of a name server");

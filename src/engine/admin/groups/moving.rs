@@ -1,5 +1,7 @@
 //! Gives a consumer group new offsets on the masters, and reads them back.
 
+use std::collections::BTreeSet;
+
 use crate::engine::admin::servers::maintenance::with_field;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::{Admin, for_all};
@@ -53,12 +55,26 @@ impl Admin {
         group: &GroupName,
         changes: &[OffsetChange],
     ) -> Vec<Option<Failure>> {
-        let failures = for_all(changes.to_vec(), |change| {
-            let admin = self.clone();
-            let group = group.clone();
-            async move { admin.move_offset(&group, &change).await.err().map(Failure::from) }
-        });
-        failures.await
+        // If Apache gets several first offsets of a group in a topic at once, it can keep only one of them.
+        let mut new_places = BTreeSet::new();
+        let (first, others): (Vec<_>, Vec<_>) =
+            changes.iter().cloned().enumerate().partition(|(_, change)| {
+                change.before.is_none()
+                    && new_places
+                        .insert((change.queue.broker_name.clone(), change.queue.topic.clone()))
+            });
+        let mut failures = vec![None; changes.len()];
+        for round in [first, others] {
+            let results = for_all(round, |(position, change)| {
+                let admin = self.clone();
+                let group = group.clone();
+                async move { (position, admin.move_offset(&group, &change).await) }
+            });
+            for (position, result) in results.await {
+                failures[position] = result.err().map(Failure::from);
+            }
+        }
+        failures
     }
 
     /// Like [`Admin::move_offsets`] for one queue.

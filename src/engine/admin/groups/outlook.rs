@@ -66,6 +66,10 @@ impl Admin {
         group: &GroupName,
         topics: &[TopicName],
     ) -> Result<Option<GroupOutlook>> {
+        // A mistyped topic must not give a lag of 0.
+        for topic in topics {
+            self.for_side_question().route(topic).await?;
+        }
         let Survey { mut groups, mut gaps } = self.about_topics(topics).survey(Some(group)).await?;
         let mut state = groups.remove(group).unwrap_or_default();
         state.gap = gaps.pop().or(state.gap);
