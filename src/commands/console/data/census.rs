@@ -55,7 +55,7 @@ impl Census {
                 let mut survey = admin.survey(None).await?;
                 survey.gaps.extend(admin.take_gaps().gaps);
                 survey.groups.retain(|name, _| is_user_group(name));
-                standstills.measure(&mut survey.groups, Instant::now().into());
+                standstills.measure(&mut survey.groups, Instant::now());
                 Ok(survey)
             });
             survey.unwrap_or_else(|error| unknown(&error.headline))
