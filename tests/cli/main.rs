@@ -52,6 +52,7 @@ mod mqadmin_for_apache;
 mod offsets;
 mod old_name_server;
 mod policies;
+mod prepared;
 mod reading_back;
 mod released;
 mod scripted;
